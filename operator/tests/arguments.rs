@@ -1,6 +1,6 @@
 //! Tests of invalid arguments of `weir-operator`. No run finds an API server.
 
-#[path = "../../broker/tests/broker/options/mod.rs"]
+#[path = "../../broker/server/tests/broker/options/mod.rs"]
 mod options;
 
 use options::Program;

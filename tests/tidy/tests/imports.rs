@@ -97,7 +97,7 @@ fn modules_import_each_other_without_cycles() {
     let mut found = Findings::new();
     let crates = ["core", "store", "engine", "rpc", "peer", "listeners/grpc", "listeners/webhook"];
     let crates = crates.map(|name| format!("broker/{name}"));
-    let others = ["broker", "client", "operator"].map(str::to_owned);
+    let others = ["broker/server", "clients/rust", "operator"].map(str::to_owned);
     for source in crates.into_iter().chain(others).map(|folder| format!("{folder}/src/")) {
         let graph = modules(&source);
         let in_cycle: Vec<_> = graph.keys().filter(|m| reachable(&graph, m).contains(*m)).collect();

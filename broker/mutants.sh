@@ -66,7 +66,7 @@ mutate "high watermark from the leader's own log" $core/replica/mod.rs 'let next
         self.log().tail().set_high_watermark(next);' 'let next = self.log().tail().end_offset();
         self.log().tail().set_high_watermark(next);'
 mutate "a new leader serves before its own first entry is committed" $core/replica/leader.rs 'l.term == self.term() && l.term_start_index <= self.applied.index)' 'l.term == self.term())'
-mutate "a new leader ignores the times of records that it has not applied" $core/replica/leader.rs 'lead.append_time_ms = lead.append_time_ms.max(stamped);' ''
+mutate "a new leader ignores the times of records that it has not applied" $core/replica/leader.rs 'stamps.fold(' 'stamps.take(0).fold('
 mutate "lease not checked on ack" $core/delivery/mod.rs 'self.finish(range, |slot| slot.delivered)' 'self.finish(range, |_| true)'
 mutate "messages of a consumer that closes its stream count as failed" $core/delivery/mod.rs 'self.remove(id, Return::Uncounted);' 'self.remove(id, Return::Failed { delay_ms: Some(0) });'
 mutate "retention above the smallest cursor" $core/node/maintenance.rs 'now_ms, keep);' 'now_ms, keep.and(None));'
@@ -83,7 +83,7 @@ mutate "the start of another broker is not synced with its first entries" $core/
 ' ''
 mutate "a broker takes part before the others have confirmed its data" $core/node/incarnation.rs 'let standing = if fresh {' 'let standing = if fresh || true {'
 mutate "a follower with a longer committed log is ignored" $core/replica/mod.rs '(message.term == self.term() && committed > self.last_index()).then_some(committed)' '(message.term == self.term() && committed > self.last_index() && false).then_some(committed)'
-mutate "a replica removes records that the leader has not released" $core/replica/retention.rs 'points.take_while(|i| *i > oldest).find(|i| *i <= state.cut.index)' 'points.take_while(|i| *i > oldest).find(|i| *i <= state.cut.index || *i > 0)'
+mutate "a replica removes records that the leader has not released" $core/replica/retention.rs 'points.find(|c| c.index <= cut.index)' 'points.find(|c| c.index <= cut.index || c.index > 0)'
 mutate "times of a wrong clock enter the log" $core/node/clocks.rs 'self.skew_ms.unsigned_abs() > self.offset_ms_max' 'self.skew_ms.unsigned_abs() > self.offset_ms_max && false'
 mutate "records expire by a clock that no majority confirms" $core/node/clocks.rs 'self.is_confirmed = 2 * agreeing(offsets, self.offset_ms_max) > members' 'self.is_confirmed = !self.is_skewed()'
 mutate "a slow disk keeps leadership" $core/node/sync_times.rs 'self.slow |= now_ms.saturating_sub(since) >= SLOW_FOR_MS;' 'self.slow |= false;'
@@ -110,6 +110,8 @@ mutate "a record of a newer version is skipped" $core/features.rs 'if self <= su
 mutate "a record of a newer version is written before all brokers know it" $core/machine/metadata/command.rs 'self.kind.is_some() && self.required_level() <= level' 'self.kind.is_some()'
 mutate "heartbeats wait for the disk" $core/replica/mod.rs 'message.term <= self.term_synced,' 'false,'
 mutate "replicas that are far behind share what the disks leave" $core/node/catch_up.rs 'f.group == first.group || !self.lags(f.group),' 'f.group == first.group || true,'
+mutate "the first replicas of a group are forgotten at its reassignment" $core/machine/metadata/topics.rs 'assignment.founders.clone_from(&assignment.replicas);' ''
+mutate "producer ids missing from a checkpoint of the metadata" $core/machine/metadata/encoding.rs 'next_producer_id: stored.next_producer_id,' 'next_producer_id: 1,'
 dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
 mutate "a negative acknowledgement does not end the lease" $dispatcher/acks.rs 'self.delivery.give_back(nacks, now_ms);' 'drop(nacks);'

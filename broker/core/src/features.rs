@@ -15,8 +15,12 @@ pub struct FeatureLevel(u32);
 /// The first level. It includes everything up to and including this mechanism.
 pub const LEVEL_BASE: FeatureLevel = FeatureLevel(1);
 
+/// Assignments contain everything that a broker needs to create its replicas without the commands
+/// that led to them, so the log of the metadata is truncated.
+pub const LEVEL_ASSIGNMENTS: FeatureLevel = FeatureLevel(2);
+
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = FeatureLevel(1);
+pub const LEVEL_MAX: FeatureLevel = LEVEL_ASSIGNMENTS;
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

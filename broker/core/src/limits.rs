@@ -20,6 +20,12 @@ pub struct Limits {
     pub uncommitted_bytes_max: u64,
     /// Log between two checkpoints, bytes.
     pub checkpoint_bytes: u64,
+    /// Entries between two checkpoints of a log without readers, which a restart repeats at most.
+    /// They are small, but some visit all topics or subscriptions.
+    pub checkpoint_entries: u64,
+    /// Largest state at which a log without readers is truncated, bytes. A follower receives that
+    /// state in one message.
+    pub truncation_state_bytes_max: u64,
     /// Checkpoints kept of each group.
     pub checkpoints_max: usize,
     /// Recent entries of all groups kept in memory, bytes.
@@ -60,6 +66,8 @@ impl Default for Limits {
             message_bytes_max: 1 << 20,
             uncommitted_bytes_max: 64 << 20,
             checkpoint_bytes: 16 << 20,
+            checkpoint_entries: 10_000,
+            truncation_state_bytes_max: 32 << 20,
             checkpoints_max: 64,
             tail_bytes_max: 96 << 20,
             rounds_max: 32,

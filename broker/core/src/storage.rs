@@ -23,7 +23,8 @@ pub enum StoreError {
     Corrupt(String),
     /// The write-ahead log lacks writes that were synced.
     #[error(
-        "the data was synced up to write {synced}, but it ends at write {found}: {} acknowledged records are lost",
+        "the data was synced up to write {synced}, but it ends at write {found}: \
+         {} acknowledged records are lost",
         records.map_or("an unknown number of".to_owned(), |n| n.to_string())
     )]
     Lost { synced: u64, found: u64, records: Option<u64> },
@@ -91,6 +92,9 @@ pub struct Checkpoint {
     /// State of the state machine, in its own encoding.
     #[prost(bytes = "bytes", tag = "11")]
     pub state: Bytes,
+    /// Number of the state machine's kind, a `MachineKind`.
+    #[prost(uint32, tag = "12")]
+    pub kind: u32,
 }
 
 impl Checkpoint {
@@ -132,7 +136,7 @@ pub enum WriteOp {
     /// Removes one checkpoint, so that fewer are kept.
     DropCheckpoint { group: RaftGroupId, index: u64 },
     /// Removes entries up to and including `index`, the offset index below `offset`, and older
-    /// checkpoints. Used by retention.
+    /// checkpoints.
     Truncate { group: RaftGroupId, index: u64, offset: u64 },
     /// Replaces log and checkpoints by one checkpoint from the leader.
     Install { group: RaftGroupId, checkpoint: Checkpoint },

@@ -10,6 +10,7 @@ use weir_core::batch::BatchHeader;
 use weir_core::entry::EntryContext;
 use weir_core::features::LEVEL_MAX;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::machine::StateMachine as _;
 use weir_core::machine::metadata::command::Command;
 use weir_core::machine::metadata::plan::plan;
 use weir_core::machine::metadata::state::{Broker, MetadataState};

@@ -8,6 +8,7 @@ use weir_core::entry::{Control, EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;
 use weir_core::features::LEVEL_MAX;
 use weir_core::ids::ReplicaId;
+use weir_core::machine::StateMachine as _;
 use weir_core::machine::metadata::command;
 use weir_core::machine::metadata::state::{Broker, MetadataState};
 use weir_core::machine::partition::PartitionState;

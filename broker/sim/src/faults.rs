@@ -5,6 +5,7 @@ use crate::clients::Asked;
 use crate::host::{GONE, Host};
 use std::sync::Arc;
 use weir_core::effects::DiskSpace;
+use weir_core::features::LEVEL_MAX;
 use weir_core::hash::mix;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use weir_core::machine::metadata::command::{CommandKind, SetPhase};
@@ -441,7 +442,7 @@ impl World {
             self.joining[at].again_at = self.now + 1_000;
             self.joining[at].asked += 1;
             let Joining { name, old, asked, .. } = &self.joining[at];
-            let feature_level_max = self.newest_version().stored();
+            let feature_level_max = LEVEL_MAX.stored();
             let broker = Broker { name: name.clone(), feature_level_max, ..Default::default() };
             let known = meta.broker_named(name);
             let silent = old.is_none_or(|old| {
@@ -469,8 +470,7 @@ impl World {
             self.hosts.remove(&old);
         }
         let drift = self.dice.roll(41) as i64 - 20;
-        let supports = self.newest_version();
-        self.hosts.insert(id, Host { supports, ..Host::new(name.to_owned(), drift) });
+        self.hosts.insert(id, Host::new(name.to_owned(), drift));
     }
 
     /// Returns true if no broker is lost, drained or joining, and every replica has the whole log.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use weir_core::effects::{DiskSpace, Fetch, Now};
-use weir_core::features::{FeatureLevel, LEVEL_BASE};
+use weir_core::features::{FeatureLevel, LEVEL_MAX};
 use weir_core::node::Node;
 use weir_store::mem::MemStore;
 
@@ -65,7 +65,7 @@ impl Host {
             failing: false,
             drift,
             wall_off: 0,
-            supports: LEVEL_BASE,
+            supports: LEVEL_MAX,
         }
     }
 

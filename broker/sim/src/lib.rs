@@ -18,6 +18,7 @@ mod oracle;
 pub mod specs;
 mod versions;
 
+use bytes::Bytes;
 use clients::{Allocator, Asked, Producer};
 pub use faults::Faults;
 use faults::{Joining, Weather};
@@ -25,6 +26,7 @@ use host::{GONE, Host};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_checker::History;
 use weir_core::effects::{Alarm, DiskSpace, Fetch, PeerMessage, Reply};
+use weir_core::features::{FeatureLevel, LEVEL_MAX};
 use weir_core::hash::mix;
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId, Ticket};
 use weir_core::limits::Limits;
@@ -82,6 +84,8 @@ pub struct World {
     /// By partition, the newest term in which a leader acknowledged a record or reported the end of
     /// the log, and the smallest end that is possible since.
     ends: BTreeMap<u32, (u64, u64)>,
+    /// States in the checkpoints of all replicas, by group and index.
+    states: BTreeMap<(RaftGroupId, u64), Bytes>,
     producers: Vec<Producer>,
     allocator: Allocator,
     joining: Vec<Joining>,
@@ -127,11 +131,18 @@ const SUBSCRIPTION: &str = "default/s";
 const PARTITIONS: u32 = 2;
 
 /// Initial metadata of a cluster: one topic and one subscription.
-fn first_state(brokers: u64, replicas: u32, topic: TopicSpec) -> MetadataState {
+fn first_state(
+    brokers: u64,
+    replicas: u32,
+    topic: TopicSpec,
+    level: FeatureLevel,
+) -> MetadataState {
+    let feature_level_max = level.stored();
     let list: Vec<Broker> = (1..=brokers)
-        .map(|id| Broker { id, name: format!("b-{id}"), ..Default::default() })
+        .map(|id| Broker { id, name: format!("b-{id}"), feature_level_max, ..Default::default() })
         .collect();
     let mut meta = MetadataState::form("sim", &list);
+    meta.feature_level = level.stored();
     let placed = placement::place(placement::candidates(&meta), PARTITIONS, replicas)
         .expect("enough brokers");
     let placements =
@@ -153,18 +164,26 @@ fn first_state(brokers: u64, replicas: u32, topic: TopicSpec) -> MetadataState {
 impl World {
     /// Creates a cluster of `brokers` with one topic of `replicas` replicas.
     pub fn new(seed: u64, brokers: u64, replicas: u32) -> Self {
+        Self::at_level(seed, brokers, replicas, LEVEL_MAX)
+    }
+
+    /// Creates such a cluster from brokers of the version with this feature level. If that is not
+    /// the newest one, random faults include upgrades and downgrades.
+    pub fn at_level(seed: u64, brokers: u64, replicas: u32, level: FeatureLevel) -> Self {
         let limits = Limits {
             checkpoint_bytes: 4_000,
+            // In a third of the schedules, the log of the metadata is truncated all the time.
+            checkpoint_entries: if seed.is_multiple_of(3) { 2 } else { 10_000 },
             tail_bytes_max: 8_000,
             idle_ticks: 6,
             ..Default::default()
         };
-        Self::of(seed, first_state(brokers, replicas, TopicSpec::default()), limits)
+        Self::of(seed, first_state(brokers, replicas, TopicSpec::default(), level), limits)
     }
 
     /// Creates a cluster with the given topic, replicated to all brokers, and the given limits.
     pub fn with(seed: u64, brokers: u64, topic: TopicSpec, limits: Limits) -> Self {
-        Self::of(seed, first_state(brokers, brokers as u32, topic), limits)
+        Self::of(seed, first_state(brokers, brokers as u32, topic, LEVEL_MAX), limits)
     }
 
     fn of(seed: u64, meta: MetadataState, limits: Limits) -> Self {
@@ -183,6 +202,7 @@ impl World {
             subscription: meta.subscriptions[SUBSCRIPTION].id,
             position_terms: BTreeMap::new(),
             ends: BTreeMap::new(),
+            states: BTreeMap::new(),
             producers: (0..4).map(|i| Producer::new(i + 1, i as u32 % PARTITIONS)).collect(),
             allocator: Allocator::default(),
             joining: Vec::new(),
@@ -199,7 +219,7 @@ impl World {
             paces: BTreeMap::new(),
             paced_until: BTreeMap::new(),
             limits,
-            mixed: false,
+            mixed: meta.feature_level() < LEVEL_MAX,
             raised: false,
             newer: Vec::new(),
             read_ms: 20,
@@ -208,7 +228,8 @@ impl World {
         };
         for id in (1..=brokers).map(BrokerId) {
             let drift = world.dice.roll(41) as i64 - 20;
-            world.hosts.insert(id, Host::new(format!("b-{}", id.0), drift));
+            let host = Host::new(format!("b-{}", id.0), drift);
+            world.hosts.insert(id, Host { supports: meta.feature_level(), ..host });
             world.start(id);
             world.node(id).expect("just started").create_meta(ReplicaId(id.0), Some(&meta));
             world.pump(id);
@@ -340,6 +361,7 @@ impl World {
             let due = before.max(self.now + self.dice.roll(pace));
             host.disk.push_back((round.id, due, round.sync));
             self.note(&[id.0, round.id, round.ops.len() as u64, round.sync.into()]);
+            self.check_checkpoints(id, &round.ops);
         }
         for fetch in effects.fetches {
             self.fetched += 1;

@@ -8,7 +8,7 @@ use weir_core::ids::{BrokerId, METADATA_GROUP};
 use weir_core::node::Node;
 use weir_core::node::incarnation::Standing;
 use weir_core::replica::Replica;
-use weir_core::storage::Store as _;
+use weir_core::storage::{Store as _, WriteOp};
 
 /// Time after the last fault within which the cluster must be healthy, ms.
 const SETTLES_WITHIN_MS: u64 = 120_000;
@@ -38,6 +38,24 @@ impl World {
                 })
             })
         })
+    }
+
+    /// Checks that all replicas of a group have the same state at the same index, whether they
+    /// applied the entries or received a checkpoint.
+    pub(crate) fn check_checkpoints(&mut self, at: BrokerId, ops: &[WriteOp]) {
+        for op in ops {
+            let (WriteOp::PutCheckpoint { group, checkpoint }
+            | WriteOp::Install { group, checkpoint }) = op
+            else {
+                continue;
+            };
+            let (index, state) = (checkpoint.index, &checkpoint.state);
+            let first = self.states.entry((*group, index)).or_insert_with(|| state.clone());
+            assert!(first == state, "broker {at} has another state of {group} at index {index}");
+            if matches!(op, WriteOp::Install { group: METADATA_GROUP, .. }) && index > 1 {
+                *self.faults.entry("broker behind the log of the metadata").or_default() += 1;
+            }
+        }
     }
 
     /// Ends all faults, and checks that the cluster recovers and accepts records of all producers.

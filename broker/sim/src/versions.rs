@@ -4,29 +4,19 @@
 use crate::World;
 use crate::clients::Asked;
 use weir_core::entry::Control;
-use weir_core::features::{FeatureLevel, LEVEL_BASE, Unsupported};
+use weir_core::features::{LEVEL_BASE, LEVEL_MAX, Unsupported};
 use weir_core::ids::{BrokerId, METADATA_GROUP};
 use weir_core::machine::metadata::command::{Command, CommandKind, RaiseFeatureLevel, Settled};
 use weir_core::machine::metadata::state::Broker;
 
 /// Feature level of the newer version.
-const NEWER: u32 = 2;
+const NEWER: u32 = LEVEL_MAX.number();
 
 impl World {
-    /// Enables two versions. All brokers start with the older one.
-    pub fn mix_versions(&mut self) {
-        self.mixed = true;
-    }
-
-    /// Feature level of brokers that join.
-    pub(crate) fn newest_version(&self) -> FeatureLevel {
-        if self.mixed { FeatureLevel::new(NEWER) } else { LEVEL_BASE }
-    }
-
     /// Restarts a broker with the newer or the older version.
     pub fn set_version(&mut self, at: BrokerId, newer: bool) {
         self.crash(at);
-        let level = if newer { FeatureLevel::new(NEWER) } else { LEVEL_BASE };
+        let level = if newer { LEVEL_MAX } else { LEVEL_BASE };
         self.hosts.get_mut(&at).expect("a host").supports = level;
     }
 
@@ -74,14 +64,21 @@ impl World {
             return;
         }
         match self.dice.roll(1_500) {
-            0..=3 => {
+            0..=5 => {
                 self.count("changed version");
-                // Downgrades after the level was raised are more frequent than in practice.
-                let newer = if self.is_raised() { 50 } else { 90 };
-                let (victim, newer) = (self.any(), self.dice.chance(newer));
-                self.set_version(victim, newer);
+                // Before the level is raised, most changes continue the roll. Downgrades after
+                // that are more frequent than in practice.
+                let old = self.brokers().into_iter().find(|b| self.hosts[b].supports < LEVEL_MAX);
+                match old.filter(|_| self.dice.chance(90)) {
+                    Some(old) => self.set_version(old, true),
+                    None if self.is_raised() || self.dice.chance(20) => {
+                        let victim = self.any();
+                        self.set_version(victim, false);
+                    }
+                    None => {}
+                }
             }
-            4..=12 => self.raise_level(),
+            41..=70 => self.raise_level(),
             13..=26 => self.write_newer_command(),
             27..=40 => self.write_newer_control(),
             _ => {}
@@ -111,7 +108,7 @@ impl World {
     pub(crate) fn too_old(&mut self, id: BrokerId, record: &Unsupported) {
         assert!(self.raised, "broker {id} stopped though nobody raised the level: {record}");
         let supports = self.hosts[&id].supports;
-        assert!(supports < self.newest_version(), "broker {id} has the newer version: {record}");
+        assert!(supports < LEVEL_MAX, "broker {id} has the newer version: {record}");
         self.count("stop of a broker that is too old");
         self.set_version(id, true);
         let again_at = self.now + 500;

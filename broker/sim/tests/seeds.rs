@@ -5,15 +5,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
 use weir_sim::{Faults, World};
 
 fn run(seed: u64) -> World {
     // every fourth: three brokers that stay, so that a majority is two
     let (brokers, faults) = if seed % 4 == 3 { (3, Faults::Crashes) } else { (5, Faults::All) };
-    let mut world = World::new(seed, brokers, 3);
-    if seed % 4 == 2 {
-        world.mix_versions();
-    }
+    let level = if seed % 4 == 2 { LEVEL_BASE } else { LEVEL_MAX };
+    let mut world = World::at_level(seed, brokers, 3, level);
     world.run(20_000, faults);
     world.settle();
     world.check();
@@ -89,6 +88,7 @@ fn acknowledged_records_survive_whatever_breaks() {
             "start without data",
             "flipped bit",
             "drained broker",
+            "broker behind the log of the metadata",
             "changed version",
             "stop of a broker that is too old",
         ];

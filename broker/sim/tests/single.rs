@@ -9,14 +9,15 @@ use weir_core::effects::{
 };
 use weir_core::entry::{Control, EntryContext, EntryKind};
 use weir_core::eraftpb::{Entry, EntryType, Message, MessageType};
+use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, Ticket};
 use weir_core::limits::Limits;
-use weir_core::machine::Machine;
 use weir_core::machine::metadata::command::{
     Answer, ApplySubscription, ApplyTopic, Command, CommandKind, MetadataError, OpenRedrive,
     Placement, Reassign,
 };
 use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
+use weir_core::machine::partition::cursor::CursorUpdate;
 use weir_core::node::Node;
 use weir_core::replica::Replica;
 use weir_core::replica::log::to_snapshot;
@@ -300,9 +301,9 @@ fn a_subscription_misses_nothing_of_a_partition_that_is_added_later() {
         settle(&mut node, &store);
     }
     let subscription = node.meta().subscriptions["default/s"].id;
-    let position = |group| match node.group(group).unwrap().machine() {
-        Machine::Partition(state) => state.cursors.get(subscription).map(|c| c.position()),
-        Machine::Metadata(_) => None,
+    let position = |group| {
+        let state = node.group(group)?.machine().partition()?;
+        state.cursors.get(subscription).map(|c| c.position())
     };
     assert_eq!(
         (position(first), position(second)),
@@ -1784,8 +1785,7 @@ fn a_request_for_votes_of_a_group_that_is_being_created_is_answered() {
 #[test]
 fn a_record_of_a_newer_version_waits_for_all_brokers_and_stops_an_older_one() {
     let newest = |world: &World| world.newer.last().cloned();
-    let mut world = World::new(3, 3, 3);
-    world.mix_versions();
+    let mut world = World::at_level(3, 3, 3, LEVEL_BASE);
     world.run(2_000, Faults::None);
     world.set_version(BrokerId(1), true);
     world.run(4_000, Faults::None);
@@ -1820,4 +1820,55 @@ fn a_record_of_a_newer_version_waits_for_all_brokers_and_stops_an_older_one() {
     world.settle();
     world.check();
     assert_eq!(world.faults.get("stop of a broker that is too old"), Some(&1));
+}
+
+/// Lets `ms` pass from `from_ms` on.
+fn pass_time(node: &mut Node, store: &MemStore, from_ms: u64, ms: u64) {
+    for mono_ms in (from_ms..from_ms + ms).step_by(50) {
+        node.tick(Now { mono_ms, log_ms: mono_ms });
+        settle(node, store);
+    }
+}
+
+#[test]
+fn the_log_of_the_metadata_is_truncated_if_every_follower_can_receive_the_state_instead() {
+    let cases = [(LEVEL_MAX, 1 << 20, 91), (LEVEL_BASE, 1 << 20, 1), (LEVEL_MAX, 10, 1)];
+    for (level, truncation_state_bytes_max, start_index) in cases {
+        let meta =
+            MetadataState { feature_level: level.stored(), ..formed(1, TopicSpec::default()) };
+        let limits =
+            Limits { checkpoint_entries: 10, truncation_state_bytes_max, ..Default::default() };
+        let (mut node, store, _) = start(1, &meta, limits);
+        for _ in 0..100 {
+            node.command(Ticket(1), &CommandKind::AllocateProducers(1).into());
+            settle(&mut node, &store);
+        }
+        pass_time(&mut node, &store, 50, 2_000);
+        let first = (2..).find(|index| store.entries(METADATA_GROUP, *index, index + 1, 0).is_ok());
+        assert_eq!(first, Some(start_index + 1), "{level:?}, {truncation_state_bytes_max}");
+        let mut node = open_again(1, &store);
+        settle(&mut node, &store);
+        assert_eq!(node.meta().next_producer_id, 101);
+    }
+}
+
+/// A broker applies many commands at once when it returns, or receives only their result.
+#[test]
+fn a_partition_that_was_reassigned_before_its_broker_knew_it_gets_a_leader() {
+    for brokers in [vec![1, 2, 3], vec![2]] {
+        let mut meta =
+            MetadataState { feature_level: LEVEL_MAX.stored(), ..formed(3, TopicSpec::default()) };
+        let spec = TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+        let placements = vec![Placement { brokers: vec![1] }];
+        let topic =
+            ApplyTopic { name: "default/new".into(), spec, placements, ..Default::default() };
+        meta.apply(&CommandKind::ApplyTopic(topic).into()).unwrap();
+        let group = meta.group_of("default/new", 0).unwrap();
+        let change = Reassign { group: group.0, brokers, ..Default::default() };
+        meta.apply(&CommandKind::Reassign(change).into()).unwrap();
+        let (first, _, _) = start(1, &meta, Limits::default());
+        assert!(first.group(group).is_some_and(Replica::serves));
+        let (later, _, _) = start(2, &meta, Limits::default());
+        assert!(later.group(group).unwrap().conf().voters.is_empty(), "it waits for the leader");
+    }
 }

@@ -1,18 +1,49 @@
-//! Replicated state machines. The same entries result in the same state on every replica.
+//! Registry of the replicated state machines. The same entries result in the same state on every
+//! replica. Only this file and `kind.rs` list all machines.
 
+mod kind;
 pub mod metadata;
 pub mod partition;
 
-use crate::entry::{Control, EntryContext, EntryKind};
 use crate::features::{FeatureLevel, UnknownRecord, Unsupported};
-use crate::ids::{METADATA_GROUP, RaftGroupId};
-use crate::machine::metadata::command::{Answer, Command, MetadataError};
+use crate::ids::RaftGroupId;
+use crate::machine::metadata::command::{Answer, MetadataError};
 use crate::machine::metadata::state::MetadataState;
 use crate::machine::partition::PartitionState;
 use crate::storage::{Checkpoint, StoreError};
 use bytes::Bytes;
+pub use kind::{MachineKind, MachineProfile};
 use raft::eraftpb::Entry;
 use std::sync::Arc;
+
+/// A deterministic state machine: its state depends on nothing but the entries that it applied.
+pub trait StateMachine: Sized {
+    /// Result of an entry for its proposer.
+    type Answer;
+
+    /// Applies one committed entry. Entries without a context change nothing.
+    ///
+    /// # Errors
+    /// [`UnknownRecord`] if a broker that supports levels up to `supported` cannot apply the entry.
+    /// The broker must stop then.
+    fn apply(
+        &mut self,
+        entry: &Entry,
+        supported: FeatureLevel,
+    ) -> Result<Self::Answer, UnknownRecord>;
+
+    /// Highest feature level of the records that led to the state.
+    fn level(&self) -> FeatureLevel;
+
+    /// Encodes the state for [`Checkpoint::state`].
+    fn encode(&self) -> Bytes;
+
+    /// Restores the state from two fields of a [`Checkpoint`]. No bytes give the initial state.
+    ///
+    /// # Errors
+    /// If `state` is not an encoded state of this machine.
+    fn decode(state: &Bytes, next_offset: u64) -> Result<Self, prost::DecodeError>;
+}
 
 /// Replicated state of a Raft group.
 pub enum Machine {
@@ -23,93 +54,99 @@ pub enum Machine {
 }
 
 impl Machine {
+    /// Restores the machine that a checkpoint names. Without a checkpoint, the machine is empty.
     pub(crate) fn decode(
         group: RaftGroupId,
         checkpoint: Option<&Checkpoint>,
         supported: FeatureLevel,
     ) -> Result<Self, StoreError> {
-        let (state, next) =
-            checkpoint.map_or((Bytes::new(), 0), |c| (c.state.clone(), c.next_offset));
-        let index = checkpoint.map_or(0, |c| c.index);
-        let damaged = |e: prost::DecodeError| StoreError::Damaged {
-            group,
-            index,
-            what: format!("checkpoint: {e}"),
-        };
-        let machine = if group == METADATA_GROUP {
-            Self::Metadata(Arc::new(MetadataState::decode(state).map_err(damaged)?))
-        } else {
-            Self::Partition(PartitionState::decode(&state, next).map_err(damaged)?)
-        };
+        let empty = Checkpoint::default();
+        let &Checkpoint { index, kind, next_offset, ref state, .. } = checkpoint.unwrap_or(&empty);
         let unsupported = |reason| Unsupported { group, index, reason };
+        let decoded = match MachineKind::read(kind, group).map_err(unsupported)? {
+            MachineKind::Metadata => StateMachine::decode(state, next_offset).map(Self::Metadata),
+            MachineKind::Partition => StateMachine::decode(state, next_offset).map(Self::Partition),
+        };
+        let damaged = |e| StoreError::Damaged { group, index, what: format!("checkpoint: {e}") };
+        let machine = decoded.map_err(damaged)?;
         machine.level().check(supported).map_err(unsupported)?;
         Ok(machine)
     }
 
-    /// State of the metadata group; `None` for a partition.
-    pub(crate) fn metadata(&self) -> Option<&Arc<MetadataState>> {
+    /// Kind of the machine.
+    pub fn kind(&self) -> MachineKind {
         match self {
-            Self::Metadata(state) => Some(state),
-            Self::Partition(_) => None,
+            Self::Metadata(_) => MachineKind::Metadata,
+            Self::Partition(_) => MachineKind::Partition,
         }
     }
 
-    /// Highest feature level of the records that led to the state.
+    /// See [`StateMachine::level`].
     pub fn level(&self) -> FeatureLevel {
-        FeatureLevel::new(match self {
-            Self::Metadata(state) => state.feature_level,
-            Self::Partition(state) => state.level,
-        })
+        match self {
+            Self::Metadata(state) => state.level(),
+            Self::Partition(state) => state.level(),
+        }
     }
 
-    /// Applies a committed entry. Returns the answer to a metadata command.
-    ///
-    /// # Errors
-    /// [`UnknownRecord`] if a broker that supports levels up to `supported` cannot apply the entry.
+    /// See [`StateMachine::apply`]. Returns the answer to a metadata command.
     pub(crate) fn apply(
         &mut self,
         entry: &Entry,
         supported: FeatureLevel,
     ) -> Result<Option<Result<Answer, MetadataError>>, UnknownRecord> {
         match self {
+            Self::Metadata(state) => state.apply(entry, supported),
             Self::Partition(state) => state.apply(entry, supported).map(|()| None),
-            Self::Metadata(state) => {
-                let Some(context) = EntryContext::decode(&entry.context)? else { return Ok(None) };
-                match context.kind {
-                    // A leader writes an empty record to learn that its membership is on disk.
-                    EntryKind::Control => Control::read(&entry.data, supported).map(|_| None),
-                    EntryKind::Batch => Err(UnknownRecord::Kind),
-                    EntryKind::Metadata => {
-                        let command = Command::read(&entry.data, supported)?;
-                        let answer = Arc::make_mut(state).apply(&command);
-                        // The command may raise the level above what this broker supports, if an
-                        // older version has replaced the one that the metadata knows.
-                        state.feature_level().check(supported)?;
-                        Ok(Some(answer))
-                    }
-                }
-            }
         }
     }
 
-    pub(crate) fn encode(&self) -> Bytes {
+    /// See [`StateMachine::encode`].
+    pub fn encode(&self) -> Bytes {
         match self {
-            Self::Metadata(state) => state.encode_to_vec().into(),
+            Self::Metadata(state) => state.encode(),
             Self::Partition(state) => state.encode(),
         }
     }
 
+    /// State of the metadata group; `None` for other machines.
+    pub fn metadata(&self) -> Option<&Arc<MetadataState>> {
+        if let Self::Metadata(state) = self { Some(state) } else { None }
+    }
+
+    /// State of a partition; `None` for other machines.
+    pub fn partition(&self) -> Option<&PartitionState> {
+        if let Self::Partition(state) = self { Some(state) } else { None }
+    }
+
     pub(crate) fn next_offset(&self) -> u64 {
-        match self {
-            Self::Metadata(_) => 0,
-            Self::Partition(state) => state.next_offset,
-        }
+        self.partition().map_or(0, |state| state.next_offset)
     }
 
     pub(crate) fn start_offset(&self) -> u64 {
-        match self {
-            Self::Metadata(_) => 0,
-            Self::Partition(state) => state.cut.offset,
+        self.partition().map_or(0, |state| state.cut.offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::LEVEL_MAX;
+    use crate::ids::METADATA_GROUP;
+
+    #[test]
+    fn a_checkpoint_names_its_machine_and_an_unknown_machine_stops_the_broker() {
+        let restore = |group, kind| {
+            let checkpoint = Checkpoint { index: 3, kind, ..Default::default() };
+            Machine::decode(group, Some(&checkpoint), LEVEL_MAX).map(|machine| machine.kind())
+        };
+        let kinds =
+            [(METADATA_GROUP, MachineKind::Metadata), (RaftGroupId(7), MachineKind::Partition)];
+        for (group, kind) in kinds {
+            assert_eq!(restore(group, kind.stored()), Ok(kind));
+            assert_eq!(restore(group, 0), Ok(kind));
+            let unknown = Unsupported { group, index: 3, reason: UnknownRecord::Kind };
+            assert_eq!(restore(group, 99), Err(unknown.into()));
         }
     }
 }

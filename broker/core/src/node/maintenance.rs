@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 const MEMORY_TICKS: u64 = 2;
 /// Ticks between two checks of membership, leadership and plan.
 const MEMBERSHIP_TICKS: u64 = 4;
-/// Ticks between two checks of replicas that are behind.
+/// Ticks between two checks of replicas that are behind, and of logs without readers.
 const PACE_TICKS: u64 = 20;
 /// Ticks between two announcements of all groups led.
 const ANNOUNCE_TICKS: u64 = 40;
@@ -59,6 +59,7 @@ impl Node {
         }
         if is_due(PACE_TICKS, tick) {
             self.adjust_paces();
+            self.truncate_logs_without_readers();
         }
         if is_due(RETENTION_TICKS, tick) {
             self.enforce_retention();
@@ -117,7 +118,7 @@ impl Node {
     /// Slows publishers of groups led here that have a replica far behind.
     fn adjust_paces(&mut self) {
         let led = self.quiescence.awake(&self.groups);
-        let led = led.filter(|g| g.is_leader() && g.id() != METADATA_GROUP);
+        let led = led.filter(|g| g.is_leader() && g.profile().has_readers);
         let lag = |group: &Replica| {
             let runs = |id: &u64| {
                 group.brokers.get(id).is_some_and(|broker| self.has_recent_contact(*broker))
@@ -203,8 +204,9 @@ impl Node {
         let Some(assignment) = self.meta.assignment(id).cloned() else { return };
         let avoided = assignment.replicas.iter().filter(|r| self.is_avoided(BrokerId(r.broker)));
         let avoided: Vec<u64> = avoided.map(|r| r.id).collect();
-        let is_unfit = self.disk.is_low() && id != METADATA_GROUP || self.holds_back();
+        let holds_back = self.holds_back();
         let Some(group) = self.groups.get_mut(&id) else { return };
+        let is_unfit = self.disk.is_low() && group.profile().needs_space || holds_back;
         let term = group.term();
         // The successor of this replica starts here without data. Until it has caught up, a replica
         // on another broker must lead.
@@ -366,6 +368,12 @@ impl Node {
             group.propose_cut(Cut { index: point.index, offset: point.next_offset }, stamp_ms);
             self.dirty.insert(id);
         }
+    }
+
+    fn truncate_logs_without_readers(&mut self) {
+        let logs = self.quiescence.awake(&self.groups).filter(|g| !g.profile().has_readers);
+        let logs: Vec<RaftGroupId> = logs.map(Replica::id).collect();
+        logs.into_iter().for_each(|id| self.remove_cut(id));
     }
 
     fn remove_cut(&mut self, id: RaftGroupId) {

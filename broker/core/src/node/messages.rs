@@ -133,7 +133,7 @@ impl Node {
         if !self.may_send(from, id, &message) {
             return;
         }
-        if id != METADATA_GROUP {
+        if self.groups.get(&id).is_some_and(|g| g.profile().needs_space) {
             let admitted = self.disk.admit(&message);
             self.react_to_disk();
             if !admitted {

@@ -2,7 +2,7 @@
 //! [`crate::replica::quiescence`] for the conditions. Only the others take part in ticks.
 
 use crate::effects::Asleep;
-use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
+use crate::ids::{BrokerId, RaftGroupId};
 use crate::limits::Limits;
 use crate::replica::Replica;
 use crate::replica::quiescence::Sleep;
@@ -134,7 +134,7 @@ impl Quiescence {
         runs: impl Fn(BrokerId) -> bool,
     ) -> Option<(Asleep, Vec<BrokerId>)> {
         let leader = replicas.get(&id).filter(|r| r.sleep.idle >= self.idle_ticks)?;
-        if id == METADATA_GROUP || leader.is_asleep() {
+        if !leader.profile().may_quiesce || leader.is_asleep() {
             return None;
         }
         let mine = leader.replica().0;
@@ -155,7 +155,7 @@ impl Quiescence {
         asleep: &Asleep,
         tick: u64,
     ) {
-        let follower = replicas.get_mut(&asleep.group).filter(|r| r.id() != METADATA_GROUP);
+        let follower = replicas.get_mut(&asleep.group).filter(|r| r.profile().may_quiesce);
         let Some(follower) = follower else { return };
         follower.sleep.named = tick;
         follower.sleep.announced = Some((from, *asleep));

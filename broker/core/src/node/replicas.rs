@@ -147,10 +147,12 @@ impl Node {
         self.controller.forget_recorded(&meta);
         let changed = meta.changed_groups(&before);
         for id in &changed {
-            if let Some(assignment) = meta.assignment(*id)
-                && let Some(mine) = assignment.replica_on(self.broker)
-            {
-                self.ensure_replica(*id, ReplicaId(mine.id), assignment);
+            if let Some(assignment) = meta.assignment(*id) {
+                // An initial replica is needed even if it is leaving: the group may wait for it.
+                let (all, broker) = (assignment.initial_replicas().iter(), self.broker.0);
+                for mine in all.chain(&assignment.replicas).filter(|r| r.broker == broker) {
+                    self.ensure_replica(*id, ReplicaId(mine.id), assignment);
+                }
             }
             self.configure(*id);
         }
@@ -194,16 +196,16 @@ impl Node {
             None if id == METADATA_GROUP => return, // see `create_meta`
             _ => {}
         }
-        let first = assignment.epoch == 0;
+        let first = assignment.initial_replicas().iter().any(|r| r.id == replica.0);
         self.create_group(id, replica, first.then(|| initial_checkpoint(assignment, Bytes::new())));
         self.queue_start(id);
     }
 
     /// Lets a replica wait for its start, unless it may have to lead at once: it has no others, or
-    /// belongs to the metadata group.
+    /// its group is never quiescent.
     pub(super) fn queue_start(&mut self, id: RaftGroupId) {
         let others = |g: &&mut Replica| g.conf().voters.iter().any(|v| *v != g.replica().0);
-        let group = self.groups.get_mut(&id).filter(|_| id != METADATA_GROUP);
+        let group = self.groups.get_mut(&id).filter(|g| g.profile().may_quiesce);
         let Some(group) = group.filter(others) else { return };
         let preferred = self.meta.assignment(id).and_then(|a| a.replicas.first());
         let is_preferred = preferred.is_some_and(|r| r.id == group.replica().0);
@@ -249,7 +251,12 @@ impl Node {
 /// and learns the membership from it.
 fn initial_checkpoint(assignment: &Assignment, state: Bytes) -> Checkpoint {
     let ids = |learner: bool| {
-        assignment.replicas.iter().filter(|r| r.learner == learner).map(|r| r.id).collect()
+        assignment
+            .initial_replicas()
+            .iter()
+            .filter(|r| r.learner == learner)
+            .map(|r| r.id)
+            .collect()
     };
     Checkpoint {
         index: 1,
@@ -257,6 +264,7 @@ fn initial_checkpoint(assignment: &Assignment, state: Bytes) -> Checkpoint {
         voters: ids(false),
         learners: ids(true),
         state,
+        kind: assignment.kind,
         ..Default::default()
     }
 }

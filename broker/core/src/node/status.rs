@@ -1,7 +1,6 @@
 //! Status of a node, for the broker, its metrics, and the operator. Nothing here changes the node.
 
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId, SubscriptionId};
-use crate::machine::Machine;
 use crate::machine::metadata::index::Metadata;
 use crate::node::Node;
 use crate::node::controller::is_complete_without;
@@ -166,9 +165,9 @@ impl Node {
 
     /// Partitions that this broker leads and in which a subscription has a position.
     pub fn positioned(&self, subscription: SubscriptionId) -> Vec<RaftGroupId> {
-        let knows = |g: &&Replica| match g.machine() {
-            Machine::Partition(state) => g.serves() && state.cursors.get(subscription.0).is_some(),
-            Machine::Metadata(_) => false,
+        let knows = |g: &&Replica| {
+            let state = g.machine().partition().filter(|_| g.serves());
+            state.is_some_and(|state| state.cursors.get(subscription.0).is_some())
         };
         self.groups.values().filter(knows).map(Replica::id).collect()
     }
@@ -241,17 +240,11 @@ fn observe(group: &Replica) -> GroupStatus {
         }
     };
     let tail = group.log().tail();
-    let cursors = match group.machine() {
-        Machine::Partition(state) => state
-            .cursors
-            .iter()
-            .map(|(subscription, c)| {
-                let (position, acked_above) = c.within(tail.start_offset());
-                CursorStatus { subscription, position, acked_above }
-            })
-            .collect(),
-        Machine::Metadata(_) => Vec::new(),
-    };
+    let cursors = group.machine().partition().into_iter().flat_map(|state| state.cursors.iter());
+    let cursors = cursors.map(|(subscription, cursor)| {
+        let (position, acked_above) = cursor.within(tail.start_offset());
+        CursorStatus { subscription, position, acked_above }
+    });
     GroupStatus {
         group: group.id(),
         term: group.term(),
@@ -260,6 +253,6 @@ fn observe(group: &Replica) -> GroupStatus {
         log_bytes: group.kept_bytes(),
         slowed_percent: 0,
         replicas: conf.voters.iter().chain(&conf.learners).map(replica).collect(),
-        cursors,
+        cursors: cursors.collect(),
     }
 }

@@ -1,11 +1,10 @@
-//! Checkpoints of the applied state. A replica writes one after every
-//! [`checkpoint_bytes`](crate::limits::Limits::checkpoint_bytes) of log, and of the metadata also
-//! after [`COMMANDS_MAX`] commands. It restarts from the newest, and replaces its whole state by
-//! the leader's if it lacks entries that retention has removed.
+//! Checkpoints of the applied state. A replica writes one after every `checkpoint_bytes` of log,
+//! and of a log without readers also after `checkpoint_entries`. It restarts from the newest. If it
+//! lacks entries that the leader has removed, it receives the leader's oldest checkpoint.
 
 use crate::effects::Effects;
 use crate::features::FeatureLevel;
-use crate::ids::{METADATA_GROUP, RaftGroupId};
+use crate::ids::RaftGroupId;
 use crate::machine::Machine;
 use crate::machine::partition::LogTotals;
 use crate::replica::Replica;
@@ -15,10 +14,6 @@ use prost::Message as _;
 use raft::eraftpb::ConfState;
 use raft::{ProgressState, SnapshotStatus, Storage as _};
 use std::collections::BTreeMap;
-
-/// Commands of the metadata that a restart repeats at most. They are small, and some visit all
-/// topics or subscriptions.
-const COMMANDS_MAX: u64 = 10_000;
 
 /// Ticks after which an unanswered checkpoint is sent again: either it or its answer was lost with
 /// a connection. Raft alone would wait without a limit.
@@ -65,6 +60,7 @@ impl AppliedState {
             log_bytes: self.log_totals.bytes,
             append_time_ms: self.log_totals.append_time_ms,
             state: self.machine.encode(),
+            kind: self.machine.kind().stored(),
             ..Default::default()
         };
         checkpoint.set_conf_state(&self.conf);
@@ -108,6 +104,7 @@ impl Replica {
         self.applied =
             AppliedState::restore(self.id, Some(&checkpoint), self.limits.feature_level_max)?;
         ops.push(WriteOp::Install { group: self.id, checkpoint: checkpoint.clone() });
+        self.raft.skip_bcast_commit(!self.profile().broadcasts_commits);
         self.installed = Some(checkpoint.index);
         out.advanced.push((self.id, checkpoint.next_offset));
         if let Machine::Metadata(state) = self.machine() {
@@ -123,7 +120,8 @@ impl Replica {
         let newest = self.log().checkpoints().back();
         let is_due = newest.is_some_and(|c| {
             self.applied.log_totals.bytes - c.log_bytes >= self.limits.checkpoint_bytes
-                || self.id == METADATA_GROUP && self.applied.index - c.index >= COMMANDS_MAX
+                || !self.profile().has_readers
+                    && self.applied.index - c.index >= self.limits.checkpoint_entries
         });
         if is_due {
             self.checkpoint(ops);

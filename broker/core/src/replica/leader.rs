@@ -1,45 +1,34 @@
-//! Leadership of one replica: everything that only a leader knows and does. It accepts proposals,
-//! assigns offsets and append times, recognizes repeated batches of idempotent producers, and
-//! answers each request once its entry is applied.
+//! Leadership of one replica, whatever its state machine. A leader accepts proposals, assigns their
+//! append times, and answers each request once its entry is applied.
 
-use crate::batch::BatchHeader;
 use crate::effects::{Effects, Fetch, LeaderAnnouncement, Refusal, Reply};
-use crate::entry::{Control, Cut, EntryContext, EntryKind};
+use crate::entry::{Control, EntryContext, EntryKind};
 use crate::features::Unsupported;
 use crate::ids::Ticket;
-use crate::machine::Machine;
 use crate::machine::metadata::command::Command;
-use crate::machine::partition::PartitionState;
-use crate::machine::partition::producer::{ProducerTable, Verdict};
 use crate::replica::Replica;
+use crate::replica::partition::PartitionLeader;
 use crate::storage::StoreError;
 use bytes::Bytes;
 use raft::Progress;
 use raft::eraftpb::{Entry, Message, MessageType};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 /// A leader's view of the end of its log, including entries that are not committed yet.
 pub(super) struct LeaderState {
     pub(super) term: u64,
-    next_offset: u64,
-    producers: ProducerTable,
     /// Index of the first entry of this term. Every entry that was committed in an earlier term has
     /// a lower index.
     term_start_index: u64,
-    /// Index up to which the newest proposed cut removes entries.
-    cut: u64,
     /// Append time of the last entry, ms since the epoch. Append times never decrease.
     append_time_ms: u64,
     /// Whether the node was notified that this leader serves.
     serves: bool,
-    /// Last index at which a change of a cursor may have been proposed. The cursors are complete
-    /// once it is applied.
-    cursors_from: u64,
     /// Index of the first entry that was proposed after the current membership was applied; 0 if
     /// there is no such entry.
     pub(super) membership_barrier: u64,
-    /// End offset and index of each batch that is proposed and not applied yet.
-    in_flight: VecDeque<(u64, u64)>,
+    /// `None` if the group is not a partition.
+    pub(super) partition: Option<PartitionLeader>,
 }
 
 impl LeaderState {
@@ -47,22 +36,15 @@ impl LeaderState {
     pub(super) fn context(&self, kind: EntryKind, count: u32, now_ms: u64) -> EntryContext {
         EntryContext {
             kind,
-            base_offset: self.next_offset,
+            base_offset: self.partition.as_ref().map_or(0, |p| p.next_offset),
             count,
             append_time_ms: now_ms.max(self.append_time_ms),
-        }
-    }
-
-    /// Forgets batches up to and including index `applied`.
-    pub(super) fn remove_applied(&mut self, applied: u64) {
-        while self.in_flight.front().is_some_and(|(_, index)| *index <= applied) {
-            self.in_flight.pop_front();
         }
     }
 }
 
 /// A request whose entry is proposed and not applied yet.
-enum Waiter {
+pub(super) enum Waiter {
     Publish { ticket: Ticket, base_offset: u64, append_time_ms: u64 },
     Done { ticket: Ticket },
 }
@@ -72,7 +54,7 @@ enum Waiter {
 pub(super) struct Waiters(BTreeMap<u64, Vec<Waiter>>);
 
 impl Waiters {
-    fn add(&mut self, index: u64, waiter: Waiter) {
+    pub(super) fn add(&mut self, index: u64, waiter: Waiter) {
         self.0.entry(index).or_default().push(waiter);
     }
 
@@ -184,93 +166,24 @@ impl Replica {
     /// Builds a new leader's view of the end of its log from the applied state and from the entries
     /// that are not applied yet.
     fn build_leader_state(&self, term: u64) -> Result<LeaderState, Unsupported> {
-        let last = self.last_index();
-        let mut lead = LeaderState {
+        let (applied, last) = (self.applied.index, self.last_index());
+        let pending =
+            (last > applied).then(|| self.log().tail().entries(applied + 1, last + 1, u64::MAX));
+        let pending = pending.flatten().unwrap_or_default();
+        let stamps = pending.iter().filter_map(EntryContext::of).map(|c| c.append_time_ms);
+        Ok(LeaderState {
             term,
-            next_offset: self.log().tail().end_offset(),
             term_start_index: last,
-            append_time_ms: self.applied.log_totals.append_time_ms,
-            cut: 0,
+            append_time_ms: stamps.fold(self.applied.log_totals.append_time_ms, u64::max),
             serves: false,
-            cursors_from: last,
             membership_barrier: 0,
-            producers: ProducerTable::default(),
-            in_flight: VecDeque::new(),
-        };
-        if let Machine::Partition(state) = self.machine() {
-            let mut end = PartitionState {
-                producers: state.producers.clone(),
-                next_offset: state.next_offset,
-                ..Default::default()
-            };
-            let applied = self.applied.index;
-            let pending = if last > applied {
-                self.log().tail().entries(applied + 1, last + 1, u64::MAX)
-            } else {
-                None
-            };
-            for entry in pending.unwrap_or_default() {
-                end.apply(&entry, self.limits.feature_level_max)
-                    .map_err(|reason| self.unsupported(entry.index, reason))?;
-                let stamped = EntryContext::of(&entry).map_or(0, |c| c.append_time_ms);
-                lead.append_time_ms = lead.append_time_ms.max(stamped);
-                lead.in_flight.push_back((end.next_offset, entry.index));
-            }
-            lead.producers = end.producers;
-        }
-        Ok(lead)
+            partition: self.build_partition_leader(&pending)?,
+        })
     }
 }
 
 /// Proposals and their answers.
 impl Replica {
-    /// Proposes a batch whose header was validated. The reply follows once the batch is committed
-    /// and applied, or once leadership is lost. `space_refusal` is the reason why the disks accept
-    /// no new batch; a batch that is already in the log is acknowledged nevertheless.
-    pub fn publish(
-        &mut self,
-        ticket: Ticket,
-        data: Bytes,
-        header: &BatchHeader,
-        now_ms: u64,
-        space_refusal: Option<Refusal>,
-    ) -> Result<(), Refusal> {
-        let lead = self.current_lead().ok_or(Refusal::NotLeader)?;
-        if let Some(stamp) = &header.producer
-            && let Verdict::Duplicate { base_offset } =
-                lead.producers.check(stamp, header.count).map_err(Refusal::Sequence)?
-        {
-            self.answer_duplicate(ticket, base_offset, base_offset + u64::from(header.count));
-            return Ok(());
-        }
-        // Only now, because a refusal states that the batch is not in the log.
-        if let Some(refusal) = space_refusal {
-            return Err(refusal);
-        }
-        let context = lead.context(EntryKind::Batch, header.count, now_ms);
-        let EntryContext { base_offset, append_time_ms, .. } = context;
-        let index = self.propose(&context, data)?;
-        let lead = self.lead.as_mut().expect("still leader");
-        lead.next_offset = context.end_offset();
-        lead.in_flight.push_back((context.end_offset(), index));
-        if let Some(stamp) = &header.producer {
-            lead.producers.record(stamp, header.count, base_offset);
-        }
-        self.waiters.add(index, Waiter::Publish { ticket, base_offset, append_time_ms });
-        Ok(())
-    }
-
-    fn answer_duplicate(&mut self, ticket: Ticket, base_offset: u64, end_offset: u64) {
-        let lead = self.lead.as_ref().expect("only a leader finds duplicates");
-        // A batch that is still in flight is acknowledged with its commit; any other is applied.
-        let at = lead.in_flight.partition_point(|(end, _)| *end < end_offset);
-        let pending =
-            (end_offset > self.machine().next_offset()).then(|| lead.in_flight.get(at)).flatten();
-        let index = pending.map_or(0, |(_, index)| *index);
-        let append_time_ms = self.applied.log_totals.append_time_ms;
-        self.waiters.add(index, Waiter::Publish { ticket, base_offset, append_time_ms });
-    }
-
     /// Proposes a control record.
     pub fn control(
         &mut self,
@@ -322,33 +235,6 @@ impl Replica {
             lead.append_time_ms = context.append_time_ms;
         }
         Ok(self.last_index())
-    }
-
-    /// Proposes to cut the log, unless a cut at that place or a later one was already proposed.
-    pub(crate) fn propose_cut(&mut self, cut: Cut, now_ms: u64) {
-        if self.lead.as_ref().is_none_or(|l| l.cut >= cut.index) {
-            return;
-        }
-        let control = Control { cut: Some(cut), ..Default::default() };
-        if self.control(Ticket::NO_REPLY, &control, now_ms).is_ok()
-            && let Some(lead) = &mut self.lead
-        {
-            lead.cut = cut.index;
-        }
-    }
-
-    /// Returns true if the applied cursors include every change that this leader or an earlier one
-    /// has proposed.
-    pub(crate) fn knows_cursors(&self) -> bool {
-        self.is_leader() && self.lead.as_ref().is_some_and(|l| l.cursors_from <= self.applied.index)
-    }
-
-    /// Records that the last entry of the log changes cursors.
-    pub(crate) fn proposed_cursors(&mut self) {
-        let last = self.last_index();
-        if let Some(lead) = &mut self.lead {
-            lead.cursors_from = last;
-        }
     }
 
     /// Answers all requests whose entries are applied.

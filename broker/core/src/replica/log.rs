@@ -22,6 +22,8 @@ pub struct CheckpointInfo {
     pub log_bytes: u64,
     /// Append time of the last entry up to that index, ms since the epoch.
     pub append_time_ms: u64,
+    /// Size of the encoded state.
+    pub state_bytes: u64,
 }
 
 impl From<&Checkpoint> for CheckpointInfo {
@@ -31,6 +33,7 @@ impl From<&Checkpoint> for CheckpointInfo {
             next_offset: c.next_offset,
             log_bytes: c.log_bytes,
             append_time_ms: c.append_time_ms,
+            state_bytes: c.state.len() as u64,
         }
     }
 }

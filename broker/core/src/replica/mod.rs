@@ -4,6 +4,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `leader.rs` | what only a leader knows: proposals, answers, progress of followers |
+//! | `partition.rs` | what only the leader of a partition knows: offsets and producers |
 //! | `election.rs` | election timeouts |
 //! | `checkpoint.rs` | the applied state and its checkpoints |
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
@@ -17,6 +18,7 @@ mod election;
 mod leader;
 pub mod log;
 pub mod membership;
+mod partition;
 pub mod quiescence;
 pub mod retention;
 pub mod tail;
@@ -24,9 +26,9 @@ pub mod tail;
 use crate::effects::{Effects, Envelope, Reply};
 use crate::entry::disk_bytes;
 use crate::features::{UnknownRecord, Unsupported};
-use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
+use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
-use crate::machine::Machine;
+use crate::machine::{Machine, MachineProfile};
 use crate::replica::checkpoint::{AppliedState, UnansweredCheckpoints};
 use crate::replica::election::Election;
 use crate::replica::leader::{LeaderState, Waiters};
@@ -93,23 +95,21 @@ pub struct Replica {
     pub(crate) sleep: Sleep,
 }
 
-fn raft_config(stored: &StoredGroup, limits: &Limits, applied: u64) -> Config {
+fn raft_config(stored: &StoredGroup, limits: &Limits, applied: &AppliedState) -> Config {
     Config {
         id: stored.replica.0,
         election_tick: limits.election_ticks,
         heartbeat_tick: limits.heartbeat_ticks,
         min_election_tick: limits.election_ticks,
         max_election_tick: limits.election_ticks * 2,
-        applied,
+        applied: applied.index,
         max_size_per_msg: limits.message_bytes_max,
         max_inflight_msgs: 64,
         check_quorum: true,
         pre_vote: true,
         max_uncommitted_size: limits.uncommitted_bytes_max,
         max_committed_size_per_ready: COMMITTED_BYTES_MAX,
-        // Followers of a partition learn the commit index with the next entries or the next
-        // heartbeat. Every broker reads the metadata, so its followers learn it at once.
-        skip_bcast_commit: stored.group != METADATA_GROUP,
+        skip_bcast_commit: !applied.machine.kind().profile().broadcasts_commits,
         ..Default::default()
     }
 }
@@ -138,7 +138,7 @@ impl Replica {
         log.load_tail()?;
         let applied = AppliedState::restore(stored.group, newest, limits.feature_level_max)?;
         log.tail().raise_start_offset(applied.machine.start_offset());
-        let config = raft_config(stored, limits, applied.index);
+        let config = raft_config(stored, limits, &applied);
         let raft = RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!()))
             .expect("raft accepts its own configuration");
         Ok(Self {
@@ -179,6 +179,11 @@ impl Replica {
     /// Applied state.
     pub fn machine(&self) -> &Machine {
         &self.applied.machine
+    }
+
+    /// Behaviour of this group, which depends on the kind of its state machine.
+    pub fn profile(&self) -> MachineProfile {
+        self.machine().kind().profile()
     }
 
     /// The log.
@@ -482,8 +487,9 @@ impl Replica {
     }
 
     fn after_apply(&mut self, ops: &mut Vec<WriteOp>) {
-        if let Some(lead) = &mut self.lead {
-            lead.remove_applied(self.applied.index);
+        let applied = self.applied.index;
+        if let Some(lead) = self.partition_lead_mut() {
+            lead.remove_applied(applied);
         }
         self.follow_cut(ops);
         self.checkpoint_if_due(ops);

@@ -1,7 +1,7 @@
 //! Retention: at which checkpoint the leader cuts a partition's log, and how each replica removes
-//! the entries before the cut.
+//! the entries before the cut. Each replica truncates a log without readers on its own.
 
-use crate::machine::Machine;
+use crate::features::LEVEL_ASSIGNMENTS;
 use crate::machine::metadata::state::TopicSpec;
 use crate::replica::Replica;
 use crate::replica::log::CheckpointInfo;
@@ -35,7 +35,7 @@ pub fn cut<'a>(
 impl Replica {
     /// Removes entries after a new cut was applied.
     pub(super) fn follow_cut(&mut self, ops: &mut Vec<WriteOp>) {
-        let Machine::Partition(state) = self.machine() else { return };
+        let Some(state) = self.machine().partition() else { return };
         let cut = state.cut.index;
         if cut > self.cut_seen {
             self.cut_seen = cut;
@@ -44,7 +44,7 @@ impl Replica {
         }
     }
 
-    /// Removes the entries before the applied cut, as far as this replica has a checkpoint there.
+    /// Removes the entries that are no longer needed, as far as a checkpoint replaces them.
     pub(crate) fn remove_cut(&mut self, ops: &mut Vec<WriteOp>) -> Result<(), StoreError> {
         let Some(index) = self.cut_point() else { return Ok(()) };
         if let Some(info) = self.raft.mut_store().truncate(index)? {
@@ -54,12 +54,19 @@ impl Replica {
         Ok(())
     }
 
-    /// Index of the newest checkpoint between the start of the log and the applied cut.
+    /// Index of the newest checkpoint to which the start of the log may move.
     fn cut_point(&self) -> Option<u64> {
-        let Machine::Partition(state) = self.machine() else { return None };
-        let oldest = self.log().oldest().map_or(0, |c| c.index);
-        let points = self.log().checkpoints().iter().rev().map(|c| c.index);
-        points.take_while(|i| *i > oldest).find(|i| *i <= state.cut.index)
+        let mut points = self.log().checkpoints().iter().skip(1).rev();
+        let point = if self.profile().has_readers {
+            let cut = self.machine().partition()?.cut;
+            points.find(|c| c.index <= cut.index)
+        } else if self.machine().level() >= LEVEL_ASSIGNMENTS {
+            // Not the newest: a follower that lacks a few entries should not need the whole state.
+            points.skip(1).find(|c| c.state_bytes <= self.limits.truncation_state_bytes_max)
+        } else {
+            None
+        };
+        point.map(|c| c.index)
     }
 }
 
@@ -73,6 +80,7 @@ mod tests {
             next_offset: i * 100,
             log_bytes: i * 1000,
             append_time_ms: i * 60_000,
+            state_bytes: 0,
         };
         (1..=5).map(point).collect()
     }

@@ -3,7 +3,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `state.rs`, `index.rs` | the state, and which subscriptions read which topics |
-//! | `encoding.rs` | the state in checkpoints |
+//! | `machine.rs`, `encoding.rs` | the entries of the log, and the state in checkpoints |
 //! | `command.rs`, `check.rs` | commands, and what is wrong with a command in any state |
 //! | `brokers.rs`, `topics.rs`, `subscriptions.rs` | the effects of commands |
 //! | `placement.rs` | the choice of brokers for replicas |
@@ -15,6 +15,7 @@ mod check;
 pub mod command;
 mod encoding;
 pub mod index;
+mod machine;
 pub mod names;
 pub mod placement;
 pub mod plan;

@@ -160,6 +160,12 @@ pub struct Assignment {
     /// Last epoch whose membership was reached, as the group's leader has reported.
     #[prost(uint64, tag = "6")]
     pub settled_epoch: u64,
+    /// Number of the group's [`MachineKind`](crate::machine::MachineKind); feature level 2.
+    #[prost(uint32, tag = "7")]
+    pub kind: u32,
+    /// Replicas of epoch 0, from the first reassignment until one has settled; feature level 2.
+    #[prost(message, repeated, tag = "8")]
+    pub founders: Vec<ReplicaRecord>,
 }
 
 impl Assignment {
@@ -175,6 +181,11 @@ impl Assignment {
     /// The replica that is assigned to a broker.
     pub fn replica_on(&self, broker: BrokerId) -> Option<ReplicaRecord> {
         self.replicas.iter().find(|r| r.broker == broker.0).copied()
+    }
+
+    /// The replicas with which the group begins, as long as it may never have had a leader.
+    pub(crate) fn initial_replicas(&self) -> &[ReplicaRecord] {
+        if self.epoch == 0 { &self.replicas } else { &self.founders }
     }
 
     /// Returns true if the group has the assigned membership.

@@ -1,14 +1,16 @@
 //! Commands about topics and the replicas of their partitions.
 
 use super::command::{
-    Answer, ApplyTopic, Delete, MetadataError, Reassign, Settled, check_not_internal, check_owner,
-    not_found,
+    Answer, ApplyTopic, Delete, MetadataError, Placement, Reassign, Settled, check_not_internal,
+    check_owner, not_found,
 };
 use super::names;
 use super::state::{
     Assignment, MetadataState, Phase, ReplicaRecord, Start, Subscription, SubscriptionSpec, Topic,
     TopicSpec,
 };
+use crate::features::LEVEL_ASSIGNMENTS;
+use crate::machine::MachineKind;
 use std::collections::BTreeMap;
 
 impl MetadataState {
@@ -55,19 +57,7 @@ impl MetadataState {
             topic.id = self.take_id();
         }
         for placement in &change.placements {
-            let group = self.take_id();
-            let replica = |state: &mut Self, broker| ReplicaRecord {
-                id: state.take_id(),
-                broker,
-                learner: false,
-            };
-            let replicas = placement.brokers.iter().map(|b| replica(self, *b)).collect();
-            let partition = topic.groups.len() as u32;
-            self.groups.insert(
-                group,
-                Assignment { topic: topic.id, partition, replicas, ..Default::default() },
-            );
-            topic.groups.push(group);
+            self.add_partition(&mut topic, placement);
         }
         topic.spec = change.spec.clone();
         topic.generation = change.generation;
@@ -81,6 +71,20 @@ impl MetadataState {
         }
         self.topics.insert(change.name.clone(), topic);
         Ok(Answer::Done)
+    }
+
+    fn add_partition(&mut self, topic: &mut Topic, placement: &Placement) {
+        let group = self.take_id();
+        let replica = |&broker| ReplicaRecord { id: self.take_id(), broker, learner: false };
+        let replicas = placement.brokers.iter().map(replica).collect();
+        let partition = topic.groups.len() as u32;
+        let mut assignment =
+            Assignment { topic: topic.id, partition, replicas, ..Default::default() };
+        if self.feature_level() >= LEVEL_ASSIGNMENTS {
+            assignment.kind = MachineKind::Partition.stored();
+        }
+        self.groups.insert(group, assignment);
+        topic.groups.push(group);
     }
 
     /// Gives the topic for scheduled messages the replicas and the durability of its topic.
@@ -159,6 +163,9 @@ impl MetadataState {
         }
         let gone = assignment.replicas.iter().filter(|r| replicas.iter().all(|n| n.id != r.id));
         assignment.leaving.extend(gone.copied());
+        if assignment.epoch == 0 && self.feature_level() >= LEVEL_ASSIGNMENTS {
+            assignment.founders.clone_from(&assignment.replicas);
+        }
         assignment.replicas = replicas;
         assignment.epoch += 1;
         self.groups.insert(change.group, assignment);
@@ -172,6 +179,7 @@ impl MetadataState {
         }
         assignment.settled_epoch = change.epoch;
         assignment.leaving.clear();
+        assignment.founders.clear();
         Ok(Answer::Done)
     }
 }

@@ -7,6 +7,7 @@ pub mod producer;
 use crate::batch::BatchHeader;
 use crate::entry::{Control, Cut, EntryContext, EntryKind, entry_bytes};
 use crate::features::{FeatureLevel, UnknownRecord};
+use crate::machine::StateMachine;
 use crate::machine::partition::cursor::{CursorRecord, Cursors};
 use crate::machine::partition::producer::{ProducerRecord, ProducerTable};
 use bytes::Bytes;
@@ -40,13 +41,10 @@ struct Encoded {
     level: u32,
 }
 
-impl PartitionState {
-    /// Applies one committed entry. Entries without payload change nothing.
-    ///
-    /// # Errors
-    /// [`UnknownRecord`] if a broker that supports levels up to `supported` cannot apply the entry;
-    /// the state is then unchanged.
-    pub fn apply(&mut self, entry: &Entry, supported: FeatureLevel) -> Result<(), UnknownRecord> {
+impl StateMachine for PartitionState {
+    type Answer = ();
+
+    fn apply(&mut self, entry: &Entry, supported: FeatureLevel) -> Result<(), UnknownRecord> {
         let Some(context) = EntryContext::decode(&entry.context)? else { return Ok(()) };
         match context.kind {
             EntryKind::Batch => self.record_batch(&context, &entry.data),
@@ -61,6 +59,29 @@ impl PartitionState {
         Ok(())
     }
 
+    fn level(&self) -> FeatureLevel {
+        FeatureLevel::new(self.level)
+    }
+
+    fn encode(&self) -> Bytes {
+        let (producers, cursors) = (self.producers.to_records(), self.cursors.to_records());
+        let encoded = Encoded { producers, cursors, cut: Some(self.cut), level: self.level };
+        encoded.encode_to_vec().into()
+    }
+
+    fn decode(state: &Bytes, next_offset: u64) -> Result<Self, prost::DecodeError> {
+        let encoded = Encoded::decode(state.clone())?;
+        Ok(Self {
+            next_offset,
+            producers: ProducerTable::from_records(&encoded.producers),
+            cursors: Cursors::from_records(&encoded.cursors),
+            cut: encoded.cut.unwrap_or_default(),
+            level: encoded.level,
+        })
+    }
+}
+
+impl PartitionState {
     /// Moves the start of the log. It never moves back, nor past the end that the log had when the
     /// record was written.
     fn move_start(&mut self, cut: &Cut, at: u64) {
@@ -75,25 +96,6 @@ impl PartitionState {
         {
             self.producers.record(&stamp, count, context.base_offset);
         }
-    }
-
-    /// Encodes the state for a checkpoint, which contains the next offset separately.
-    pub fn encode(&self) -> Bytes {
-        let (producers, cursors) = (self.producers.to_records(), self.cursors.to_records());
-        let encoded = Encoded { producers, cursors, cut: Some(self.cut), level: self.level };
-        encoded.encode_to_vec().into()
-    }
-
-    /// Decodes the state of a checkpoint.
-    pub fn decode(state: &Bytes, next_offset: u64) -> Result<Self, prost::DecodeError> {
-        let encoded = Encoded::decode(state.clone())?;
-        Ok(Self {
-            next_offset,
-            producers: ProducerTable::from_records(&encoded.producers),
-            cursors: Cursors::from_records(&encoded.cursors),
-            cut: encoded.cut.unwrap_or_default(),
-            level: encoded.level,
-        })
     }
 }
 

@@ -1,0 +1,148 @@
+//! Leadership of a partition. Its leader assigns offsets, recognizes repeated batches of idempotent
+//! producers, and proposes changes of cursors and of the start of the log.
+
+use crate::batch::BatchHeader;
+use crate::effects::Refusal;
+use crate::entry::{Control, Cut, EntryContext, EntryKind};
+use crate::features::Unsupported;
+use crate::ids::Ticket;
+use crate::machine::StateMachine as _;
+use crate::machine::partition::PartitionState;
+use crate::machine::partition::producer::{ProducerTable, Verdict};
+use crate::replica::Replica;
+use crate::replica::leader::Waiter;
+use bytes::Bytes;
+use raft::eraftpb::Entry;
+use std::collections::VecDeque;
+
+/// The end of a partition's log as its leader sees it, including entries that are not committed.
+pub(super) struct PartitionLeader {
+    pub(super) next_offset: u64,
+    producers: ProducerTable,
+    /// Index up to which the newest proposed cut removes entries.
+    cut: u64,
+    /// Last index at which a change of a cursor may have been proposed. The cursors are complete
+    /// once it is applied.
+    cursors_from: u64,
+    /// End offset and index of each batch that is proposed and not applied yet.
+    in_flight: VecDeque<(u64, u64)>,
+}
+
+impl PartitionLeader {
+    /// Forgets batches up to and including index `applied`.
+    pub(super) fn remove_applied(&mut self, applied: u64) {
+        while self.in_flight.front().is_some_and(|(_, index)| *index <= applied) {
+            self.in_flight.pop_front();
+        }
+    }
+}
+
+impl Replica {
+    /// Proposes a batch whose header was validated. The reply follows once the batch is committed
+    /// and applied, or once leadership is lost. `space_refusal` is the reason why the disks accept
+    /// no new batch; a batch that is already in the log is acknowledged nevertheless.
+    pub fn publish(
+        &mut self,
+        ticket: Ticket,
+        data: Bytes,
+        header: &BatchHeader,
+        now_ms: u64,
+        space_refusal: Option<Refusal>,
+    ) -> Result<(), Refusal> {
+        let lead = self.current_lead().ok_or(Refusal::NotLeader)?;
+        let partition = lead.partition.as_ref().ok_or(Refusal::UnknownGroup)?;
+        if let Some(stamp) = &header.producer
+            && let Verdict::Duplicate { base_offset } =
+                partition.producers.check(stamp, header.count).map_err(Refusal::Sequence)?
+        {
+            self.answer_duplicate(ticket, base_offset, base_offset + u64::from(header.count));
+            return Ok(());
+        }
+        // Only now, because a refusal states that the batch is not in the log.
+        if let Some(refusal) = space_refusal {
+            return Err(refusal);
+        }
+        let context = lead.context(EntryKind::Batch, header.count, now_ms);
+        let EntryContext { base_offset, append_time_ms, .. } = context;
+        let index = self.propose(&context, data)?;
+        let lead = self.partition_lead_mut().expect("still leader");
+        lead.next_offset = context.end_offset();
+        lead.in_flight.push_back((context.end_offset(), index));
+        if let Some(stamp) = &header.producer {
+            lead.producers.record(stamp, header.count, base_offset);
+        }
+        self.waiters.add(index, Waiter::Publish { ticket, base_offset, append_time_ms });
+        Ok(())
+    }
+
+    fn answer_duplicate(&mut self, ticket: Ticket, base_offset: u64, end_offset: u64) {
+        let lead = self.partition_lead().expect("only a leader finds duplicates");
+        // A batch that is still in flight is acknowledged with its commit; any other is applied.
+        let at = lead.in_flight.partition_point(|(end, _)| *end < end_offset);
+        let pending =
+            (end_offset > self.machine().next_offset()).then(|| lead.in_flight.get(at)).flatten();
+        let index = pending.map_or(0, |(_, index)| *index);
+        let append_time_ms = self.applied.log_totals.append_time_ms;
+        self.waiters.add(index, Waiter::Publish { ticket, base_offset, append_time_ms });
+    }
+
+    /// Proposes to cut the log, unless a cut at that place or a later one was already proposed.
+    pub(crate) fn propose_cut(&mut self, cut: Cut, now_ms: u64) {
+        if self.partition_lead().is_none_or(|l| l.cut >= cut.index) {
+            return;
+        }
+        let control = Control { cut: Some(cut), ..Default::default() };
+        if self.control(Ticket::NO_REPLY, &control, now_ms).is_ok()
+            && let Some(lead) = self.partition_lead_mut()
+        {
+            lead.cut = cut.index;
+        }
+    }
+
+    /// Returns true if the applied cursors include every change that this leader or an earlier one
+    /// has proposed.
+    pub(crate) fn knows_cursors(&self) -> bool {
+        self.is_leader()
+            && self.partition_lead().is_some_and(|l| l.cursors_from <= self.applied.index)
+    }
+
+    /// Records that the last entry of the log changes cursors.
+    pub(crate) fn proposed_cursors(&mut self) {
+        let last = self.last_index();
+        if let Some(lead) = self.partition_lead_mut() {
+            lead.cursors_from = last;
+        }
+    }
+
+    /// Builds the state of a new leader from the applied state and the `pending` entries after it.
+    /// Returns `None` if the group is not a partition.
+    pub(super) fn build_partition_leader(
+        &self,
+        pending: &[Entry],
+    ) -> Result<Option<PartitionLeader>, Unsupported> {
+        let Some(applied) = self.machine().partition() else { return Ok(None) };
+        let (producers, next_offset) = (applied.producers.clone(), applied.next_offset);
+        let mut end = PartitionState { producers, next_offset, ..Default::default() };
+        let mut in_flight = VecDeque::new();
+        for entry in pending {
+            end.apply(entry, self.limits.feature_level_max)
+                .map_err(|reason| self.unsupported(entry.index, reason))?;
+            in_flight.push_back((end.next_offset, entry.index));
+        }
+        Ok(Some(PartitionLeader {
+            next_offset: self.log().tail().end_offset(),
+            producers: end.producers,
+            cut: 0,
+            cursors_from: self.last_index(),
+            in_flight,
+        }))
+    }
+
+    fn partition_lead(&self) -> Option<&PartitionLeader> {
+        self.lead.as_ref()?.partition.as_ref()
+    }
+
+    pub(super) fn partition_lead_mut(&mut self) -> Option<&mut PartitionLeader> {
+        self.lead.as_mut()?.partition.as_mut()
+    }
+}

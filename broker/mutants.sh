@@ -112,6 +112,8 @@ mutate "heartbeats wait for the disk" $core/replica/mod.rs 'message.term <= self
 mutate "replicas that are far behind share what the disks leave" $core/node/catch_up.rs 'f.group == first.group || !self.lags(f.group),' 'f.group == first.group || true,'
 mutate "the first replicas of a group are forgotten at its reassignment" $core/machine/metadata/topics.rs 'assignment.founders.clone_from(&assignment.replicas);' ''
 mutate "producer ids missing from a checkpoint of the metadata" $core/machine/metadata/encoding.rs 'next_producer_id: stored.next_producer_id,' 'next_producer_id: 1,'
+mutate "outdated metadata deletes the position of a new subscription" $core/node/maintenance.rs '.filter(|id| *id <= meta.last_id)' ''
+mutate "a former retention is applied while the metadata is rebuilt" $core/node/maintenance.rs 'held.0 > self.meta.last_id' 'held.0 == 0'
 dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
 mutate "a negative acknowledgement does not end the lease" $dispatcher/acks.rs 'self.delivery.give_back(nacks, now_ms);' 'drop(nacks);'

@@ -1872,3 +1872,60 @@ fn a_partition_that_was_reassigned_before_its_broker_knew_it_gets_a_leader() {
         assert!(later.group(group).unwrap().conf().voters.is_empty(), "it waits for the leader");
     }
 }
+
+/// An earlier leader may have known a subscription that this one does not know yet.
+#[test]
+fn a_leader_with_outdated_metadata_keeps_the_positions_of_newer_subscriptions() {
+    let (mut node, store, group) = alone(false);
+    let (deleted, newer) = (node.meta().last_id, node.meta().last_id + 1);
+    let update = |subscription| CursorUpdate { subscription, seek: Some(0), ..Default::default() };
+    let cursors = vec![update(deleted), update(newer)];
+    node.control(Ticket(1), group, &Control { cursors, ..Default::default() });
+    pass_time(&mut node, &store, 50, 2_000);
+    let cursors = &node.group(group).unwrap().machine().partition().unwrap().cursors;
+    assert_eq!(cursors.iter().map(|(id, _)| id).collect::<Vec<_>>(), [newer]);
+}
+
+/// The leader of the metadata sends its oldest checkpoint to the successor of a damaged replica.
+fn rebuild_metadata_from(node: &mut Node, store: &MemStore, old: &MetadataState, replica: u64) {
+    let state = old.encode_to_vec().into();
+    let (voters, learners) = (vec![2, 3], vec![replica]);
+    let checkpoint =
+        Checkpoint { index: 5, term: 2, voters, learners, state, ..Default::default() };
+    let mut message = Message { from: 2, to: replica, term: 2, ..Default::default() };
+    message.set_msg_type(MessageType::MsgSnapshot);
+    message.set_snapshot(to_snapshot(&checkpoint));
+    node.peer(BrokerId(2), PeerMessage::Raft(Envelope { group: METADATA_GROUP, message }));
+    settle(node, store);
+    assert_eq!(node.group(METADATA_GROUP).unwrap().applied(), 5);
+}
+
+#[test]
+fn a_former_retention_removes_nothing_while_the_replica_of_the_metadata_is_rebuilt() {
+    let old = formed(1, TopicSpec { retention_bytes: 1, ..Default::default() });
+    let mut meta = old.clone();
+    let spec = TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+    let topic = ApplyTopic { name: "default/t".into(), spec, ..Default::default() };
+    meta.apply(&CommandKind::ApplyTopic(topic).into()).unwrap();
+    for restarts in [false, true] {
+        let (mut node, store, group) =
+            start(1, &meta, Limits { checkpoint_bytes: 1, ..Default::default() });
+        for ticket in 1..10 {
+            publish(&mut node, ticket, group, 1, b"value");
+            settle(&mut node, &store);
+        }
+        // A heartbeat that names entries which the replica lacks proves its damage.
+        let mut message = Message { from: 2, to: 1, term: 9, commit: 99, ..Default::default() };
+        message.set_msg_type(MessageType::MsgHeartbeat);
+        node.peer(BrokerId(2), PeerMessage::Raft(Envelope { group: METADATA_GROUP, message }));
+        rebuild_metadata_from(&mut node, &store, &old, meta.last_id + 1);
+        assert_eq!(node.meta().version, meta.version, "a running broker keeps the newer metadata");
+        if restarts {
+            node = open_again(1, &store);
+        }
+        pass_time(&mut node, &store, 50, 12_000);
+        let replica = node.group(group).unwrap();
+        assert!(replica.serves());
+        assert_eq!(replica.log().tail().start_offset(), 0, "restarts: {restarts}");
+    }
+}

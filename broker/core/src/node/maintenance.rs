@@ -289,7 +289,8 @@ impl Node {
         let new = meta.subscriptions_of(topic).filter(|s| state.cursors.get(s.0).is_none());
         let mut cursors: Vec<CursorUpdate> =
             new.filter_map(|s| meta.subscription_by_id(s)).map(begin).collect();
-        let ids = state.cursors.iter().map(|(subscription, _)| subscription);
+        // An earlier leader may have known subscriptions that the metadata here lacks yet.
+        let ids = state.cursors.iter().map(|(id, _)| id).filter(|id| *id <= meta.last_id);
         let deleted = ids.filter(|id| meta.subscription_by_id(SubscriptionId(*id)).is_none());
         cursors.extend(deleted.map(|subscription| CursorUpdate {
             subscription,
@@ -347,6 +348,10 @@ impl Node {
     /// Proposes a cut of a partition's log, if this broker leads the partition. Records expire only
     /// while a majority of the cluster's clocks confirms the one here.
     fn decide_cut(&mut self, id: RaftGroupId, topic: &Topic, redrives: &BTreeSet<u64>) {
+        // A replica of the metadata that is being rebuilt passes through former retention settings.
+        if self.held_replica(METADATA_GROUP).is_some_and(|held| held.0 > self.meta.last_id) {
+            return;
+        }
         let stamp_ms = self.clocks.stamp_ms(self.now.log_ms);
         let now_ms = self.clocks.confirmed_ms(self.now.log_ms);
         let decides = |g: &&mut Replica| g.serves() && g.knows_cursors();

@@ -139,6 +139,11 @@ impl Node {
 
     /// Applies new metadata: creates, replaces and removes replicas.
     pub(super) fn set_meta(&mut self, meta: Arc<MetadataState>) {
+        if meta.version < self.meta.version {
+            // A replica that is being rebuilt begins with an old checkpoint.
+            self.out.meta = Some(self.meta.state().clone());
+            return;
+        }
         let after = Arc::new(self.meta.after(meta.clone()));
         let before = std::mem::replace(&mut self.meta, after);
         self.guard.forget_removed(&meta, &mut self.out);

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use weir_bench::publish;
 use weir_core::machine::metadata::command::{
-    ApplyTopic, CommandKind, Placement, Reassign, SetIncarnation, Settled,
+    ApplySubscription, ApplyTopic, CommandKind, Delete, Placement, Reassign, SetIncarnation,
+    Settled,
 };
 use weir_core::machine::metadata::index::Metadata;
-use weir_core::machine::metadata::state::{Broker, MetadataState, TopicSpec};
+use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
 
 /// Allocations of one step, once all buffers have reached their final size.
 fn of(step: &mut dyn FnMut()) -> u64 {
@@ -28,18 +29,22 @@ fn a_thousand_records_cost_a_broker_no_more_allocations_than_ten() {
     }
 }
 
+fn topic(number: usize) -> CommandKind {
+    let change = ApplyTopic {
+        name: format!("default/t-{number}"),
+        spec: TopicSpec { partitions: 10, replicas: 1, ..Default::default() },
+        placements: vec![Placement { brokers: vec![1] }; 10],
+        ..Default::default()
+    };
+    CommandKind::ApplyTopic(change)
+}
+
 /// Metadata of topics with ten partitions each, as brokers share it among their threads.
 fn metadata(topics: usize) -> Metadata {
     let broker = |id| Broker { id, name: format!("b-{id}"), ..Default::default() };
     let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
-    for topic in 0..topics {
-        let change = ApplyTopic {
-            name: format!("default/t-{topic}"),
-            spec: TopicSpec { partitions: 10, replicas: 1, ..Default::default() },
-            placements: vec![Placement { brokers: vec![1] }; 10],
-            ..Default::default()
-        };
-        state.apply(&CommandKind::ApplyTopic(change).into()).unwrap();
+    for number in 0..topics {
+        state.apply(&topic(number).into()).unwrap();
     }
     state.into()
 }
@@ -50,7 +55,13 @@ fn a_metadata_command_costs_no_more_allocations_with_ten_thousand_partitions() {
         let metadata = metadata(topics);
         let group = *metadata.groups.keys().nth(metadata.groups.len() / 2).unwrap();
         let move_it = Reassign { group, brokers: vec![2], ..Default::default() };
+        let name = "default/t-5".to_owned();
+        let spec = SubscriptionSpec { topic: name.clone(), ..Default::default() };
+        let subscription = ApplySubscription { name: name.clone(), spec, ..Default::default() };
         let commands = [
+            topic(topics),
+            CommandKind::ApplySubscription(subscription),
+            CommandKind::DeleteTopic(Delete { name, ..Default::default() }),
             CommandKind::AllocateProducers(1),
             CommandKind::SetIncarnation(SetIncarnation { broker: 1, incarnation: 5 }),
             CommandKind::Reassign(move_it),
@@ -67,9 +78,10 @@ fn a_metadata_command_costs_no_more_allocations_with_ten_thousand_partitions() {
         })
     };
     let (few, many) = (of(10), of(1_000));
-    println!("allocations of four commands: {few:?} with 100 partitions, {many:?} with 10,000");
+    println!("allocations of commands: {few:?} with 100 partitions, {many:?} with 10,000");
+    // Larger maps are deeper, and a change copies one node of each level.
     assert!(
-        few.iter().zip(many).all(|(few, many)| many <= few + 50),
+        few.iter().zip(many).all(|(few, many)| many <= few + 150),
         "{many:?} instead of {few:?}"
     );
 }

@@ -148,9 +148,12 @@ impl Node {
         let before = std::mem::replace(&mut self.meta, after);
         self.guard.forget_removed(&meta, &mut self.out);
         self.out.meta = Some(meta.clone());
-        self.recheck_all = true;
         self.controller.forget_recorded(&meta);
         let changed = meta.changed_groups(&before);
+        // Most commands only allocate producer ids, which concerns no leader.
+        self.recheck_all |= !changed.is_empty()
+            || meta.last_id != before.last_id
+            || !meta.subscriptions.ptr_eq(&before.subscriptions);
         for id in &changed {
             if let Some(assignment) = meta.assignment(*id) {
                 // An initial replica is needed even if it is leaving: the group may wait for it.

@@ -6,8 +6,8 @@
 use super::state::{MetadataState, Subscription, SubscriptionSpec, Topic};
 use crate::ids::{RaftGroupId, SubscriptionId, TopicId};
 use crate::pattern;
+use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use std::collections::{BTreeMap, HashMap};
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -15,95 +15,157 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub struct Metadata {
     state: Arc<MetadataState>,
-    index: Arc<Index>,
+    index: Index,
 }
 
 /// A topic in the index. Its id is never used for another name.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 struct Indexed {
     name: String,
-    /// Ids of the subscriptions that read it, in the order of their names.
-    readers: Vec<u64>,
+    /// Ids of the subscriptions that read it.
+    readers: Ids,
 }
 
-#[derive(Debug, Default, PartialEq)]
-struct Index {
-    topics: HashMap<u64, Indexed>,
-    /// Names of the subscriptions, by id.
-    subscriptions: HashMap<u64, String>,
-    /// Ids of the matching topics in ascending order, by pattern.
-    matched: BTreeMap<String, Vec<u64>>,
+/// A pattern of topics in the index.
+#[derive(Clone, Debug, PartialEq)]
+struct Matched {
+    /// Ids of the subscriptions with this pattern; never empty.
+    readers: Ids,
+    /// Ids of the topics that match it.
+    topics: Ids,
 }
 
-impl Index {
-    /// Returns the index of `state`, which follows the state of this index.
-    fn after(
-        &self,
-        state: &MetadataState,
-        mut reads: impl FnMut(&SubscriptionSpec, &Topic) -> bool,
-    ) -> Self {
-        let indexed = |t: &Topic| (t.id, Indexed { name: t.name.clone(), readers: Vec::new() });
-        let mut topics: HashMap<u64, Indexed> = state.topics.values().map(indexed).collect();
-        let all: Vec<&Topic> = state.topics.values().collect();
-        let new: Vec<&Topic> =
-            all.iter().filter(|t| !self.topics.contains_key(&t.id)).copied().collect();
-        let mut matched: BTreeMap<String, Vec<u64>> = BTreeMap::new();
-        for s in state.subscriptions.values() {
-            if s.topic_id != 0 {
-                topics.entry(s.topic_id).and_modify(|t| t.readers.push(s.id));
-                continue;
-            }
-            if !matched.contains_key(&s.spec.topic) {
-                let known = self.matched.get(&s.spec.topic);
-                let unmatched = if known.is_some() { &new } else { &all };
-                let kept =
-                    known.into_iter().flatten().copied().filter(|id| topics.contains_key(id));
-                let found = unmatched.iter().filter(|t| reads(&s.spec, t)).map(|t| t.id);
-                let mut ids: Vec<u64> = kept.chain(found).collect();
-                ids.sort_unstable();
-                matched.insert(s.spec.topic.clone(), ids);
-            }
-            for id in &matched[&s.spec.topic] {
-                topics.entry(*id).and_modify(|t| t.readers.push(s.id));
-            }
+/// Ids in ascending order.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Ids(Vec<u64>);
+
+impl Ids {
+    /// Adds or removes an id.
+    fn set(&mut self, id: u64, is_present: bool) {
+        match self.0.binary_search(&id) {
+            Err(at) if is_present => self.0.insert(at, id),
+            Ok(at) if !is_present => _ = self.0.remove(at),
+            _ => {}
         }
-        let subscriptions = state.subscriptions.values().map(|s| (s.id, s.name.clone())).collect();
-        Self { topics, subscriptions, matched }
     }
 }
 
-/// Returns true if two states have the same index. Most changes do not concern it.
-fn same_index(a: &MetadataState, b: &MetadataState) -> bool {
-    let topics = a.topics.diff(&b.topics).all(|change| match change {
-        DiffItem::Update { old: (_, old), new: (_, new) } => old.id == new.id,
-        _ => false,
-    });
-    let indexed = |s: &Subscription| (s.id, s.topic_id);
-    topics
-        && a.subscriptions.diff(&b.subscriptions).all(|change| match change {
-            DiffItem::Update { old: (_, old), new: (_, new) } => {
-                indexed(old) == indexed(new) && old.spec.topic == new.spec.topic
+/// Returns true if a pattern matches a topic. Tests count the calls.
+type Matches<'a> = &'a mut dyn FnMut(&str, &Topic) -> bool;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Index {
+    topics: OrdMap<u64, Arc<Indexed>>,
+    /// Names of the subscriptions, by id.
+    subscriptions: OrdMap<u64, Arc<str>>,
+    patterns: OrdMap<Arc<str>, Arc<Matched>>,
+}
+
+impl Index {
+    /// Changes the index of `old` to that of `new`. It visits only what differs between the two.
+    fn update(&mut self, old: &MetadataState, new: &MetadataState, matches: Matches<'_>) {
+        let (deleted, created) = replaced(&old.topics, &new.topics, |t| t.id);
+        let (left, joined) =
+            replaced(&old.subscriptions, &new.subscriptions, |s| (s.id, s.topic_id, &s.spec.topic));
+        left.into_iter().for_each(|s| self.set_subscription(s, false));
+        for topic in deleted {
+            self.set_matches(topic.id, false, |_, matched| {
+                matched.topics.0.binary_search(&topic.id).is_ok()
+            });
+            self.topics.remove(&topic.id);
+        }
+        for topic in created {
+            let readers = self.set_matches(topic.id, true, |pattern, _| matches(pattern, topic));
+            self.topics.insert(topic.id, Indexed { name: topic.name.clone(), readers }.into());
+        }
+        for subscription in joined {
+            let pattern = subscription.spec.topic.as_str();
+            if subscription.topic_id == 0 && !self.patterns.contains_key(pattern) {
+                let mut topics = Ids::default();
+                new.topics
+                    .values()
+                    .filter(|t| matches(pattern, t))
+                    .for_each(|t| topics.set(t.id, true));
+                self.patterns
+                    .insert(pattern.into(), Matched { readers: Ids::default(), topics }.into());
             }
-            _ => false,
-        })
+            self.set_subscription(subscription, true);
+        }
+    }
+
+    /// Adds a topic to the selected patterns, or removes it. Returns their subscriptions.
+    fn set_matches(
+        &mut self,
+        topic: u64,
+        is_present: bool,
+        mut selects: impl FnMut(&str, &Matched) -> bool,
+    ) -> Ids {
+        let selected = self.patterns.iter().filter(|(pattern, matched)| selects(pattern, matched));
+        let selected: Vec<Arc<str>> = selected.map(|(pattern, _)| pattern.clone()).collect();
+        let mut readers = Ids::default();
+        for pattern in selected {
+            let matched = Arc::make_mut(&mut self.patterns[&pattern]);
+            matched.topics.set(topic, is_present);
+            matched.readers.0.iter().for_each(|id| readers.set(*id, true));
+        }
+        readers
+    }
+
+    /// Adds or removes a subscription whose topic or pattern is in the index.
+    fn set_subscription(&mut self, subscription: &Subscription, is_present: bool) {
+        let (id, pattern) = (subscription.id, subscription.spec.topic.as_str());
+        let mut topics = vec![subscription.topic_id];
+        if let Some(matched) = self.patterns.get_mut(pattern).map(Arc::make_mut) {
+            matched.readers.set(id, is_present);
+            topics.clone_from(&matched.topics.0);
+            if matched.readers.0.is_empty() {
+                self.patterns.remove(pattern);
+            }
+        }
+        for topic in topics {
+            if let Some(topic) = self.topics.get_mut(&topic) {
+                Arc::make_mut(topic).readers.set(id, is_present);
+            }
+        }
+        if is_present {
+            self.subscriptions.insert(id, subscription.name.as_str().into());
+        } else {
+            self.subscriptions.remove(&id);
+        }
+    }
+}
+
+/// The values that only `old` has, and those that only `new` has. Values with the same name and the
+/// same `identity` count as one.
+fn replaced<'a, V: PartialEq, I: PartialEq>(
+    old: &'a OrdMap<String, V>,
+    new: &'a OrdMap<String, V>,
+    identity: impl Fn(&'a V) -> I,
+) -> (Vec<&'a V>, Vec<&'a V>) {
+    let (mut removed, mut added) = (Vec::new(), Vec::new());
+    for change in old.diff(new) {
+        match change {
+            DiffItem::Add(_, value) => added.push(value),
+            DiffItem::Remove(_, value) => removed.push(value),
+            DiffItem::Update { old: (_, old), new: (_, new) } if identity(old) != identity(new) => {
+                removed.push(old);
+                added.push(new);
+            }
+            DiffItem::Update { .. } => {}
+        }
+    }
+    (removed, added)
 }
 
 impl Metadata {
     /// Adds the index to a later state. Known patterns and topics are not matched again.
     pub fn after(&self, state: Arc<MetadataState>) -> Self {
-        self.after_with(state, SubscriptionSpec::reads)
+        self.after_with(state, &mut |pattern, topic| topic.matches(pattern))
     }
 
-    fn after_with(
-        &self,
-        state: Arc<MetadataState>,
-        reads: impl FnMut(&SubscriptionSpec, &Topic) -> bool,
-    ) -> Self {
-        let index = if same_index(&self.state, &state) {
-            self.index.clone()
-        } else {
-            self.index.after(&state, reads).into()
-        };
+    fn after_with(&self, state: Arc<MetadataState>, matches: Matches<'_>) -> Self {
+        let mut index = self.index.clone();
+        index.update(&self.state, &state, matches);
         Self { state, index }
     }
 
@@ -112,13 +174,13 @@ impl Metadata {
         &self.state
     }
 
-    /// Subscriptions that read a topic, including snapshots, in the order of their names.
+    /// Subscriptions that read a topic, including snapshots, in the order of their creation.
     pub fn subscriptions_of(&self, topic: TopicId) -> impl Iterator<Item = SubscriptionId> {
         self.index
             .topics
             .get(&topic.0)
             .into_iter()
-            .flat_map(|t| &t.readers)
+            .flat_map(|t| &t.readers.0)
             .map(|id| SubscriptionId(*id))
     }
 
@@ -129,7 +191,7 @@ impl Metadata {
     ) -> impl Iterator<Item = &'a Topic> + use<'a> {
         let (one, matched) = match pattern::is_pattern(&spec.topic) {
             false => (self.topics.get(&spec.topic), None),
-            true => (None, self.index.matched.get(&spec.topic)),
+            true => (None, self.index.patterns.get(spec.topic.as_str()).map(|m| &m.topics.0)),
         };
         one.into_iter()
             .chain(matched.into_iter().flatten().filter_map(|id| self.topic(TopicId(*id))))
@@ -147,7 +209,7 @@ impl Metadata {
 
     /// A subscription by id.
     pub fn subscription_by_id(&self, id: SubscriptionId) -> Option<&Subscription> {
-        self.subscriptions.get(self.index.subscriptions.get(&id.0)?)
+        self.subscriptions.get(&**self.index.subscriptions.get(&id.0)?)
     }
 }
 
@@ -218,9 +280,9 @@ mod tests {
     ) -> Metadata {
         let mut state = MetadataState::clone(metadata);
         let _ = state.apply(&kind.into()); // refused or not
-        metadata.after_with(state.into(), |spec, topic| {
-            matches.push((spec.topic.clone(), topic.name.clone()));
-            spec.reads(topic)
+        metadata.after_with(state.into(), &mut |pattern, topic| {
+            matches.push((pattern.to_owned(), topic.name.clone()));
+            topic.matches(pattern)
         })
     }
 
@@ -247,6 +309,7 @@ mod tests {
             };
             let wanted =
                 metadata.subscriptions.values().filter(reads).map(|s| SubscriptionId(s.id));
+            let wanted: std::collections::BTreeSet<_> = wanted.collect();
             assert!(metadata.subscriptions_of(TopicId(topic.id)).eq(wanted), "{}", topic.name);
             assert!(topic.groups.iter().all(|g| metadata.topic_of(RaftGroupId(*g)) == Some(topic)));
         }
@@ -276,6 +339,7 @@ mod tests {
             steps in prop::collection::vec(kinds(), 1..40)
         ) {
             let mut metadata = Metadata::from(formed());
+            let mut earlier = Vec::new();
             for (kind, name, read) in steps {
                 let kind = match kind {
                     0 | 1 => topic(name),
@@ -293,6 +357,11 @@ mod tests {
                 assert_is_plain(&metadata);
                 let anew = Metadata::from(MetadataState::clone(&metadata));
                 assert_eq!(metadata.index, anew.index);
+                // A broker may apply many commands at once.
+                earlier.push(anew);
+                for other in &earlier {
+                    assert_eq!(other.after(metadata.state.clone()).index, metadata.index);
+                }
             }
         }
     }

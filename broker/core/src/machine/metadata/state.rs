@@ -119,6 +119,13 @@ pub struct Topic {
     pub generation: u64,
 }
 
+impl Topic {
+    /// Returns true if a pattern of topics selects this one. Internal topics match no pattern.
+    pub(crate) fn matches(&self, pattern: &str) -> bool {
+        !names::is_internal(&self.name) && pattern::matches_topic(pattern, &self.name)
+    }
+}
+
 /// A replica that is assigned to a group.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ReplicaRecord {
@@ -299,7 +306,7 @@ impl SubscriptionSpec {
         if !pattern::is_pattern(&self.topic) {
             return self.topic == topic.name;
         }
-        !names::is_internal(&topic.name) && pattern::matches_topic(&self.topic, &topic.name)
+        topic.matches(&self.topic)
     }
 }
 

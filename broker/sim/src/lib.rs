@@ -161,6 +161,11 @@ fn first_state(
     meta
 }
 
+/// Limits that a few seconds of simulated traffic reach.
+fn small_limits() -> Limits {
+    Limits { checkpoint_bytes: 4_000, tail_bytes_max: 8_000, idle_ticks: 6, ..Default::default() }
+}
+
 impl World {
     /// Creates a cluster of `brokers` with one topic of `replicas` replicas.
     pub fn new(seed: u64, brokers: u64, replicas: u32) -> Self {
@@ -170,15 +175,14 @@ impl World {
     /// Creates such a cluster from brokers of the version with this feature level. If that is not
     /// the newest one, random faults include upgrades and downgrades.
     pub fn at_level(seed: u64, brokers: u64, replicas: u32, level: FeatureLevel) -> Self {
-        let limits = Limits {
-            checkpoint_bytes: 4_000,
-            // In a third of the schedules, the log of the metadata is truncated all the time.
-            checkpoint_entries: if seed.is_multiple_of(3) { 2 } else { 10_000 },
-            tail_bytes_max: 8_000,
-            idle_ticks: 6,
-            ..Default::default()
-        };
-        Self::of(seed, first_state(brokers, replicas, TopicSpec::default(), level), limits)
+        Self::of(seed, first_state(brokers, replicas, TopicSpec::default(), level), small_limits())
+    }
+
+    /// Creates such a cluster whose logs are so short that returning replicas need checkpoints.
+    pub fn with_short_logs(seed: u64, brokers: u64, replicas: u32, level: FeatureLevel) -> Self {
+        let topic = TopicSpec { retention_bytes: 4_000, ..Default::default() };
+        let limits = Limits { checkpoint_entries: 2, ..small_limits() };
+        Self::of(seed, first_state(brokers, replicas, topic, level), limits)
     }
 
     /// Creates a cluster with the given topic, replicated to all brokers, and the given limits.

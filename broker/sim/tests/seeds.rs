@@ -12,7 +12,8 @@ fn run(seed: u64) -> World {
     // every fourth: three brokers that stay, so that a majority is two
     let (brokers, faults) = if seed % 4 == 3 { (3, Faults::Crashes) } else { (5, Faults::All) };
     let level = if seed % 4 == 2 { LEVEL_BASE } else { LEVEL_MAX };
-    let mut world = World::at_level(seed, brokers, 3, level);
+    let create = if seed.is_multiple_of(3) { World::with_short_logs } else { World::at_level };
+    let mut world = create(seed, brokers, 3, level);
     world.run(20_000, faults);
     world.settle();
     world.check();

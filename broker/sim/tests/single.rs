@@ -1929,3 +1929,29 @@ fn a_former_retention_removes_nothing_while_the_replica_of_the_metadata_is_rebui
         assert_eq!(replica.log().tail().start_offset(), 0, "restarts: {restarts}");
     }
 }
+
+#[test]
+fn a_replica_starts_no_election_until_the_checkpoint_that_it_received_is_on_disk() {
+    let meta = formed(3, TopicSpec::default());
+    let (mut node, store, group) = start(2, &meta, Limits::default());
+    let voters: Vec<u64> = meta.assignment(group).unwrap().replicas.iter().map(|r| r.id).collect();
+    let message = Message { from: voters[0], to: voters[1], term: 2, ..Default::default() };
+    let mut snapshot = Message { msg_type: MessageType::MsgSnapshot, ..message.clone() };
+    snapshot.set_snapshot(to_snapshot(&Checkpoint {
+        index: 9,
+        term: 2,
+        voters,
+        ..Default::default()
+    }));
+    node.peer(BrokerId(1), PeerMessage::Raft(Envelope { group, message: snapshot }));
+    let round = node.take_effects().round.unwrap();
+    let message = Message { msg_type: MessageType::MsgTimeoutNow, ..message };
+    node.peer(BrokerId(1), PeerMessage::Raft(Envelope { group, message }));
+    (1..40).for_each(|tick| node.tick(Now { mono_ms: tick * 50, log_ms: tick * 50 }));
+    assert!(node.group(group).unwrap().leader().is_some());
+    store.write(&round.ops).unwrap();
+    node.written(round.id);
+    node.synced(round.id);
+    pass_time(&mut node, &store, 2_000, 2_000);
+    assert_eq!(node.group(group).unwrap().leader(), None, "it is a candidate");
+}

@@ -23,6 +23,20 @@ pub(super) struct Election {
 }
 
 impl Replica {
+    /// Starts an election at once. A group with a single replica need not wait for the timeout.
+    pub fn campaign(&mut self) {
+        self.wake(0);
+        if self.may_campaign() {
+            let _ = self.raft.campaign();
+        }
+    }
+
+    /// Returns false while a checkpoint from the leader is on its way to the disk. Before an
+    /// election, raft-rs reads the entries that the checkpoint has replaced, and panics.
+    pub(super) fn may_campaign(&self) -> bool {
+        self.installed.is_none_or(|index| index <= self.raft.raft.raft_log.applied)
+    }
+
     /// Postpones an election that is due. Votes for other replicas are granted as usual.
     pub(super) fn postpone_election(&mut self) {
         let raft = &mut self.raft.raft;

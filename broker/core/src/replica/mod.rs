@@ -276,17 +276,13 @@ impl Replica {
         if holds_back {
             self.postpone_election();
         }
-        self.raft.tick();
+        if self.may_campaign() {
+            self.raft.tick();
+        }
         self.choose_election_timeout(salt);
         if self.is_leader() {
             self.repeat_lost_checkpoints();
         }
-    }
-
-    /// Starts an election at once. A group with a single replica need not wait for the timeout.
-    pub fn campaign(&mut self) {
-        self.wake(0);
-        let _ = self.raft.campaign();
     }
 
     /// Returns the index up to which a follower's log is committed if a message proves that the
@@ -325,7 +321,8 @@ impl Replica {
     /// Handles a message of another replica. A message whose term is far above this replica's is
     /// ignored. An error means that this replica has lost entries that it once acknowledged.
     pub fn step(&mut self, message: Message, salt: u64) -> Result<(), StoreError> {
-        if message.term > self.term() + self.limits.term_jump_max {
+        let is_early = message.msg_type == MessageType::MsgTimeoutNow && !self.may_campaign();
+        if is_early || message.term > self.term() + self.limits.term_jump_max {
             return Ok(());
         }
         let last = self.last_index();

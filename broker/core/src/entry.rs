@@ -10,7 +10,7 @@
 //! | 9..13 | record count |
 //! | 13..21 | append time, ms since the epoch by the leader's clock |
 
-use crate::features::{FeatureLevel, UnknownRecord};
+use crate::features::{FeatureLevel, LEVEL_BASE, UnknownRecord};
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
@@ -193,6 +193,24 @@ pub struct CursorUpdate {
     pub return_to: u64,
 }
 
+impl CursorUpdate {
+    /// The patterns name all fields, so that a new one does not compile until it has a level.
+    fn required_level(&self) -> FeatureLevel {
+        let Self {
+            subscription: _,
+            seek: _,
+            acked: _,
+            delete: _,
+            failed,
+            plan: None | Some(Plan { producer: _, sequence: _, offsets: _, renews: _ }),
+            snapshot_of: _,
+            return_to: _,
+        } = self;
+        let failed = failed.iter().map(|Failed { offset: _, deliveries: _ }| LEVEL_BASE);
+        failed.fold(LEVEL_BASE, Ord::max)
+    }
+}
+
 /// A small record that changes a partition's replicated state beside its log of batches.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Control {
@@ -211,8 +229,8 @@ impl Control {
     /// The lowest feature level at which brokers apply this record as meant. Each new field is
     /// examined here.
     pub fn required_level(&self) -> FeatureLevel {
-        let Self { cursors: _, cut: _, level } = self;
-        FeatureLevel::new(*level)
+        let Self { cursors, cut: None | Some(Cut { index: _, offset: _ }), level } = self;
+        cursors.iter().map(CursorUpdate::required_level).fold(FeatureLevel::new(*level), Ord::max)
     }
 
     /// Decodes a record that brokers of `supported` levels can apply.

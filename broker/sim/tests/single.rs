@@ -1955,3 +1955,56 @@ fn a_replica_starts_no_election_until_the_checkpoint_that_it_received_is_on_disk
     pass_time(&mut node, &store, 2_000, 2_000);
     assert_eq!(node.group(group).unwrap().leader(), None, "it is a candidate");
 }
+
+#[test]
+fn a_command_or_membership_change_that_cannot_be_read_stops_the_broker() {
+    let (command, _) = encoded(&CommandKind::AllocateProducers(1).into());
+    let (cut_off, unknown_field, unknown_transition): (&[u8], &[u8], &[u8]) =
+        (&[0x12, 9], &[0xfa, 0x3f, 0], &[8, 7]);
+    for (entry_type, context, data) in [
+        (EntryType::EntryNormal, command.clone(), cut_off),
+        (EntryType::EntryNormal, command, unknown_field),
+        (EntryType::EntryConfChangeV2, Bytes::new(), cut_off),
+        (EntryType::EntryConfChangeV2, Bytes::new(), unknown_transition),
+    ] {
+        let (mut node, store, _) = start(2, &formed(3, TopicSpec::default()), Limits::default());
+        let entry = Entry {
+            index: 2,
+            term: 2,
+            entry_type,
+            context,
+            data: data.into(),
+            ..Default::default()
+        };
+        let mut message = Message {
+            from: 1,
+            to: 2,
+            term: 2,
+            index: 1,
+            log_term: 1,
+            commit: 2,
+            ..Default::default()
+        };
+        message.set_msg_type(MessageType::MsgAppend);
+        message.entries = vec![entry].into();
+        node.peer(BrokerId(1), PeerMessage::Raft(Envelope { group: METADATA_GROUP, message }));
+        let round = node.take_effects().round.unwrap();
+        store.write(&round.ops).unwrap();
+        node.written(round.id);
+        node.synced(round.id);
+        assert_eq!(node.take_effects().fatal.map(|record| record.index), Some(2), "{data:?}");
+        assert!(node.damaged().is_empty(), "its data is intact");
+    }
+}
+
+#[test]
+fn damage_that_leaves_a_replica_in_service_is_not_reported_as_a_quarantine() {
+    let (mut node, store, group) = alone(false);
+    publish(&mut node, 1, group, 1, b"value");
+    settle(&mut node, &store);
+    node.found_damage(group, StoreError::Damaged { group, index: 3, what: "a bit".into() });
+    assert!(matches!(node.take_effects().damage[..], [Damage::KeptInService(_)]));
+    node.found_damage(group, StoreError::Io("the disk is busy".into()));
+    assert!(matches!(node.take_effects().damage[..], [Damage::ReadFailed(_)]));
+    assert!(node.group(group).is_some_and(Replica::serves));
+}

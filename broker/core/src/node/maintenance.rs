@@ -384,7 +384,7 @@ impl Node {
     fn remove_cut(&mut self, id: RaftGroupId) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         if let Err(error) = group.remove_cut(&mut self.ops) {
-            self.read_failed(id, error);
+            self.found_damage(id, error);
         }
     }
 }

@@ -316,7 +316,7 @@ impl Node {
                 self.dirty.insert(fetch.group);
             }
             // A follower that still needs the entries requests them again.
-            Err(error) => self.read_failed(fetch.group, error),
+            Err(error) => self.found_damage(fetch.group, error),
         }
     }
 
@@ -363,7 +363,7 @@ impl Node {
                     self.catch_up.request(group.take_fetches());
                     let failed = group.log().take_failed();
                     self.quiescence.keep_awake(group);
-                    failed.into_iter().for_each(|error| self.read_failed(id, error));
+                    failed.into_iter().for_each(|error| self.found_damage(id, error));
                 }
                 Err(StoreError::Unsupported(record)) => {
                     self.out.fatal = Some(Box::new(record));

@@ -86,10 +86,13 @@ impl Node {
         });
     }
 
-    /// Handles damaged data that a reader has found. The replica is quarantined and rebuilt only if
-    /// it leads and a majority has the whole log without it. Otherwise it may hold the last copy of
-    /// acknowledged records, and continues to serve what can be read.
+    /// Handles a failed read. A damaged replica is quarantined and rebuilt only if it leads and a
+    /// majority has the whole log without it. Otherwise it may hold the last copy of acknowledged
+    /// records, and continues to serve what can be read.
     pub fn found_damage(&mut self, id: RaftGroupId, error: StoreError) {
+        if !error.is_damage() {
+            return self.report(id, Damage::ReadFailed(error));
+        }
         let Some(group) = self.groups.get(&id) else { return };
         let replica = group.replica();
         let oldest = group.log().oldest().map_or(0, |c| c.index);
@@ -104,15 +107,6 @@ impl Node {
             self.quarantine(id, replica, error);
         } else {
             self.report(id, Damage::KeptInService(error));
-        }
-    }
-
-    /// Handles an error of a read for the core itself.
-    pub(super) fn read_failed(&mut self, id: RaftGroupId, error: StoreError) {
-        if error.is_damage() {
-            self.found_damage(id, error);
-        } else {
-            self.report(id, Damage::ReadFailed(error));
         }
     }
 

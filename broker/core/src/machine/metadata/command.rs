@@ -217,30 +217,6 @@ pub enum CommandKind {
     RaiseFeatureLevel(RaiseFeatureLevel),
 }
 
-impl CommandKind {
-    /// The lowest feature level at which brokers apply this command correctly. A new kind of
-    /// command has the level that introduces it; so has a command that uses a new field.
-    fn required_level(&self) -> FeatureLevel {
-        match self {
-            Self::Register(_)
-            | Self::UpdateBroker(_)
-            | Self::SetPhase(_)
-            | Self::ApplyTopic(_)
-            | Self::DeleteTopic(_)
-            | Self::ApplySubscription(_)
-            | Self::DeleteSubscription(_)
-            | Self::Reassign(_)
-            | Self::Settled(_)
-            | Self::AllocateProducers(_)
-            | Self::Expect(_)
-            | Self::TakeSnapshot(_)
-            | Self::SetIncarnation(_)
-            | Self::OpenRedrive(_)
-            | Self::RaiseFeatureLevel(_) => LEVEL_BASE,
-        }
-    }
-}
-
 impl Command {
     /// The lowest feature level at which brokers apply this command correctly.
     pub fn required_level(&self) -> FeatureLevel {

@@ -5,6 +5,7 @@
 //! | `state.rs`, `index.rs` | the state, and which subscriptions read which topics |
 //! | `machine.rs`, `encoding.rs` | the entries of the log, and the state in checkpoints |
 //! | `command.rs`, `check.rs` | commands, and what is wrong with a command in any state |
+//! | `levels.rs` | the feature level of each command |
 //! | `brokers.rs`, `topics.rs`, `subscriptions.rs` | the effects of commands |
 //! | `placement.rs` | the choice of brokers for replicas |
 //! | `plan.rs` | commands that the metadata leader proposes on its own |
@@ -15,6 +16,7 @@ mod check;
 pub mod command;
 mod encoding;
 pub mod index;
+mod levels;
 mod machine;
 pub mod names;
 pub mod placement;

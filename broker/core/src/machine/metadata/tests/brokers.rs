@@ -184,3 +184,19 @@ fn a_drain_continues_when_another_drained_broker_is_removed() {
         "decided before"
     );
 }
+
+#[test]
+fn the_feature_level_never_falls_and_a_broker_below_it_cannot_join() {
+    let newer = |id| Broker { feature_level_max: 2, ..broker(id) };
+    let raise = |to| CommandKind::RaiseFeatureLevel(RaiseFeatureLevel { to });
+    let mut state = MetadataState::form("c", &[newer(1), newer(2)]);
+    apply(&mut state, raise(2)).unwrap();
+    for (command, text) in
+        [(raise(1), "never falls"), (CommandKind::Register(broker(2)), "upgrade it")]
+    {
+        let refusal = apply(&mut state, command).unwrap_err().to_string();
+        assert!(refusal.contains(text), "{refusal}");
+    }
+    assert_eq!((state.feature_level, state.brokers[&2].phase()), (2, Phase::Active));
+    apply(&mut state, CommandKind::Register(newer(2))).unwrap();
+}

@@ -7,10 +7,8 @@ cd "$(git -C "$(dirname "$0")" rev-parse --show-toplevel)"
 scratch=$(mktemp -d); trap 'rm -rf "$scratch"' EXIT
 git ls-files -z --cached --others --exclude-standard | while IFS= read -rd "" f; do [ ! -e "$f" ] || printf "%s\0" "$f"; done | xargs -0 cp --parents -t "$scratch"
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/mutants RUNS=${RUNS:-300} RUST_BACKTRACE=0
-# the scratch copy has no link to the compiled RocksDB
-ROCKSDB_LIB_DIR=$(readlink -f .rocksdb); export ROCKSDB_LIB_DIR
 # each mutation compiles the core and its simulation again, so a short compilation matters most
-export CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_INCREMENTAL=1
+export CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_INCREMENTAL=1
 core=broker/core/src
 survived=0
 # tests of the crate that a mutation changes

@@ -14,44 +14,38 @@
 //! reads may still succeed, but every compaction would fail. Damage of a payload affects only its
 //! entry.
 
+mod ends;
+mod load;
+mod options;
 mod rows;
 
 use crate::direct;
 use crate::keys::offsets::Place;
-use crate::keys::state::ReplicaCondition;
 use crate::keys::{self, incarnations, log, offsets, state};
-use crate::open_files::{files_limit, tables_open_max};
 use crate::removal::Removal;
-use crate::room::{Sizes, Small};
-use crate::synced::{self, Mark, Synced};
+use crate::room::Sizes;
+use crate::synced::{self, Synced};
 use crate::torn;
 use bytes::Bytes;
+use ends::Ends;
+use options::{database_options, families};
 use rocksdb::{
-    BlockBasedOptions, BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor,
-    CompactOptions, DB, DBRecoveryMode, Direction, ErrorKind, IteratorMode, LogLevel, Options,
-    ReadOptions, WriteBatch, WriteOptions,
+    BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, DBRecoveryMode, Direction,
+    ErrorKind, IteratorMode, LogLevel, ReadOptions, WriteOptions,
 };
-use std::collections::HashMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
-use weir_core::entry::{EntryContext, EntryKind, entry_bytes};
+use std::sync::{Mutex, OnceLock};
+use weir_core::entry::entry_bytes;
 use weir_core::eraftpb::Entry;
-use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId};
+use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::incarnation::Incarnation;
-use weir_core::storage::{Checkpoint, HardState, Store, StoreError, StoredGroup, WriteOp};
+use weir_core::storage::{Checkpoint, Store, StoreError, StoredGroup, WriteOp};
 
 const LOG: &str = "log";
 const OFFSETS: &str = "offsets";
 const STATE: &str = "state";
 const META: &str = "meta";
-/// Values of at least this many bytes are moved to blob files when they are flushed.
-const BLOB_BYTES_MIN: u64 = 1 << 10;
-/// Write rate while the last memtable is in use, before writers have to wait for a flush. The
-/// default of RocksDB, 16 MiB/s, would amount to a pause.
-const DELAYED_BYTES_PER_SECOND: u64 = 128 << 20;
-/// Flushed data is written to the disk in pieces of this size.
-const PIECE_BYTES: u64 = 256 << 10;
 
 /// Name of the file that notes damage in a database's folder.
 const DAMAGED: &str = "DAMAGED";
@@ -67,30 +61,6 @@ pub struct RocksStore {
     torn_bytes: u64,
     damage: OnceLock<String>,
 }
-
-/// The partitions' end offsets as written, and their sum.
-#[derive(Default)]
-struct Ends {
-    each: HashMap<RaftGroupId, u64>,
-    sum: u64,
-    /// Writes that have begun and are not counted yet.
-    writing: u32,
-}
-
-impl Ends {
-    fn of(&self, group: RaftGroupId) -> u64 {
-        self.each.get(&group).copied().unwrap_or(0)
-    }
-
-    fn set(&mut self, group: RaftGroupId, end: u64) {
-        let before = if end == 0 { self.each.remove(&group) } else { self.each.insert(group, end) };
-        self.sum = self.sum.saturating_add(end).saturating_sub(before.unwrap_or(0));
-    }
-}
-
-/// Approximate size of an entry in a write without its data: keys, the row of its offset, and the
-/// fixed fields of the log.
-const ENTRY_BYTES_MORE: usize = 160;
 
 /// A key and its value.
 pub type Row = (Box<[u8]>, Box<[u8]>);
@@ -122,71 +92,6 @@ fn is_there(path: &Path) -> std::io::Result<bool> {
     let mut names =
         std::fs::read_dir(path)?.filter_map(|file| file.ok()?.file_name().into_string().ok());
     Ok(names.any(|name| is_data(&name)))
-}
-
-fn database_options(direct: bool, sizes: Sizes) -> Options {
-    // This limits the flushed data that is on its way through the page cache. The crate has no
-    // other way to set it.
-    let known = format!("strict_bytes_per_sync=true;delayed_write_rate={DELAYED_BYTES_PER_SECOND}");
-    let mut options =
-        Options::default().get_options_from_string(known).expect("RocksDB knows these options");
-    options.set_bytes_per_sync(PIECE_BYTES);
-    options.set_writable_file_max_buffer_size(PIECE_BYTES);
-    options.set_use_direct_io_for_flush_and_compaction(direct);
-    options.create_missing_column_families(true);
-    options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-    options.set_track_and_verify_wals_in_manifest(true);
-    options.set_max_total_wal_size(sizes.log); // limits what a start after a kill replays
-    options.set_db_write_buffer_size(sizes.memtables as usize);
-    // on a small disk only one compaction runs at a time, because each needs disk space
-    options.set_max_background_jobs(if sizes.small.is_some() { 2 } else { 3 });
-    // otherwise RocksDB's own log files and its list of files would grow for years
-    options.set_keep_log_file_num(3);
-    options.set_max_log_file_size((sizes.memtable / 4) as usize);
-    options.set_max_manifest_file_size(sizes.memtable as usize);
-    options.set_max_open_files(i32::try_from(tables_open_max(files_limit())).unwrap_or(i32::MAX));
-    options.set_skip_stats_update_on_db_open(true);
-    options
-}
-
-fn log_options(sizes: Sizes) -> Options {
-    let mut options = family_options(sizes);
-    options.set_max_write_buffer_number((sizes.memtables / sizes.memtable) as i32);
-    options.set_enable_blob_files(true);
-    options.set_min_blob_size(BLOB_BYTES_MIN);
-    options.set_blob_file_size(256 << 20);
-    // compaction moves only keys; payloads are moved on request, see `collect_garbage`
-    options.set_enable_blob_gc(false);
-    options.set_blob_gc_age_cutoff(1.0);
-    // the tables hold keys and are small, so writers need not wait because there are many
-    options.set_level_zero_slowdown_writes_trigger(200);
-    options.set_level_zero_stop_writes_trigger(400);
-    options
-}
-
-fn family_options(sizes: Sizes) -> Options {
-    let mut options = Options::default();
-    options.set_write_buffer_size(sizes.memtable as usize);
-    if let Some(Small { level, table, compaction }) = sizes.small {
-        options.set_max_bytes_for_level_base(level);
-        options.set_target_file_size_base(table);
-        options.set_max_compaction_bytes(compaction);
-    }
-    let mut tables = BlockBasedOptions::default();
-    tables.set_bloom_filter(10.0, false);
-    options.set_block_based_table_factory(&tables);
-    options
-}
-
-fn families(damaged: bool, sizes: Sizes) -> impl Iterator<Item = ColumnFamilyDescriptor> {
-    let small = || family_options(sizes);
-    let families =
-        [(LOG, log_options(sizes)), (OFFSETS, small()), (STATE, small()), (META, small())];
-    families.into_iter().map(move |(name, mut options)| {
-        // compactions would fail at the damaged file, and then every write would fail
-        options.set_disable_auto_compactions(damaged);
-        ColumnFamilyDescriptor::new(name, options)
-    })
 }
 
 impl RocksStore {
@@ -249,110 +154,6 @@ impl RocksStore {
         let damage = damage.map_or_else(OnceLock::new, OnceLock::from);
         let (removal, synced, ends) = Default::default();
         Self { db, path: path.to_owned(), removal, synced, ends, torn_bytes, damage }
-    }
-
-    /// Returns an error if the database lacks synced writes. It is opened for reading, because
-    /// opening it for writing would delete files that it no longer refers to.
-    fn check_synced(path: &Path, mark: Mark) -> Result<(), StoreError> {
-        Self::open_for_reading(path)?.lost_since(mark).map_or(Ok(()), Err)
-    }
-
-    /// Returns the loss of data that was synced when `mark` was written, if there is any.
-    pub fn lost_since(&self, mark: Mark) -> Option<StoreError> {
-        let found = self.db.latest_sequence_number();
-        // an unreadable table is reported when it is read
-        let records = self.read_ends().ok().map(|ends| ends.sum);
-        // a database with an outdated list of files may still have the newest log
-        let is_other = found == mark.sequence
-            && mark.records.is_some()
-            && records.is_some()
-            && records != mark.records;
-        let records = mark.records.zip(records).map(|(then, now)| then.saturating_sub(now));
-        (found < mark.sequence || is_other).then_some(StoreError::Lost {
-            synced: mark.sequence,
-            found,
-            records,
-        })
-    }
-
-    /// Lowers the commit indexes of groups that lost entries, after the loss was accepted.
-    fn forget_lost(&self) -> Result<(), StoreError> {
-        let mut ops = Vec::new();
-        for stored in self.load()? {
-            if stored.hard.commit > stored.last_index {
-                let hard = HardState { commit: stored.last_index, ..stored.hard };
-                ops.push(WriteOp::SetHardState { group: stored.group, hard });
-            }
-        }
-        self.write(&ops)?;
-        self.sync()
-    }
-
-    /// Reads the end offsets of all partitions from the database.
-    fn read_ends(&self) -> Result<Ends, StoreError> {
-        let mut ends = Ends::default();
-        let mut iterator = self.db.raw_iterator_cf(self.family(OFFSETS));
-        iterator.seek_to_first();
-        while let Some(group) = iterator.key().and_then(|key| keys::u64_at(key, 0)) {
-            ends.set(RaftGroupId(group), self.end_offset(RaftGroupId(group))?);
-            let Some(next) = group.checked_add(1) else { break };
-            iterator.seek(keys::group_prefix(next));
-        }
-        iterator.status().map_err(|e| self.failed(e))?;
-        Ok(ends)
-    }
-
-    /// Returns the offset after the last one in a group's log, or 0 if the log has no batch.
-    pub fn end_offset(&self, group: RaftGroupId) -> Result<u64, StoreError> {
-        let mut iterator = self.db.raw_iterator_cf(self.family(OFFSETS));
-        iterator.seek_for_prev(offsets::key(group.0, u64::MAX));
-        let last = iterator.key().filter(|key| key.starts_with(&keys::group_prefix(group.0)));
-        let end =
-            last.and_then(|key| keys::u64_at(key, 8)).map_or(0, |last| last.saturating_add(1));
-        iterator.status().map_err(|e| self.failed(e))?;
-        Ok(end)
-    }
-
-    /// Updates the end offsets after a write. They are read from the database only if a batch was
-    /// replaced by entries without batches. A search for the last row of an empty group passes all
-    /// removed rows of the groups before it, and thousands of groups may be created or elect
-    /// leaders at one time.
-    fn count_ends(&self, ops: &[WriteOp]) {
-        let mut ends = self.ends();
-        for op in ops {
-            let (group, end) = match op {
-                WriteOp::Append { group, entries, replace_from } => {
-                    let mut contexts = entries.iter().rev().filter_map(EntryContext::of);
-                    let last = contexts.find(|c| c.kind == EntryKind::Batch);
-                    let replaced = replace_from.is_some_and(|(_, from)| ends.of(*group) > from);
-                    match last {
-                        Some(last) => (group, last.end_offset()),
-                        None if replaced => (group, self.end_offset(*group).unwrap_or(0)),
-                        None => continue,
-                    }
-                }
-                WriteOp::Truncate { group, offset, .. } if ends.of(*group) <= *offset => (group, 0),
-                WriteOp::Create { group, .. }
-                | WriteOp::Install { group, .. }
-                | WriteOp::Destroy { group, .. } => (group, 0),
-                _ => continue,
-            };
-            ends.set(*group, end);
-        }
-        ends.writing -= 1;
-    }
-
-    /// Returns the mark of a sync that begins now.
-    fn mark(&self) -> Mark {
-        let ends = self.ends();
-        Mark {
-            sequence: self.db.latest_sequence_number(),
-            records: (ends.writing == 0).then_some(ends.sum),
-        }
-    }
-
-    fn ends(&self) -> MutexGuard<'_, Ends> {
-        self.ends.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the damage that RocksDB found in its own files, now or before this start. Compaction
@@ -516,58 +317,6 @@ impl RocksStore {
         Ok(())
     }
 
-    /// Returns the index of the last entry of a group.
-    fn last_index(&self, group: RaftGroupId) -> Result<u64, StoreError> {
-        let end = log::key(group.0, u64::MAX);
-        let mut iterator =
-            self.db.iterator_cf(self.family(LOG), IteratorMode::From(&end, Direction::Reverse));
-        match iterator.next().transpose().map_err(|e| self.failed(e))? {
-            Some((key, _)) if key.starts_with(&keys::group_prefix(group.0)) => {
-                Ok(keys::u64_at(&key, 8).unwrap_or(0))
-            }
-            _ => Ok(0),
-        }
-    }
-
-    fn load_group(&self, group: u64, rows: &[Row]) -> Result<StoredGroup, StoreError> {
-        let group = RaftGroupId(group);
-        let last_index = self.last_index(group)?;
-        let mut stored = StoredGroup {
-            group,
-            replica: ReplicaId(0),
-            quarantined: false,
-            destroyed: false,
-            hard: HardState::default(),
-            checkpoints: Vec::new(),
-            last_index,
-        };
-        let mut whole = true;
-        for (key, value) in rows {
-            match key[8] {
-                state::CHECKPOINT => match state::decode_checkpoint(key, value) {
-                    Some(checkpoint) => stored.checkpoints.push(checkpoint),
-                    None => whole = false,
-                },
-                state::HARD => match state::decode_hard(key, value) {
-                    Some(hard) => stored.hard = hard,
-                    None => whole = false,
-                },
-                state::REPLICA => match state::decode_replica(key, value) {
-                    Some((replica, condition)) => {
-                        stored.replica = replica;
-                        stored.quarantined = condition == ReplicaCondition::Quarantined;
-                        stored.destroyed = condition == ReplicaCondition::Destroyed;
-                    }
-                    None => whole = false,
-                },
-                _ => {}
-            }
-        }
-        stored.quarantined |= !whole || stored.replica == ReplicaId(0);
-        stored.last_index = stored.last_index.max(stored.checkpoints.last().map_or(0, |c| c.index));
-        Ok(stored)
-    }
-
     fn offset_row(
         &self,
         group: RaftGroupId,
@@ -592,25 +341,7 @@ impl RocksStore {
 
 impl Store for RocksStore {
     fn load(&self) -> Result<Vec<StoredGroup>, StoreError> {
-        let mut groups = Vec::new();
-        let mut rows: Vec<Row> = Vec::new();
-        let mut current = None;
-        for row in self.db.iterator_cf(self.family(STATE), IteratorMode::Start) {
-            let (key, value) = row.map_err(|e| self.failed(e))?;
-            let group = keys::u64_at(&key, 0);
-            if current != group {
-                if let Some(done) = current {
-                    groups.push(self.load_group(done, &rows)?);
-                }
-                rows.clear();
-                current = group;
-            }
-            rows.push((key, value));
-        }
-        if let Some(done) = current {
-            groups.push(self.load_group(done, &rows)?);
-        }
-        Ok(groups)
+        self.load_groups()
     }
 
     fn incarnations(&self) -> Result<Vec<(BrokerId, Incarnation)>, StoreError> {
@@ -742,45 +473,6 @@ impl Store for RocksStore {
         let mark = self.mark();
         self.db.flush_wal(true).map_err(|e| self.failed(e))?;
         self.synced.iter().for_each(|synced| synced.move_to(mark));
-        Ok(())
-    }
-}
-
-impl RocksStore {
-    fn write_by(&self, ops: &[WriteOp], options: &WriteOptions) -> Result<(), rocksdb::Error> {
-        let data = |op: &WriteOp| match op {
-            WriteOp::Append { entries, .. } => {
-                entries.iter().map(|e| e.data.len() + ENTRY_BYTES_MORE).sum()
-            }
-            _ => ENTRY_BYTES_MORE,
-        };
-        // reserves the size at once, because each growth would copy the batch
-        let bytes = ops.iter().map(data).sum();
-        let mut batch = WriteBatch::with_capacity_bytes(bytes);
-        let mut buffer = Vec::new();
-        ops.iter().for_each(|op| self.add_op(&mut batch, op, &mut buffer));
-        self.ends().writing += 1;
-        if let Err(error) = self.db.write_opt(batch, options) {
-            self.ends().writing -= 1;
-            return Err(error);
-        }
-        self.removal.iter().for_each(|removal| removal.wrote(bytes as u64));
-        self.count_ends(ops);
-        for op in ops {
-            let (group, to) = match op {
-                WriteOp::Truncate { group, index, .. } => (group, *index),
-                WriteOp::Install { group, checkpoint } => (group, checkpoint.index),
-                WriteOp::Destroy { group, .. } => (group, u64::MAX),
-                _ => continue,
-            };
-            // Whole files are deleted at once, including the end of the range. If this fails,
-            // compaction removes them.
-            let _ = self.db.delete_file_in_range_cf(
-                self.family(LOG),
-                log::key(group.0, 0),
-                log::key(group.0, to),
-            );
-        }
         Ok(())
     }
 }

@@ -3,14 +3,59 @@
 use super::{LOG, META, OFFSETS, RocksStore, STATE};
 use crate::keys::state::ReplicaCondition;
 use crate::keys::{incarnations, log, offsets, state};
-use rocksdb::WriteBatch;
+use rocksdb::{WriteBatch, WriteOptions};
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{RaftGroupId, ReplicaId};
 use weir_core::storage::{Checkpoint, WriteOp};
 
+/// Approximate size of an entry in a write without its data: keys, the row of its offset, and the
+/// fixed fields of the log.
+const ENTRY_BYTES_MORE: usize = 160;
+
 impl RocksStore {
-    pub(super) fn add_op(&self, batch: &mut WriteBatch, op: &WriteOp, buffer: &mut Vec<u8>) {
+    pub(super) fn write_by(
+        &self,
+        ops: &[WriteOp],
+        options: &WriteOptions,
+    ) -> Result<(), rocksdb::Error> {
+        let data = |op: &WriteOp| match op {
+            WriteOp::Append { entries, .. } => {
+                entries.iter().map(|e| e.data.len() + ENTRY_BYTES_MORE).sum()
+            }
+            _ => ENTRY_BYTES_MORE,
+        };
+        // reserves the size at once, because each growth would copy the batch
+        let bytes = ops.iter().map(data).sum();
+        let mut batch = WriteBatch::with_capacity_bytes(bytes);
+        let mut buffer = Vec::new();
+        ops.iter().for_each(|op| self.add_op(&mut batch, op, &mut buffer));
+        self.ends().writing += 1;
+        if let Err(error) = self.db.write_opt(batch, options) {
+            self.ends().writing -= 1;
+            return Err(error);
+        }
+        self.removal.iter().for_each(|removal| removal.wrote(bytes as u64));
+        self.count_ends(ops);
+        for op in ops {
+            let (group, to) = match op {
+                WriteOp::Truncate { group, index, .. } => (group, *index),
+                WriteOp::Install { group, checkpoint } => (group, checkpoint.index),
+                WriteOp::Destroy { group, .. } => (group, u64::MAX),
+                _ => continue,
+            };
+            // Whole files are deleted at once, including the end of the range. If this fails,
+            // compaction removes them.
+            let _ = self.db.delete_file_in_range_cf(
+                self.family(LOG),
+                log::key(group.0, 0),
+                log::key(group.0, to),
+            );
+        }
+        Ok(())
+    }
+
+    fn add_op(&self, batch: &mut WriteBatch, op: &WriteOp, buffer: &mut Vec<u8>) {
         match op {
             WriteOp::Create { group, replica, checkpoint } => {
                 self.wipe(batch, *group);

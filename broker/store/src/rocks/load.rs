@@ -1,0 +1,84 @@
+//! Reads the state of all groups at the start.
+
+use super::{LOG, RocksStore, Row, STATE};
+use crate::keys::state::ReplicaCondition;
+use crate::keys::{self, log, state};
+use rocksdb::{Direction, IteratorMode};
+use weir_core::ids::{RaftGroupId, ReplicaId};
+use weir_core::storage::{HardState, StoreError, StoredGroup};
+
+impl RocksStore {
+    pub(super) fn load_groups(&self) -> Result<Vec<StoredGroup>, StoreError> {
+        let mut groups = Vec::new();
+        let mut rows: Vec<Row> = Vec::new();
+        let mut current = None;
+        for row in self.db.iterator_cf(self.family(STATE), IteratorMode::Start) {
+            let (key, value) = row.map_err(|e| self.failed(e))?;
+            let group = keys::u64_at(&key, 0);
+            if current != group {
+                if let Some(done) = current {
+                    groups.push(self.load_group(done, &rows)?);
+                }
+                rows.clear();
+                current = group;
+            }
+            rows.push((key, value));
+        }
+        if let Some(done) = current {
+            groups.push(self.load_group(done, &rows)?);
+        }
+        Ok(groups)
+    }
+
+    /// Returns the index of the last entry of a group.
+    fn last_index(&self, group: RaftGroupId) -> Result<u64, StoreError> {
+        let end = log::key(group.0, u64::MAX);
+        let mut iterator =
+            self.db.iterator_cf(self.family(LOG), IteratorMode::From(&end, Direction::Reverse));
+        match iterator.next().transpose().map_err(|e| self.failed(e))? {
+            Some((key, _)) if key.starts_with(&keys::group_prefix(group.0)) => {
+                Ok(keys::u64_at(&key, 8).unwrap_or(0))
+            }
+            _ => Ok(0),
+        }
+    }
+
+    fn load_group(&self, group: u64, rows: &[Row]) -> Result<StoredGroup, StoreError> {
+        let group = RaftGroupId(group);
+        let last_index = self.last_index(group)?;
+        let mut stored = StoredGroup {
+            group,
+            replica: ReplicaId(0),
+            quarantined: false,
+            destroyed: false,
+            hard: HardState::default(),
+            checkpoints: Vec::new(),
+            last_index,
+        };
+        let mut whole = true;
+        for (key, value) in rows {
+            match key[8] {
+                state::CHECKPOINT => match state::decode_checkpoint(key, value) {
+                    Some(checkpoint) => stored.checkpoints.push(checkpoint),
+                    None => whole = false,
+                },
+                state::HARD => match state::decode_hard(key, value) {
+                    Some(hard) => stored.hard = hard,
+                    None => whole = false,
+                },
+                state::REPLICA => match state::decode_replica(key, value) {
+                    Some((replica, condition)) => {
+                        stored.replica = replica;
+                        stored.quarantined = condition == ReplicaCondition::Quarantined;
+                        stored.destroyed = condition == ReplicaCondition::Destroyed;
+                    }
+                    None => whole = false,
+                },
+                _ => {}
+            }
+        }
+        stored.quarantined |= !whole || stored.replica == ReplicaId(0);
+        stored.last_index = stored.last_index.max(stored.checkpoints.last().map_or(0, |c| c.index));
+        Ok(stored)
+    }
+}

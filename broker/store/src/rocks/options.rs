@@ -1,0 +1,82 @@
+//! Options of the database and of its column families, each with its reason.
+
+use super::{LOG, META, OFFSETS, STATE};
+use crate::open_files::{files_limit, tables_open_max};
+use crate::room::{Sizes, Small};
+use rocksdb::{BlockBasedOptions, ColumnFamilyDescriptor, DBRecoveryMode, Options};
+
+/// Values of at least this many bytes are moved to blob files when they are flushed.
+const BLOB_BYTES_MIN: u64 = 1 << 10;
+/// Write rate while the last memtable is in use, before writers have to wait for a flush. The
+/// default of RocksDB, 16 MiB/s, would amount to a pause.
+const DELAYED_BYTES_PER_SECOND: u64 = 128 << 20;
+/// Flushed data is written to the disk in pieces of this size.
+const PIECE_BYTES: u64 = 256 << 10;
+
+pub(super) fn database_options(direct: bool, sizes: Sizes) -> Options {
+    // This limits the flushed data that is on its way through the page cache. The crate has no
+    // other way to set it.
+    let known = format!("strict_bytes_per_sync=true;delayed_write_rate={DELAYED_BYTES_PER_SECOND}");
+    let mut options =
+        Options::default().get_options_from_string(known).expect("RocksDB knows these options");
+    options.set_bytes_per_sync(PIECE_BYTES);
+    options.set_writable_file_max_buffer_size(PIECE_BYTES);
+    options.set_use_direct_io_for_flush_and_compaction(direct);
+    options.create_missing_column_families(true);
+    options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
+    options.set_track_and_verify_wals_in_manifest(true);
+    options.set_max_total_wal_size(sizes.log); // limits what a start after a kill replays
+    options.set_db_write_buffer_size(sizes.memtables as usize);
+    // on a small disk only one compaction runs at a time, because each needs disk space
+    options.set_max_background_jobs(if sizes.small.is_some() { 2 } else { 3 });
+    // otherwise RocksDB's own log files and its list of files would grow for years
+    options.set_keep_log_file_num(3);
+    options.set_max_log_file_size((sizes.memtable / 4) as usize);
+    options.set_max_manifest_file_size(sizes.memtable as usize);
+    options.set_max_open_files(i32::try_from(tables_open_max(files_limit())).unwrap_or(i32::MAX));
+    options.set_skip_stats_update_on_db_open(true);
+    options
+}
+
+fn log_options(sizes: Sizes) -> Options {
+    let mut options = family_options(sizes);
+    options.set_max_write_buffer_number((sizes.memtables / sizes.memtable) as i32);
+    options.set_enable_blob_files(true);
+    options.set_min_blob_size(BLOB_BYTES_MIN);
+    options.set_blob_file_size(256 << 20);
+    // compaction moves only keys; payloads are moved on request, see `collect_garbage`
+    options.set_enable_blob_gc(false);
+    options.set_blob_gc_age_cutoff(1.0);
+    // the tables hold keys and are small, so writers need not wait because there are many
+    options.set_level_zero_slowdown_writes_trigger(200);
+    options.set_level_zero_stop_writes_trigger(400);
+    options
+}
+
+fn family_options(sizes: Sizes) -> Options {
+    let mut options = Options::default();
+    options.set_write_buffer_size(sizes.memtable as usize);
+    if let Some(Small { level, table, compaction }) = sizes.small {
+        options.set_max_bytes_for_level_base(level);
+        options.set_target_file_size_base(table);
+        options.set_max_compaction_bytes(compaction);
+    }
+    let mut tables = BlockBasedOptions::default();
+    tables.set_bloom_filter(10.0, false);
+    options.set_block_based_table_factory(&tables);
+    options
+}
+
+pub(super) fn families(
+    damaged: bool,
+    sizes: Sizes,
+) -> impl Iterator<Item = ColumnFamilyDescriptor> {
+    let small = || family_options(sizes);
+    let families =
+        [(LOG, log_options(sizes)), (OFFSETS, small()), (STATE, small()), (META, small())];
+    families.into_iter().map(move |(name, mut options)| {
+        // compactions would fail at the damaged file, and then every write would fail
+        options.set_disable_auto_compactions(damaged);
+        ColumnFamilyDescriptor::new(name, options)
+    })
+}

@@ -455,10 +455,14 @@ impl Store for RocksStore {
     }
 
     fn write(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
-        self.write_by(ops, &WriteOptions::default()).map_err(|e| self.failed(e))
+        self.write_by(ops, &WriteOptions::default()).map_err(|e| self.failed(e))?;
+        self.delete_files(ops)
     }
 
     fn try_write(&self, ops: &[WriteOp]) -> Result<bool, StoreError> {
+        if ops.iter().any(|op| rows::removed_entries(op).is_some()) {
+            return Ok(false); // deleting files waits for the disk
+        }
         let mut options = WriteOptions::default();
         options.set_no_slowdown(true);
         match self.write_by(ops, &options) {

@@ -314,3 +314,18 @@ fn reading_a_folder_changes_nothing_in_it() {
     drop(store);
     assert!(before == contents(path));
 }
+
+#[test]
+fn files_are_deleted_only_with_a_synced_truncation() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = begin(folder.path());
+    append(&store, 2, 12, 100);
+    store.compact().unwrap();
+    let synced = || weir_store::synced::read(folder.path()).unwrap().sequence;
+    let before = synced();
+    let truncate = [WriteOp::Truncate { group: GROUP, index: 11, offset: 100 }];
+    assert_eq!(store.try_write(&truncate), Ok(false), "the thread of the core never syncs");
+    store.write(&truncate).unwrap();
+    assert_eq!(store.property("rocksdb.live-sst-files-size"), Some(0));
+    assert!(synced() > before, "a power loss would undo the truncation, but not the deletion");
+}

@@ -4,14 +4,25 @@ use super::{LOG, META, OFFSETS, RocksStore, STATE};
 use crate::keys::state::ReplicaCondition;
 use crate::keys::{incarnations, log, offsets, state};
 use rocksdb::{WriteBatch, WriteOptions};
+use std::collections::BTreeMap;
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{RaftGroupId, ReplicaId};
-use weir_core::storage::{Checkpoint, WriteOp};
+use weir_core::storage::{Checkpoint, Store as _, StoreError, WriteOp};
 
 /// Approximate size of an entry in a write without its data: keys, the row of its offset, and the
 /// fixed fields of the log.
 const ENTRY_BYTES_MORE: usize = 160;
+
+/// The group whose oldest entries an operation removes, and the index of the last of them.
+pub(super) fn removed_entries(op: &WriteOp) -> Option<(RaftGroupId, u64)> {
+    match op {
+        WriteOp::Truncate { group, index, .. } => Some((*group, *index)),
+        WriteOp::Install { group, checkpoint } => Some((*group, checkpoint.index)),
+        WriteOp::Destroy { group, .. } => Some((*group, u64::MAX)),
+        _ => None,
+    }
+}
 
 impl RocksStore {
     pub(super) fn write_by(
@@ -37,20 +48,27 @@ impl RocksStore {
         }
         self.removal.iter().for_each(|removal| removal.wrote(bytes as u64));
         self.count_ends(ops);
+        Ok(())
+    }
+
+    /// Deletes the files that contain only entries which `ops` have removed. RocksDB records that
+    /// durably at once, so the removal is synced first. Otherwise a power loss could restore the
+    /// old start of a log without its entries.
+    pub(super) fn delete_files(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
+        let mut removed = BTreeMap::new();
         for op in ops {
-            let (group, to) = match op {
-                WriteOp::Truncate { group, index, .. } => (group, *index),
-                WriteOp::Install { group, checkpoint } => (group, checkpoint.index),
-                WriteOp::Destroy { group, .. } => (group, u64::MAX),
-                _ => continue,
-            };
-            // Whole files are deleted at once, including the end of the range. If this fails,
-            // compaction removes them.
-            let _ = self.db.delete_file_in_range_cf(
-                self.family(LOG),
-                log::key(group.0, 0),
-                log::key(group.0, to),
-            );
+            removed.extend(removed_entries(op));
+            if let WriteOp::Create { group, .. } = op {
+                removed.remove(group); // the new replica writes under the same keys
+            }
+        }
+        if !removed.is_empty() {
+            self.sync()?;
+        }
+        for (group, last) in removed {
+            let (from, to) = (log::key(group.0, 0), log::key(group.0, last));
+            // If this fails, compaction removes the files.
+            let _ = self.db.delete_file_in_range_cf(self.family(LOG), from, to);
         }
         Ok(())
     }

@@ -8,12 +8,13 @@
 
 use crate::engine::Engine;
 use crate::readiness::why_not_ready;
+use crate::remote::ask;
 use crate::view::BrokerView;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
-use weir_core::machine::metadata::state::{Broker, MetadataState, Phase};
+use weir_core::machine::metadata::state::{MetadataState, Phase};
 
 /// First and longest interval between two questions to the leaders.
 const ASK_EVERY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
@@ -22,8 +23,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Age of a commit index after which it is replaced by a newer one. A broker that has applied what
 /// was committed this long ago keeps up, however slow its disk is.
 const TARGET_LASTS: Duration = Duration::from_secs(10);
-/// Timeout of a question to a leader.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A broker that was not ready for this long, for whatever reason, starts over, since it may have
 /// missed much. An election takes less time.
 const AWAY_AFTER: Duration = Duration::from_secs(10);
@@ -116,8 +115,10 @@ async fn count_lacking(engine: &Engine, seen: &mut Seen) -> usize {
     seen.whole.extend(open_now.iter().copied().filter(leads));
     let leaders: HashSet<BrokerId> = open_now.iter().filter_map(|g| view.leader(*g)).collect();
     let others = leaders.into_iter().filter(|broker| *broker != view.broker);
-    let ask = others.filter_map(|leader| meta.broker(leader)).map(|leader| ask(engine, leader));
-    let answers = futures::future::join_all(ask).await;
+    let questions = others
+        .filter_map(|leader| meta.broker(leader))
+        .map(|leader| ask(leader, "commit indexes", engine.remote.committed(leader)));
+    let answers = futures::future::join_all(questions).await;
     let committed: HashMap<RaftGroupId, u64> = answers.into_iter().flatten().collect();
     // the metadata that belongs to the applied indexes: the published one may be older
     let now = move |node: &weir_core::node::Node| {
@@ -138,19 +139,6 @@ async fn count_lacking(engine: &Engine, seen: &mut Seen) -> usize {
     }
     let (open_now, left) = open(view, &meta, seen);
     open_now.len() + left
-}
-
-/// Commit indexes of the groups that `leader` leads and that have a replica here; empty if it does
-/// not answer.
-async fn ask(engine: &Engine, leader: &Broker) -> Vec<(RaftGroupId, u64)> {
-    match tokio::time::timeout(ANSWER_TIMEOUT, engine.remote.committed(leader)).await {
-        Ok(Ok(groups)) => groups,
-        Ok(Err(error)) => {
-            tracing::debug!(peer = leader.id, %error, "cannot get commit indexes");
-            Vec::new()
-        }
-        Err(_) => Vec::new(),
-    }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
+use crate::remote::ask;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId};
@@ -14,8 +15,6 @@ use weir_core::machine::metadata::index::Metadata;
 const DECIDED_WITHIN: Duration = Duration::from_secs(5);
 /// Interval between two questions to the leaders.
 const ASK_EVERY: Duration = Duration::from_millis(20);
-/// Timeout of a question to a leader.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Partitions that a subscription reads; `None` if it was deleted.
 fn partitions(meta: &Metadata, subscription: &str) -> Option<(SubscriptionId, Vec<RaftGroupId>)> {
@@ -68,15 +67,7 @@ impl Engine {
             return here.unwrap_or_default();
         }
         let Some(leader) = meta.broker(leader) else { return Vec::new() };
-        let answer = self.remote.positioned(leader, subscription);
-        match tokio::time::timeout(ANSWER_TIMEOUT, answer).await {
-            Ok(Ok(groups)) => groups,
-            Ok(Err(error)) => {
-                tracing::debug!(peer = leader.id, %error, "cannot ask for positions");
-                Vec::new()
-            }
-            Err(_) => Vec::new(),
-        }
+        ask(leader, "positions", self.remote.positioned(leader, subscription)).await
     }
 }
 

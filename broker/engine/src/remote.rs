@@ -4,10 +4,14 @@ use crate::driver::Applied;
 use crate::error::Error;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use std::time::Duration;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::command::Command;
 use weir_core::machine::metadata::state::Broker;
 use weir_records::Record;
+
+/// Timeout of a question to a leader.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Size limit of a batch that a broker publishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,4 +67,21 @@ pub trait Remote: Send + Sync {
         leader: &Broker,
         subscription: SubscriptionId,
     ) -> BoxFuture<'_, Result<Vec<RaftGroupId>, Error>>;
+}
+
+/// Waits for the answer of a leader about its groups. Returns an empty list if the leader refuses
+/// or does not answer in time; callers repeat the question.
+pub(crate) async fn ask<T>(
+    leader: &Broker,
+    subject: &str,
+    answer: BoxFuture<'_, Result<Vec<T>, Error>>,
+) -> Vec<T> {
+    match tokio::time::timeout(ANSWER_TIMEOUT, answer).await {
+        Ok(Ok(groups)) => groups,
+        Ok(Err(error)) => {
+            tracing::debug!(peer = leader.id, %error, "cannot get {subject}");
+            Vec::new()
+        }
+        Err(_) => Vec::new(),
+    }
 }

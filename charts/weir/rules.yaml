@@ -8,8 +8,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Weir: a partition takes no records"
-          description: "{{ $labels.pod }} holds {{ $value }} partitions that have no leader: they take no records."
+          summary: "Weir partition has no leader"
+          description: "{{ $labels.pod }} holds {{ $value }} partitions without a leader. They neither accept nor deliver records."
           runbook_url: docs/runbook.md#weirpartitionleaderless
       - alert: WeirPartitionUnderReplicated
         expr: sum by (namespace, pod) (weir_partitions_under_replicated) > 0
@@ -17,11 +17,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: a partition lacks a replica"
+          summary: "Weir partition is under-replicated"
           description: "{{ $value }} partitions led by {{ $labels.pod }} have lacked a replica for ten minutes."
           runbook_url: docs/runbook.md#weirpartitionunderreplicated
       - alert: WeirBrokerDown
-        # A pod that does not run is no target, so the metadata gives the number of brokers. After a scale-down the remaining
+        # A pod that does not run is not a target, so the metadata gives the number of brokers. After a scale-down the remaining
         # brokers know it. Once no broker has reported it for ten minutes, the targets are counted.
         expr: >-
           (min by (namespace, weir_cluster) (last_over_time(weir_cluster_brokers{weir_cluster!=""}[10m]))
@@ -32,8 +32,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: a broker does not answer"
-          description: "{{ $value }} brokers of {{ $labels.namespace }}/{{ $labels.weir_cluster }} do not answer Prometheus."
+          summary: "Weir broker is down"
+          description: "{{ $value }} brokers of {{ $labels.namespace }}/{{ $labels.weir_cluster }} do not respond to Prometheus."
           runbook_url: docs/runbook.md#weirbrokerdown
       - alert: WeirClusterNotReady
         # the operator reports this even if the cluster has no pods left
@@ -42,7 +42,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Weir: a cluster is not ready"
+          summary: "Weir cluster is not ready"
           description: "{{ $value }} StreamClusters have not been ready for ten minutes: no broker responds, or partitions have no leader."
           runbook_url: docs/runbook.md#weirclusternotready
       - alert: WeirReplicaDamaged
@@ -51,8 +51,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: damaged data was found"
-          description: "{{ $labels.pod }} found data that is not what it wrote; its disk may be failing."
+          summary: "Weir broker found damaged data"
+          description: "{{ $labels.pod }} found corrupt or unreadable data. Its disk may be failing."
           runbook_url: docs/runbook.md#weirreplicadamaged
       - alert: WeirUndecodableBatches
         expr: sum by (namespace, pod) (increase(weir_undecodable_batches_total[1h])) > 0
@@ -60,8 +60,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: records cannot be decoded"
-          description: "{{ $labels.pod }} found batches whose records cannot be decoded; their readers pass over them. Its log names the first in a minute for each subscription."
+          summary: "Weir records cannot be decoded"
+          description: "{{ $labels.pod }} found batches whose records cannot be decoded. Readers skip them. The broker logs one batch per minute for each subscription."
           runbook_url: docs/runbook.md#weirundecodablebatches
       - alert: WeirMessagesUnfiltered
         expr: sum by (namespace, subscription) (increase(weir_unfiltered_messages_total[1h])) > 0
@@ -69,8 +69,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: messages are delivered unfiltered"
-          description: 'Evaluating the filter of {{ $labels.subscription }} could cost too much for {{ printf "%.0f" $value }} messages: its consumers get them unfiltered.'
+          summary: "Weir messages are delivered unfiltered"
+          description: 'Evaluating the filter of {{ $labels.subscription }} could cost too much for {{ printf "%.0f" $value }} messages. Its consumers receive them unfiltered.'
           runbook_url: docs/runbook.md#weirmessagesunfiltered
       - alert: WeirScheduledRefused
         expr: sum by (namespace, pod) (increase(weir_scheduled_refused_total[1h])) > 0
@@ -78,8 +78,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Weir: a scheduled message is not published"
-          description: "Topics refuse messages that were scheduled for them; {{ $labels.pod }} keeps them, unpublished. Its log says why."
+          summary: "Weir cannot publish a scheduled message"
+          description: "Topics refuse messages that were scheduled for them. {{ $labels.pod }} retains the messages and logs the reason."
           runbook_url: docs/runbook.md#weirscheduledrefused
       - alert: WeirDiskAlmostFull
         expr: 1 - weir_disk_free_bytes / weir_disk_size_bytes > 0.85
@@ -87,7 +87,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Weir: a disk is almost full"
+          summary: "Weir disk is almost full"
           description: "The disk of {{ $labels.pod }} is {{ $value | humanizePercentage }} full."
           runbook_url: docs/runbook.md#weirdiskalmostfull
       - alert: WeirDiskFillsSoon
@@ -96,8 +96,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: a disk fills within a day"
-          description: "At this rate the disk of {{ $labels.pod }} is full within a day."
+          summary: "Weir disk will be full within a day"
+          description: "At this rate the disk of {{ $labels.pod }} will be full within a day."
           runbook_url: docs/runbook.md#weirdiskfillssoon
       - alert: WeirSyncSlow
         expr: histogram_quantile(0.99, sum by (namespace, pod, le) (rate(weir_sync_seconds_bucket[5m]))) > 0.1
@@ -105,8 +105,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: a disk is slow"
-          description: "A sync on {{ $labels.pod }} takes {{ $value | humanizeDuration }} (p99): publishes wait for it."
+          summary: "Weir disk syncs are slow"
+          description: "A sync on {{ $labels.pod }} takes {{ $value | humanizeDuration }} (p99). Publishers wait for it."
           runbook_url: docs/runbook.md#weirsyncslow
       - alert: WeirPublishSlow
         expr: histogram_quantile(0.99, sum by (namespace, pod, le) (rate(weir_publish_seconds_bucket[5m]))) > 1
@@ -114,7 +114,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: publishing is slow"
+          summary: "Weir publishing is slow"
           description: "Publishing takes {{ $value | humanizeDuration }} (p99) at {{ $labels.pod }}."
           runbook_url: docs/runbook.md#weirpublishslow
       - alert: WeirSubscriptionBehind
@@ -123,7 +123,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: a subscription is behind"
+          summary: "Weir subscription is behind"
           description: "{{ $labels.subscription }} is {{ $value | humanizeDuration }} behind; its topic's records are kept until it acknowledges them."
           runbook_url: docs/runbook.md#weirsubscriptionbehind
       - alert: WeirDeadLetterTopicMissing
@@ -132,8 +132,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: a dead-letter topic does not exist"
-          description: "The dead-letter topic of {{ $labels.subscription }} does not exist: messages that fail too often stay in their topic."
+          summary: "Weir dead-letter topic does not exist"
+          description: "The dead-letter topic of {{ $labels.subscription }} does not exist. Messages that fail too often remain in their topic."
           runbook_url: docs/runbook.md#weirdeadlettertopicmissing
       - alert: WeirDeadLettersStay
         expr: sum by (namespace, topic) (increase(weir_dead_letters_total{outcome="failed"}[10m])) > 0
@@ -141,8 +141,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: dead letters cannot be moved"
-          description: "Messages of {{ $labels.topic }} failed too often, and their dead-letter topic does not exist or takes nothing."
+          summary: "Weir dead letters cannot be moved"
+          description: "Messages of {{ $labels.topic }} failed too often, and their dead-letter topic does not exist or refuses them."
           runbook_url: docs/runbook.md#weirdeadlettersstay
       - alert: WeirVolumesRolledBack
         expr: max by (namespace) (weir_rolled_back_volumes) > 0
@@ -150,8 +150,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Weir: a volume was rolled back"
-          description: "{{ $value }} brokers have a volume that is older than their data once was. They neither vote nor append with it."
+          summary: "Weir volume was rolled back"
+          description: "{{ $value }} brokers were started with an older copy of their volume. They neither vote nor append with it."
           runbook_url: docs/runbook.md#weirvolumesrolledback
       - alert: WeirCommittedLogLost
         expr: increase(weir_committed_log_lost_total[1h]) > 0
@@ -159,7 +159,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Weir: a leader lacks acknowledged records"
+          summary: "Weir leader lacks acknowledged records"
           description: "{{ $labels.pod }} found a replica that has committed records which the leader of its partition does not have."
           runbook_url: docs/runbook.md#weircommittedloglost
       - alert: WeirClockSkew
@@ -168,7 +168,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: clocks of brokers differ"
+          summary: "Weir broker clocks differ"
           description: "A clock differs from that of {{ $labels.pod }} by {{ $value | humanizeDuration }}."
           runbook_url: docs/runbook.md#weirclockskew
       - alert: WeirDiskSlow
@@ -177,8 +177,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: a disk is much slower than the others"
-          description: "Syncs on {{ $labels.pod }} take ten times as long as on other brokers: it leads no partition until that is over."
+          summary: "Weir disk is much slower than the others"
+          description: "Syncs on {{ $labels.pod }} take ten times as long as on other brokers. It leads no partition until its disk recovers."
           runbook_url: docs/runbook.md#weirdiskslow
       - alert: WeirReplicaDoesNotCatchUp
         expr: max by (namespace, topic, partition) (weir_partition_slowed_percent) >= 30
@@ -186,8 +186,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: a replica does not catch up"
-          description: "Publishers of {{ $labels.topic }}/{{ $labels.partition }} have been slowed by {{ $value }}% for ten minutes, and a replica is still far behind."
+          summary: "Weir replica is not catching up"
+          description: "Publishers of {{ $labels.topic }}/{{ $labels.partition }} have been throttled by {{ $value }}% for ten minutes, and a replica is still far behind."
           runbook_url: docs/runbook.md#weirreplicadoesnotcatchup
       - alert: WeirOperatorNotReconciling
         expr: max by (namespace) (weir_operator_leader) < 1 or absent(weir_operator_leader)
@@ -195,6 +195,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Weir: no operator leads"
-          description: "No replica of the operator has led for five minutes: changes of resources are not carried out."
+          summary: "Weir operator has no leader"
+          description: "No replica of the operator has held the lease for five minutes. Changes of resources are not applied."
           runbook_url: docs/runbook.md#weiroperatornotreconciling

@@ -18,8 +18,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, weir_cluster: default}
             exp_annotations:
-              summary: "Weir: a broker does not answer"
-              description: "1 brokers of shop/default do not answer Prometheus."
+              summary: "Weir broker is down"
+              description: "1 brokers of shop/default do not respond to Prometheus."
               runbook_url: docs/runbook.md#weirbrokerdown
   # all brokers are down: the alert lasts after their last metrics are outdated
   - interval: 1m
@@ -34,8 +34,8 @@ tests:
         exp_alerts: &all_down
           - exp_labels: {severity: warning, namespace: shop, weir_cluster: default}
             exp_annotations:
-              summary: "Weir: a broker does not answer"
-              description: "2 brokers of shop/default do not answer Prometheus."
+              summary: "Weir broker is down"
+              description: "2 brokers of shop/default do not respond to Prometheus."
               runbook_url: docs/runbook.md#weirbrokerdown
       - {eval_time: 22m, alertname: WeirBrokerDown, exp_alerts: *all_down}
       - {eval_time: 100m, alertname: WeirBrokerDown, exp_alerts: *all_down}
@@ -52,7 +52,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: weir}
             exp_annotations:
-              summary: "Weir: a cluster is not ready"
+              summary: "Weir cluster is not ready"
               description: "1 StreamClusters have not been ready for ten minutes: no broker responds, or partitions have no leader."
               runbook_url: docs/runbook.md#weirclusternotready
   # after a scale-down: the removed pod had reported two brokers
@@ -77,8 +77,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: weir}
             exp_annotations:
-              summary: "Weir: no operator leads"
-              description: "No replica of the operator has led for five minutes: changes of resources are not carried out."
+              summary: "Weir operator has no leader"
+              description: "No replica of the operator has held the lease for five minutes. Changes of resources are not applied."
               runbook_url: docs/runbook.md#weiroperatornotreconciling
   # no replica of the operator exists
   - interval: 1m
@@ -91,8 +91,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: "Weir: no operator leads"
-              description: "No replica of the operator has led for five minutes: changes of resources are not carried out."
+              summary: "Weir operator has no leader"
+              description: "No replica of the operator has held the lease for five minutes. Changes of resources are not applied."
               runbook_url: docs/runbook.md#weiroperatornotreconciling
   # one broker does not know a new topic yet; another topic is missing permanently
   - interval: 1m
@@ -107,8 +107,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, subscription: shop/mail}
             exp_annotations:
-              summary: "Weir: a dead-letter topic does not exist"
-              description: "The dead-letter topic of shop/mail does not exist: messages that fail too often stay in their topic."
+              summary: "Weir dead-letter topic does not exist"
+              description: "The dead-letter topic of shop/mail does not exist. Messages that fail too often remain in their topic."
               runbook_url: docs/runbook.md#weirdeadlettertopicmissing
   # the first broker has every other fault; the second one, and other topics and subscriptions, are just below the limits
   - interval: 1m
@@ -161,15 +161,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: a partition takes no records"
-              description: "default-broker-0 holds 2 partitions that have no leader: they take no records."
+              summary: "Weir partition has no leader"
+              description: "default-broker-0 holds 2 partitions without a leader. They neither accept nor deliver records."
               runbook_url: docs/runbook.md#weirpartitionleaderless
       - eval_time: 100m
         alertname: WeirPartitionUnderReplicated
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: a partition lacks a replica"
+              summary: "Weir partition is under-replicated"
               description: "3 partitions led by default-broker-0 have lacked a replica for ten minutes."
               runbook_url: docs/runbook.md#weirpartitionunderreplicated
       - eval_time: 100m
@@ -177,39 +177,39 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, consequence: quarantined, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: damaged data was found"
-              description: "default-broker-0 found data that is not what it wrote; its disk may be failing."
+              summary: "Weir broker found damaged data"
+              description: "default-broker-0 found corrupt or unreadable data. Its disk may be failing."
               runbook_url: docs/runbook.md#weirreplicadamaged
       - eval_time: 100m
         alertname: WeirUndecodableBatches
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: records cannot be decoded"
-              description: "default-broker-0 found batches whose records cannot be decoded; their readers pass over them. Its log names the first in a minute for each subscription."
+              summary: "Weir records cannot be decoded"
+              description: "default-broker-0 found batches whose records cannot be decoded. Readers skip them. The broker logs one batch per minute for each subscription."
               runbook_url: docs/runbook.md#weirundecodablebatches
       - eval_time: 100m
         alertname: WeirMessagesUnfiltered
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, subscription: shop/mail}
             exp_annotations:
-              summary: "Weir: messages are delivered unfiltered"
-              description: "Evaluating the filter of shop/mail could cost too much for 7 messages: its consumers get them unfiltered."
+              summary: "Weir messages are delivered unfiltered"
+              description: "Evaluating the filter of shop/mail could cost too much for 7 messages. Its consumers receive them unfiltered."
               runbook_url: docs/runbook.md#weirmessagesunfiltered
       - eval_time: 100m
         alertname: WeirScheduledRefused
         exp_alerts:
           - exp_labels: {severity: critical, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: a scheduled message is not published"
-              description: "Topics refuse messages that were scheduled for them; default-broker-0 keeps them, unpublished. Its log says why."
+              summary: "Weir cannot publish a scheduled message"
+              description: "Topics refuse messages that were scheduled for them. default-broker-0 retains the messages and logs the reason."
               runbook_url: docs/runbook.md#weirscheduledrefused
       - eval_time: 100m
         alertname: WeirDiskAlmostFull
         exp_alerts:
           - exp_labels: {severity: critical, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: a disk is almost full"
+              summary: "Weir disk is almost full"
               description: "The disk of default-broker-0 is 90% full."
               runbook_url: docs/runbook.md#weirdiskalmostfull
       - eval_time: 100m
@@ -217,23 +217,23 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: a disk fills within a day"
-              description: "At this rate the disk of default-broker-0 is full within a day."
+              summary: "Weir disk will be full within a day"
+              description: "At this rate the disk of default-broker-0 will be full within a day."
               runbook_url: docs/runbook.md#weirdiskfillssoon
       - eval_time: 100m
         alertname: WeirSyncSlow
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: a disk is slow"
-              description: "A sync on default-broker-0 takes 199ms (p99): publishes wait for it."
+              summary: "Weir disk syncs are slow"
+              description: "A sync on default-broker-0 takes 199ms (p99). Publishers wait for it."
               runbook_url: docs/runbook.md#weirsyncslow
       - eval_time: 100m
         alertname: WeirPublishSlow
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: publishing is slow"
+              summary: "Weir publishing is slow"
               description: "Publishing takes 1.99s (p99) at default-broker-0."
               runbook_url: docs/runbook.md#weirpublishslow
       - eval_time: 100m
@@ -241,7 +241,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, subscription: shop/mail}
             exp_annotations:
-              summary: "Weir: a subscription is behind"
+              summary: "Weir subscription is behind"
               description: "shop/mail is 30m 0s behind; its topic's records are kept until it acknowledges them."
               runbook_url: docs/runbook.md#weirsubscriptionbehind
       - eval_time: 100m
@@ -249,23 +249,23 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, topic: shop/orders}
             exp_annotations:
-              summary: "Weir: dead letters cannot be moved"
-              description: "Messages of shop/orders failed too often, and their dead-letter topic does not exist or takes nothing."
+              summary: "Weir dead letters cannot be moved"
+              description: "Messages of shop/orders failed too often, and their dead-letter topic does not exist or refuses them."
               runbook_url: docs/runbook.md#weirdeadlettersstay
       - eval_time: 100m
         alertname: WeirVolumesRolledBack
         exp_alerts:
           - exp_labels: {severity: critical, namespace: shop}
             exp_annotations:
-              summary: "Weir: a volume was rolled back"
-              description: "1 brokers have a volume that is older than their data once was. They neither vote nor append with it."
+              summary: "Weir volume was rolled back"
+              description: "1 brokers were started with an older copy of their volume. They neither vote nor append with it."
               runbook_url: docs/runbook.md#weirvolumesrolledback
       - eval_time: 100m
         alertname: WeirCommittedLogLost
         exp_alerts:
           - exp_labels: {severity: critical, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: a leader lacks acknowledged records"
+              summary: "Weir leader lacks acknowledged records"
               description: "default-broker-0 found a replica that has committed records which the leader of its partition does not have."
               runbook_url: docs/runbook.md#weircommittedloglost
       - eval_time: 100m
@@ -273,7 +273,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: clocks of brokers differ"
+              summary: "Weir broker clocks differ"
               description: "A clock differs from that of default-broker-0 by 1m 30s."
               runbook_url: docs/runbook.md#weirclockskew
       - eval_time: 100m
@@ -281,14 +281,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, pod: default-broker-0}
             exp_annotations:
-              summary: "Weir: a disk is much slower than the others"
-              description: "Syncs on default-broker-0 take ten times as long as on other brokers: it leads no partition until that is over."
+              summary: "Weir disk is much slower than the others"
+              description: "Syncs on default-broker-0 take ten times as long as on other brokers. It leads no partition until its disk recovers."
               runbook_url: docs/runbook.md#weirdiskslow
       - eval_time: 100m
         alertname: WeirReplicaDoesNotCatchUp
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, partition: "0", topic: shop/orders}
             exp_annotations:
-              summary: "Weir: a replica does not catch up"
-              description: "Publishers of shop/orders/0 have been slowed by 30% for ten minutes, and a replica is still far behind."
+              summary: "Weir replica is not catching up"
+              description: "Publishers of shop/orders/0 have been throttled by 30% for ten minutes, and a replica is still far behind."
               runbook_url: docs/runbook.md#weirreplicadoesnotcatchup

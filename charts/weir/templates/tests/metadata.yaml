@@ -1,5 +1,5 @@
 {{- if .Values.cluster.create }}
-# `helm test`: asks a broker what there is. Fails when none answers.
+# `helm test` requests the cluster metadata. It fails if no broker responds.
 apiVersion: v1
 kind: Pod
 metadata:

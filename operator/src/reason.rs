@@ -165,6 +165,9 @@ mod tests {
         for rule in rules() {
             let alert = rule["alert"].as_str().unwrap();
             missing.extend(defect(&sections, alert, alert));
+            if sections.get(alert).is_some_and(|text| !text.contains("- **Escalation:** ")) {
+                missing.push(format!("{alert}: no `- **Escalation:** …`"));
+            }
             let link = format!("docs/runbook.md#{}", alert.to_lowercase());
             if rule["annotations"]["runbook_url"] != link.as_str() {
                 missing.push(format!("{alert}: its runbook_url is not {link}"));

@@ -4,8 +4,9 @@
 cluster:
   create: true
   # null leaves the number to `kubectl scale` and autoscalers. It is three at first, and no upgrade of the release changes it.
+  # With a number, the release owns the field, and Helm 4 refuses an upgrade after `kubectl scale`.
   # The upgrade that changes a number to null sets it to three. To keep more brokers, set spec.paused of the StreamCluster until you have scaled it.
-  brokers: 3
+  brokers: null
   storage:
     size: 10Gi
     # Empty: the default storage class.

@@ -107,7 +107,6 @@ impl Kubernetes {
             format!("image.tag={tag}"),
             "image.pullPolicy=IfNotPresent".to_owned(),
             "cluster.storage.size=1Gi".to_owned(),
-            "cluster.brokers=null".to_owned(), // scaled by kubectl
         ];
         let chart = chart.to_string_lossy();
         let mut arguments =

@@ -32,10 +32,12 @@ fn documents(rendered: &str, kind: &str) -> Vec<serde_json::Value> {
 
 #[test]
 #[ignore = "needs Helm: make e2e"]
-fn the_number_of_brokers_is_left_to_others_where_it_is_null() {
-    for (value, wanted) in
-        [("cluster.brokers=null", serde_json::Value::Null), ("cluster.brokers=5", 5.into())]
-    {
+fn the_number_of_brokers_is_left_to_others_unless_it_is_set() {
+    for (value, wanted) in [
+        ("cluster.create=true", serde_json::Value::Null),
+        ("cluster.brokers=null", serde_json::Value::Null),
+        ("cluster.brokers=5", 5.into()),
+    ] {
         for text in rendered(value, &[]) {
             let cluster = documents(&text, "StreamCluster").remove(0);
             assert_eq!(cluster["spec"]["brokers"], wanted, "{value}");

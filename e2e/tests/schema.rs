@@ -180,8 +180,8 @@ async fn an_upgrade_keeps_the_number_of_brokers_that_kubectl_set_where_the_relea
         let scale = Patch::Merge(json!({"spec": {"replicas": 7}}));
         let kubectl = PatchParams { field_manager: Some("kubectl".into()), ..Default::default() };
         clusters.patch_scale("default", &kubectl, &scale).await?;
-        upgrade("null")?;
-        assert_eq!(brokers().await?, 7, "{program}: what kubectl set stays");
+        helm(&["upgrade", "weir", &chart, "--reset-values"])?;
+        assert_eq!(brokers().await?, 7, "{program}: the default values keep kubectl's number");
         upgrade("5")?;
         assert_eq!(brokers().await?, 5, "{program}: a number that is new in the release");
         clusters.patch_scale("default", &kubectl, &scale).await?;

@@ -2000,7 +2000,6 @@ metadata:
     app.kubernetes.io/part-of: weir
     helm.sh/chart: weir-0.1.0
 spec:
-  brokers: 3
   storage:
     size: 10Gi
   allowedNamespaces:

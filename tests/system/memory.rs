@@ -360,7 +360,7 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_readers_compressed_batches_and_dead_letters_exhaust_no_memory_and_delay_no_others() {
+async fn slow_readers_compressed_batches_and_dead_letters_stay_within_the_memory_limit() {
     let cluster = Cluster::start(1);
     prepare(&cluster).await;
     let other = Other::start(&cluster);

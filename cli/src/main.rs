@@ -434,4 +434,28 @@ mod tests {
         let help = nothing.to_string();
         assert!(help.contains("serve") && !help.contains(serve::BROKER), "{help}");
     }
+
+    #[test]
+    fn the_internal_broker_command_appears_in_no_help() {
+        let mut script = Vec::new();
+        clap_complete::generate(
+            clap_complete::Shell::Bash,
+            &mut Cli::command(),
+            "weir",
+            &mut script,
+        );
+        let mut texts = vec![String::from_utf8(script).unwrap()];
+        // errors list the subcommands, or suggest a similar one
+        for line in [&["weir"][..], &["weir", "-o", "json"], &["weir", "_broker"]] {
+            texts.push(Cli::try_parse_from(line).map(drop).unwrap_err().to_string());
+        }
+        let mut open = vec![Cli::command()];
+        while let Some(mut command) = open.pop() {
+            open.extend(command.get_subcommands().cloned());
+            texts.push(command.render_long_help().to_string());
+        }
+        for text in texts {
+            assert!(!text.contains(serve::BROKER), "{text}");
+        }
+    }
 }

@@ -121,7 +121,8 @@ fn weight(frame: &v1::PeerFrame) -> usize {
         .incarnation_answer
         .as_ref()
         .map_or(0, |a| (a.members.len() + a.rolled_back.len()) / 16);
-    let messages = frame.raft.len() + frame.asleep.len() + frame.leaders.len() + answer;
+    let messages =
+        frame.raft.len() + frame.asleep.len() + frame.leaders.len() + frame.damaged.len() + answer;
     frame.raft.iter().map(data).sum::<usize>() + (messages + 1) * MESSAGE_BYTES
 }
 
@@ -152,6 +153,7 @@ impl Queue {
             frame.raft.extend(more.raft);
             frame.asleep.extend(more.asleep);
             frame.leaders.extend(more.leaders);
+            frame.damaged.extend(more.damaged);
             if more.disk != v1::DiskState::Unspecified as i32 {
                 frame.disk = more.disk;
             }
@@ -202,14 +204,15 @@ impl PeerSender for Peers {
         }
         let disk = effects.disk_full.map_or(v1::DiskState::Unspecified, |full| match full {
             true => v1::DiskState::Full,
-            false => v1::DiskState::Room,
+            false => v1::DiskState::Available,
         });
-        let announced = effects.announce.iter().map(leader_to_wire);
-        let damaged = effects.damaged_replicas.iter().map(damaged_to_wire);
-        let leaders: Vec<v1::LeaderInfo> = announced.chain(damaged).collect();
-        if !leaders.is_empty() || effects.disk_full.is_some() || effects.pulse.is_some() {
+        let leaders: Vec<_> = effects.announce.iter().map(leader_to_wire).collect();
+        let damaged: Vec<_> = effects.damaged_replicas.iter().map(damaged_to_wire).collect();
+        let has_reports = !leaders.is_empty() || !damaged.is_empty();
+        if has_reports || effects.disk_full.is_some() || effects.pulse.is_some() {
             let pulse = effects.pulse.take().map(pulse_to_wire);
-            let frame = v1::PeerFrame { leaders, disk: disk.into(), pulse, ..Default::default() };
+            let frame =
+                v1::PeerFrame { leaders, damaged, disk: disk.into(), pulse, ..Default::default() };
             let meta = self.view.meta();
             for id in meta.brokers.keys() {
                 self.queue(BrokerId(*id), frame.clone());
@@ -318,7 +321,11 @@ mod tests {
                 ..Default::default()
             }
         };
-        let full = v1::PeerFrame { disk: v1::DiskState::Full.into(), ..Default::default() };
+        let full = v1::PeerFrame {
+            disk: v1::DiskState::Full.into(),
+            damaged: vec![Default::default()],
+            ..Default::default()
+        };
         for frame in [frame(1, 10), full, frame(2, FRAME_BYTES), frame(3, 10)] {
             let bytes = weight(&frame);
             queued.fetch_add(bytes, Ordering::Relaxed);
@@ -327,8 +334,8 @@ mod tests {
         let first = queue.next().await.unwrap();
         let indexes = |f: &v1::PeerFrame| f.raft.iter().map(|m| m.index).collect::<Vec<_>>();
         assert_eq!(
-            (indexes(&first), first.asleep.len(), first.disk()),
-            (vec![1, 2], 2, v1::DiskState::Full)
+            (indexes(&first), first.asleep.len(), first.damaged.len(), first.disk()),
+            (vec![1, 2], 2, 1, v1::DiskState::Full)
         );
         assert_eq!(queued.load(Ordering::Relaxed), weight(&frame(3, 10)));
         queue.clear();
@@ -366,8 +373,12 @@ mod tests {
         let group = RaftGroupId(7);
         let leader = LeaderAnnouncement { group, term: 3, settled_epoch: Some(2) };
         let damaged = DamagedReplica { group, replica: ReplicaId(9) };
-        let leaders = vec![damaged_to_wire(&damaged), leader_to_wire(&leader)];
-        let frame = v1::PeerFrame { leaders, ..Default::default() };
+        let leaders = vec![leader_to_wire(&leader)];
+        let frame = v1::PeerFrame {
+            leaders,
+            damaged: vec![damaged_to_wire(&damaged)],
+            ..Default::default()
+        };
         let leaders = PeerMessage::Leaders(vec![leader]);
         let damaged = PeerMessage::DamagedReplicas(vec![damaged]);
         assert_eq!(from_frame(frame), [PeerMessage::Alive, leaders, damaged]);

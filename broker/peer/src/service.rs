@@ -200,6 +200,8 @@ impl Peer for PeerService {
             broker_id: identity.broker_id,
             active: identity.active,
             caller_is_replaceable,
+            version: self.formation.me.version.clone(),
+            feature_level_max: self.formation.me.supported_level().number(),
             members: self.context.get().map(|c| members(&c.view.meta())).unwrap_or_default(),
         }))
     }

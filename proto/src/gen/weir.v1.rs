@@ -1125,6 +1125,12 @@ pub struct HelloResponse {
     /// majority and available.
     #[prost(bool, tag = "6")]
     pub caller_is_replaceable: bool,
+    /// Version of the broker's program.
+    #[prost(string, tag = "7")]
+    pub version: ::prost::alloc::string::String,
+    /// Highest feature level that the program supports.
+    #[prost(uint32, tag = "8")]
+    pub feature_level_max: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerMember {
@@ -1205,7 +1211,7 @@ pub struct PeerFrame {
     #[prost(message, repeated, tag = "2")]
     pub raft: ::prost::alloc::vec::Vec<RaftMessage>,
     #[prost(message, repeated, tag = "3")]
-    pub leaders: ::prost::alloc::vec::Vec<LeaderInfo>,
+    pub leaders: ::prost::alloc::vec::Vec<LeaderAnnouncement>,
     #[prost(enumeration = "DiskState", tag = "4")]
     pub disk: i32,
     /// Groups that the sender leads and that become quiescent: the leader sends no heartbeats until
@@ -1220,6 +1226,8 @@ pub struct PeerFrame {
     pub incarnation_query: ::core::option::Option<IncarnationQuery>,
     #[prost(message, optional, tag = "8")]
     pub incarnation_answer: ::core::option::Option<IncarnationAnswer>,
+    #[prost(message, repeated, tag = "9")]
+    pub damaged: ::prost::alloc::vec::Vec<DamagedReplica>,
 }
 /// Status that a broker reports about itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1305,7 +1313,7 @@ pub struct PeerHello {
 }
 /// Announces the leader of a Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaderInfo {
+pub struct LeaderAnnouncement {
     #[prost(uint64, tag = "1")]
     pub group: u64,
     #[prost(uint64, tag = "2")]
@@ -1313,9 +1321,16 @@ pub struct LeaderInfo {
     /// Epoch of the latest replica assignment that the group has completed.
     #[prost(uint64, optional, tag = "3")]
     pub settled_epoch: ::core::option::Option<u64>,
-    /// Id of a replica that has lost its data; 0 if no replica has.
-    #[prost(uint64, tag = "4")]
-    pub damaged: u64,
+}
+/// Reports a replica that has lost its data and must be replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DamagedReplica {
+    /// Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// Id of the replica.
+    #[prost(uint64, tag = "2")]
+    pub replica: u64,
 }
 /// A Raft message. The numbers of `kind` are those of eraftpb.MessageType in raft-rs.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1414,7 +1429,7 @@ pub enum DiskState {
     /// The frame contains no statement about the disk.
     Unspecified = 0,
     /// Space is available.
-    Room = 1,
+    Available = 1,
     /// The space is exhausted.
     Full = 2,
 }
@@ -1426,7 +1441,7 @@ impl DiskState {
     pub fn as_str_name(&self) -> &'static str {
         match self {
             Self::Unspecified => "DISK_STATE_UNSPECIFIED",
-            Self::Room => "DISK_STATE_ROOM",
+            Self::Available => "DISK_STATE_AVAILABLE",
             Self::Full => "DISK_STATE_FULL",
         }
     }
@@ -1434,7 +1449,7 @@ impl DiskState {
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
             "DISK_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "DISK_STATE_ROOM" => Some(Self::Room),
+            "DISK_STATE_AVAILABLE" => Some(Self::Available),
             "DISK_STATE_FULL" => Some(Self::Full),
             _ => None,
         }

@@ -55,14 +55,14 @@ pub(super) fn answer_from_wire(a: v1::IncarnationAnswer) -> Answer {
     }
 }
 
-pub(super) fn leader_to_wire(announcement: &LeaderAnnouncement) -> v1::LeaderInfo {
+pub(super) fn leader_to_wire(announcement: &LeaderAnnouncement) -> v1::LeaderAnnouncement {
     let LeaderAnnouncement { group, term, settled_epoch } = *announcement;
-    v1::LeaderInfo { group: group.0, term, settled_epoch, damaged: 0 }
+    v1::LeaderAnnouncement { group: group.0, term, settled_epoch }
 }
 
-pub(super) fn damaged_to_wire(damaged: &DamagedReplica) -> v1::LeaderInfo {
+pub(super) fn damaged_to_wire(damaged: &DamagedReplica) -> v1::DamagedReplica {
     let DamagedReplica { group, replica } = *damaged;
-    v1::LeaderInfo { group: group.0, damaged: replica.0, ..Default::default() }
+    v1::DamagedReplica { group: group.0, replica: replica.0 }
 }
 
 /// Converts a frame to messages for the core.
@@ -84,10 +84,9 @@ pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
             |a: &v1::Asleep| Asleep { group: RaftGroupId(a.group), term: a.term, index: a.index };
         out.push(PeerMessage::Asleep(frame.asleep.iter().map(asleep).collect()));
     }
-    let (leaders, damaged): (Vec<_>, Vec<_>) =
-        frame.leaders.into_iter().partition(|l| l.damaged == 0);
+    let (leaders, damaged) = (frame.leaders, frame.damaged);
     if !leaders.is_empty() {
-        let announcement = |l: &v1::LeaderInfo| LeaderAnnouncement {
+        let announcement = |l: &v1::LeaderAnnouncement| LeaderAnnouncement {
             group: RaftGroupId(l.group),
             term: l.term,
             settled_epoch: l.settled_epoch,
@@ -95,9 +94,9 @@ pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
         out.push(PeerMessage::Leaders(leaders.iter().map(announcement).collect()));
     }
     if !damaged.is_empty() {
-        let replica = |l: &v1::LeaderInfo| DamagedReplica {
-            group: RaftGroupId(l.group),
-            replica: ReplicaId(l.damaged),
+        let replica = |d: &v1::DamagedReplica| DamagedReplica {
+            group: RaftGroupId(d.group),
+            replica: ReplicaId(d.replica),
         };
         out.push(PeerMessage::DamagedReplicas(damaged.iter().map(replica).collect()));
     }

@@ -657,3 +657,14 @@ async fn a_second_open_request_and_oversized_texts_and_tokens_are_refused() {
     assert!(error.message.len() <= 1_027, "{} bytes", error.message.len());
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_broker_answers_hello_with_its_version_and_feature_level() {
+    let data = tempfile::tempdir().unwrap();
+    let running = broker(data.path()).await;
+    let mut peer = v1::peer_client::PeerClient::new(connect(running.peer).await);
+    let answer = peer.hello(v1::HelloRequest::default()).await.unwrap().into_inner();
+    assert_eq!(answer.version, env!("CARGO_PKG_VERSION"));
+    assert_eq!(answer.feature_level_max, weir_core::features::LEVEL_MAX.number());
+    running.stop().await;
+}

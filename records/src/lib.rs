@@ -3,6 +3,8 @@
 //! and for brokers that receive or deliver plain messages. Batches are untrusted input: no memory
 //! is allocated because of a number that a batch merely declares.
 
+#![warn(missing_docs)]
+
 mod compression;
 mod decompressed_size;
 mod encoder;

@@ -44,7 +44,12 @@ pub enum From {
     /// An offset.
     Offset(u64),
     /// An offset of the topic with this id. It is refused if the topic was re-created since.
-    OffsetOf { topic_id: u64, offset: u64 },
+    OffsetOf {
+        /// Id that the topic had when the offset was read.
+        topic_id: u64,
+        /// Offset of the first record to read.
+        offset: u64,
+    },
     /// The first record that was appended at or after this time, in ms since the epoch.
     Time(u64),
 }

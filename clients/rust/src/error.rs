@@ -10,17 +10,34 @@ pub enum Error {
     /// The cluster refused the request. A repetition is refused, too, unless
     /// [`Error::is_unavailable`].
     #[error("{message}")]
-    Refused { code: tonic::Code, reason: String, message: String },
+    Refused {
+        /// Status code of gRPC.
+        code: tonic::Code,
+        /// Stable name of the cause, such as `NO_TOPIC`, for programs to compare.
+        reason: String,
+        /// Description of the cause; its wording may change.
+        message: String,
+    },
     /// No broker served the request within the deadline. It is unknown whether a publish took
     /// effect.
     #[error("no answer within {after:?}: {last}")]
-    Deadline { after: Duration, last: String },
+    Deadline {
+        /// Time for which the client has tried.
+        after: Duration,
+        /// Failure of the last attempt.
+        last: String,
+    },
     /// The server at an address is not a broker's listener for clients.
     #[error(
         "{address} is not a client port of a broker: {what}; \
          use the client port, which is 7420 by default"
     )]
-    WrongPort { address: String, what: &'static str },
+    WrongPort {
+        /// Address to which the client connected.
+        address: String,
+        /// Description of how the server responded.
+        what: &'static str,
+    },
     /// An invalid address.
     #[error(
         "'{0}' is not a valid address: use host:port with a port from 1 to 65535, \

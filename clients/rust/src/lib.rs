@@ -3,6 +3,8 @@
 //! [`subscriber::Subscriber`] receives the messages of a subscription, and [`consumer`] reads
 //! partitions by offset.
 
+#![warn(missing_docs)]
+
 mod calls;
 mod cluster;
 mod connection;

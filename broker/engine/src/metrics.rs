@@ -1,26 +1,25 @@
 //! Prometheus metrics.
 
+mod partitions;
 mod series;
 
 pub use series::Description;
 
 use crate::seldom::Seldom;
-use crate::status::{BrokerStatus, PartitionStatus};
+use crate::status::BrokerStatus;
+use partitions::PartitionGauges;
 use prometheus::{
     GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, TextEncoder,
 };
 use series::{Series, counter, counters, create_series, gauge, gauges, latency, seconds};
 use std::sync::PoisonError;
 use weir_core::effects::{Alarm, Damage};
-use weir_core::machine::metadata::state::{Broker, MetadataState, Phase};
+use weir_core::machine::metadata::state::MetadataState;
 
 /// All metrics of a broker.
 pub struct Metrics {
     series: Series,
-    records_in: IntCounterVec,
-    bytes_in: IntCounterVec,
-    records_out: IntCounterVec,
-    bytes_out: IntCounterVec,
+    traffic: Traffic,
     /// From a batch's arrival to its commit.
     pub publish_seconds: Histogram,
     /// Writing and syncing one round.
@@ -36,26 +35,17 @@ pub struct Metrics {
     /// Messages delivered without their subscription's filter, which could cost too much, by
     /// subscription.
     pub unfiltered: IntCounterVec,
-    /// By subscription.
-    dead_letter_topic_missing: IntGaugeVec,
+    health: Health,
     /// Scheduled messages that are due and that their topic refuses.
     pub scheduled_refused: IntCounter,
     /// Pushes by subscription and outcome.
     pub pushed: IntCounterVec,
     damage: IntCounterVec,
-    /// Replicas that have committed what their leader lacks.
-    committed_log_lost: IntCounter,
-    /// Volumes that were found to be rolled back.
-    rolled_back: IntGauge,
-    clock_offset: GaugeVec,
-    slow_disk: IntGauge,
-    clock_wrong: IntGauge,
     /// Streams open now.
     pub open_streams: IntGauge,
     /// Connections open now.
     pub connections: IntGauge,
     partitions: PartitionGauges,
-    disk_free_bytes: IntGauge,
     /// Bytes of the write-ahead log's torn tail that were left out at start.
     pub torn_bytes: IntGauge,
     /// Replicas here that sleep.
@@ -64,152 +54,123 @@ pub struct Metrics {
     pub disk_full: IntGauge,
     /// Bytes of earlier stores of this broker.
     pub renamed_bytes: IntGauge,
+}
+
+/// Records and bytes that were published and delivered, by topic.
+struct Traffic {
+    records_in: IntCounterVec,
+    bytes_in: IntCounterVec,
+    records_out: IntCounterVec,
+    bytes_out: IntCounterVec,
+}
+
+impl Traffic {
+    fn new(r: &Series) -> Self {
+        Self {
+            records_in: counters(r, "weir_records_in_total", "Records committed", &["topic"]),
+            bytes_in: counters(
+                r,
+                "weir_bytes_in_total",
+                "Bytes of record batches committed",
+                &["topic"],
+            ),
+            records_out: counters(
+                r,
+                "weir_records_out_total",
+                "Records given to readers",
+                &["topic"],
+            ),
+            bytes_out: counters(
+                r,
+                "weir_bytes_out_total",
+                "Bytes of record batches given to readers",
+                &["topic"],
+            ),
+        }
+    }
+}
+
+/// Conditions of this broker and of its cluster that need an operator.
+struct Health {
+    /// By subscription.
+    dead_letter_topic_missing: IntGaugeVec,
+    /// Replicas that have committed what their leader lacks.
+    committed_log_lost: IntCounter,
+    /// Volumes that were found to be rolled back.
+    rolled_back: IntGauge,
+    clock_offset: GaugeVec,
+    slow_disk: IntGauge,
+    clock_wrong: IntGauge,
+    disk_free_bytes: IntGauge,
     disk_size_bytes: IntGauge,
 }
 
-/// Of the partitions this broker leads, set anew at each scrape.
-struct PartitionGauges {
-    brokers: IntGauge,
-    feature_level: IntGauge,
-    led: IntGauge,
-    leaderless: IntGauge,
-    under_replicated: IntGauge,
-    slowed: IntGaugeVec,
-    term: IntGaugeVec,
-    replicas: IntGaugeVec,
-    in_sync: IntGaugeVec,
-    high_watermark: IntGaugeVec,
-    log_bytes: IntGaugeVec,
-    lag_bytes: IntGaugeVec,
-    backlog: IntGaugeVec,
-    backlog_bytes: IntGaugeVec,
-    oldest_seconds: IntGaugeVec,
+impl Health {
+    fn new(r: &Series) -> Self {
+        Self {
+            dead_letter_topic_missing: gauges(
+                r,
+                "weir_subscription_dead_letter_topic_missing",
+                "1 for a subscription whose dead-letter topic does not exist",
+                &["subscription"],
+            ),
+            committed_log_lost: counter(
+                r,
+                "weir_committed_log_lost_total",
+                "Replicas found to have committed records that the leader of their partition lacks",
+            ),
+            rolled_back: gauge(
+                r,
+                "weir_rolled_back_volumes",
+                "Brokers whose volume is older than their data once was, as this broker knows",
+            ),
+            clock_offset: seconds(
+                r,
+                "weir_clock_offset_seconds",
+                "How far the clock of another broker is ahead of this one's",
+                &["broker"],
+            ),
+            slow_disk: gauge(
+                r,
+                "weir_disk_slow",
+                "1 while syncs here are ten times slower than on other brokers: leadership is \
+                 given away",
+            ),
+            clock_wrong: gauge(
+                r,
+                "weir_clock_wrong",
+                "1 while the clock here is too far from the median of all: this broker does not \
+                 lead",
+            ),
+            disk_free_bytes: gauge(r, "weir_disk_free_bytes", "Free on the disk of the data"),
+            disk_size_bytes: gauge(r, "weir_disk_size_bytes", "Size of the disk of the data"),
+        }
+    }
 }
 
-impl PartitionGauges {
-    fn new(r: &Series) -> Self {
-        let partition = ["topic", "partition"];
-        let subscription = ["subscription", "topic", "partition"];
-        Self {
-            brokers: gauge(r, "weir_cluster_brokers", "Brokers that have joined and are not lost"),
-            feature_level: gauge(r, "weir_feature_level", "Feature level of the cluster"),
-            led: gauge(r, "weir_partitions_led", "Partitions this broker leads"),
-            leaderless: gauge(
-                r,
-                "weir_partitions_leaderless",
-                "Partitions with a replica here and no known leader, or one here that gets \
-                 nothing committed",
-            ),
-            under_replicated: gauge(
-                r,
-                "weir_partitions_under_replicated",
-                "Partitions led here with fewer replicas in sync than wanted",
-            ),
-            slowed: gauges(
-                r,
-                "weir_partition_slowed_percent",
-                "Percent by which publishers are slowed, so that a replica that is far behind \
-                 catches up",
-                &partition,
-            ),
-            term: gauges(r, "weir_raft_term", "Raft term of the leader", &partition),
-            replicas: gauges(r, "weir_partition_replicas", "Replicas wanted", &partition),
-            in_sync: gauges(
-                r,
-                "weir_partition_in_sync_replicas",
-                "Replicas that have nearly all of the log",
-                &partition,
-            ),
-            high_watermark: gauges(
-                r,
-                "weir_partition_high_watermark",
-                "One past the last committed offset",
-                &partition,
-            ),
-            log_bytes: gauges(
-                r,
-                "weir_partition_log_bytes",
-                "Bytes of log kept on each replica",
-                &partition,
-            ),
-            lag_bytes: gauges(
-                r,
-                "weir_replication_lag_bytes",
-                "Bytes a replica lacks, estimated",
-                &["topic", "partition", "broker"],
-            ),
-            backlog: gauges(
-                r,
-                "weir_subscription_backlog_messages",
-                "Messages not acknowledged",
-                &subscription,
-            ),
-            backlog_bytes: gauges(
-                r,
-                "weir_subscription_backlog_bytes",
-                "Bytes of log they take, by the partition's average",
-                &subscription,
-            ),
-            oldest_seconds: gauges(
-                r,
-                "weir_subscription_oldest_unacked_seconds",
-                "Age of the oldest message not acknowledged",
-                &subscription,
-            ),
-        }
-    }
+fn damage_counters(r: &Series) -> IntCounterVec {
+    let damage = counters(
+        r,
+        "weir_damaged_replicas_total",
+        "Damaged data and failed reads, by consequence for the replica, or for the whole store",
+        &["consequence"],
+    );
+    let consequences =
+        ["quarantined", "not_opened", "kept_in_service", "read_failed", "store_rebuilt"];
+    create_series(&damage, &consequences);
+    damage
+}
 
-    fn set(&self, status: &BrokerStatus) {
-        for vec in [
-            &self.slowed,
-            &self.term,
-            &self.replicas,
-            &self.in_sync,
-            &self.high_watermark,
-            &self.log_bytes,
-            &self.lag_bytes,
-        ] {
-            vec.reset();
-        }
-        self.backlog.reset();
-        self.backlog_bytes.reset();
-        self.oldest_seconds.reset();
-        let BrokerStatus { broker: here, meta, partitions, .. } = status;
-        let now_ms =
-            std::time::SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_millis() as u64);
-        let mut under_replicated = 0;
-        let topics = || partitions.iter().filter(|(status, _)| !status.topic.is_empty());
-        for (PartitionStatus { topic, partition, group }, backlogs) in topics() {
-            let partition = partition.to_string();
-            let labels = [topic.as_str(), &partition];
-            let wanted = meta.assignment(group.group).map_or(0, |a| a.replicas.len()) as i64;
-            let in_sync = group.replicas.iter().filter(|r| r.in_sync && r.voter).count() as i64;
-            under_replicated += i64::from(in_sync < wanted);
-            self.slowed.with_label_values(&labels).set(group.slowed_percent as i64);
-            self.term.with_label_values(&labels).set(group.term as i64);
-            self.replicas.with_label_values(&labels).set(wanted);
-            self.in_sync.with_label_values(&labels).set(in_sync);
-            self.high_watermark.with_label_values(&labels).set(group.high_watermark as i64);
-            self.log_bytes.with_label_values(&labels).set(group.log_bytes as i64);
-            for replica in group.replicas.iter().filter(|r| r.broker != *here) {
-                let labels = [topic.as_str(), &partition, &replica.broker.0.to_string()];
-                self.lag_bytes.with_label_values(&labels).set(replica.bytes_behind as i64);
-            }
-            for backlog in backlogs {
-                let labels = [backlog.subscription.as_str(), topic.as_str(), &partition];
-                let age_ms = backlog.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
-                self.backlog.with_label_values(&labels).set(backlog.messages as i64);
-                self.backlog_bytes.with_label_values(&labels).set(backlog.bytes as i64);
-                self.oldest_seconds.with_label_values(&labels).set((age_ms / 1_000) as i64);
-            }
-        }
-        let joined = |b: &&Broker| matches!(b.phase(), Phase::Active | Phase::Draining);
-        self.feature_level.set(i64::from(meta.feature_level().number()));
-        self.brokers.set(meta.brokers.values().filter(joined).count() as i64);
-        self.led.set(topics().count() as i64);
-        self.leaderless.set(status.leaderless as i64);
-        self.under_replicated.set(under_replicated);
-    }
+fn undecodable_counters(r: &Series) -> IntCounterVec {
+    let undecodable = counters(
+        r,
+        "weir_undecodable_batches_total",
+        "Batches whose records cannot be decoded, as subscriptions and schedules find them: \
+             skipped, or found and then moved to the dead-letter topic, or failed to be moved",
+        &["outcome"],
+    );
+    create_series(&undecodable, &["skipped", "found", "moved", "failed"]);
+    undecodable
 }
 
 impl Default for Metrics {
@@ -218,45 +179,10 @@ impl Default for Metrics {
         let r = Series::default();
         let process = prometheus::process_collector::ProcessCollector::for_self();
         r.registry.register(Box::new(process)).expect("registered once");
-        let damage = counters(
-            &r,
-            "weir_damaged_replicas_total",
-            "Damaged data and failed reads, by consequence for the replica, or for the whole store",
-            &["consequence"],
-        );
-        let consequences =
-            ["quarantined", "not_opened", "kept_in_service", "read_failed", "store_rebuilt"];
-        create_series(&damage, &consequences);
         let info = gauges(&r, "weir_build_info", "The program's version", &["version"]);
         info.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
-        let undecodable = counters(
-            &r,
-            "weir_undecodable_batches_total",
-            "Batches whose records cannot be decoded, as subscriptions and schedules find them: \
-             skipped, or found and then moved to the dead-letter topic, or failed to be moved",
-            &["outcome"],
-        );
-        create_series(&undecodable, &["skipped", "found", "moved", "failed"]);
         Self {
-            records_in: counters(&r, "weir_records_in_total", "Records committed", &["topic"]),
-            bytes_in: counters(
-                &r,
-                "weir_bytes_in_total",
-                "Bytes of record batches committed",
-                &["topic"],
-            ),
-            records_out: counters(
-                &r,
-                "weir_records_out_total",
-                "Records given to readers",
-                &["topic"],
-            ),
-            bytes_out: counters(
-                &r,
-                "weir_bytes_out_total",
-                "Bytes of record batches given to readers",
-                &["topic"],
-            ),
+            traffic: Traffic::new(&r),
             publish_seconds: latency(
                 &r,
                 "weir_publish_seconds",
@@ -274,13 +200,8 @@ impl Default for Metrics {
                 "Messages that failed too often: moved, dropped, or failed to be moved",
                 &["topic", "outcome"],
             ),
-            undecodable,
-            dead_letter_topic_missing: gauges(
-                &r,
-                "weir_subscription_dead_letter_topic_missing",
-                "1 for a subscription whose dead-letter topic does not exist",
-                &["subscription"],
-            ),
+            undecodable: undecodable_counters(&r),
+            health: Health::new(&r),
             unfiltered: counters(
                 &r,
                 "weir_unfiltered_messages_total",
@@ -299,35 +220,7 @@ impl Default for Metrics {
                 "Messages pushed, by what the endpoint said: taken, refused, later",
                 &["subscription", "outcome"],
             ),
-            damage,
-            committed_log_lost: counter(
-                &r,
-                "weir_committed_log_lost_total",
-                "Replicas found to have committed records that the leader of their partition lacks",
-            ),
-            rolled_back: gauge(
-                &r,
-                "weir_rolled_back_volumes",
-                "Brokers whose volume is older than their data once was, as this broker knows",
-            ),
-            clock_offset: seconds(
-                &r,
-                "weir_clock_offset_seconds",
-                "How far the clock of another broker is ahead of this one's",
-                &["broker"],
-            ),
-            slow_disk: gauge(
-                &r,
-                "weir_disk_slow",
-                "1 while syncs here are ten times slower than on other brokers: leadership is \
-                 given away",
-            ),
-            clock_wrong: gauge(
-                &r,
-                "weir_clock_wrong",
-                "1 while the clock here is too far from the median of all: this broker does not \
-                 lead",
-            ),
+            damage: damage_counters(&r),
             open_streams: gauge(&r, "weir_open_streams", "Streams open"),
             connections: gauge(&r, "weir_connections", "Connections open, over all listeners"),
             partitions: PartitionGauges::new(&r),
@@ -343,8 +236,6 @@ impl Default for Metrics {
             ),
             disk_full: gauge(&r, "weir_disk_full", "1 while the disk is full and refuses messages"),
             renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Earlier stores of this broker"),
-            disk_free_bytes: gauge(&r, "weir_disk_free_bytes", "Free on the disk of the data"),
-            disk_size_bytes: gauge(&r, "weir_disk_size_bytes", "Size of the disk of the data"),
             seldom: Default::default(),
             series: r,
         }
@@ -365,7 +256,10 @@ impl Metrics {
         let error = damage.error();
         let consequence = match damage {
             Damage::Quarantined(_) => {
-                tracing::error!(%error, "corrupt replica data; replica quarantined, rebuilding from peers");
+                tracing::error!(
+                    %error,
+                    "corrupt replica data; replica quarantined, rebuilding from peers"
+                );
                 "quarantined"
             }
             Damage::NotOpened(_) => {
@@ -378,7 +272,8 @@ impl Metrics {
             }
             Damage::KeptInService(_) => {
                 if let Some(left_out) = self.seldom.now("damage", &error.to_string()) {
-                    let text = "damaged data in a replica that cannot be replaced; it serves what can be read";
+                    let text = "damaged data in a replica that cannot be replaced; \
+                                it serves what can be read";
                     tracing::error!(%error, left_out, "{text}");
                 }
                 "kept_in_service"
@@ -411,51 +306,54 @@ impl Metrics {
     /// Counts a batch that was committed, `since` its arrival.
     pub fn published(&self, topic: &str, records: u32, bytes: usize, since: std::time::Instant) {
         self.publish_seconds.observe(since.elapsed().as_secs_f64());
-        self.records_in.with_label_values(&[topic]).inc_by(u64::from(records));
-        self.bytes_in.with_label_values(&[topic]).inc_by(bytes as u64);
+        self.traffic.records_in.with_label_values(&[topic]).inc_by(u64::from(records));
+        self.traffic.bytes_in.with_label_values(&[topic]).inc_by(bytes as u64);
     }
 
     /// Counts records that were delivered to readers, and their bytes.
     pub fn delivered(&self, topic: &str, records: u64, bytes: u64) {
-        self.records_out.with_label_values(&[topic]).inc_by(records);
-        self.bytes_out.with_label_values(&[topic]).inc_by(bytes);
+        self.traffic.records_out.with_label_values(&[topic]).inc_by(records);
+        self.traffic.bytes_out.with_label_values(&[topic]).inc_by(bytes);
     }
 
     /// Counts what operators must hear of.
     pub fn alarm(&self, alarm: &Alarm) {
         match alarm {
-            Alarm::CommittedLogLost { .. } => self.committed_log_lost.inc(),
+            Alarm::CommittedLogLost { .. } => self.health.committed_log_lost.inc(),
             Alarm::RolledBack { .. } => {} // a gauge, as long as it lasts
         }
     }
 
     fn set_clocks(&self, status: &BrokerStatus) {
-        self.clock_offset.reset();
+        self.health.clock_offset.reset();
         for (broker, offset_ms) in &status.clock_offsets {
             let seconds = *offset_ms as f64 / 1_000.0;
-            self.clock_offset.with_label_values(&[&broker.to_string()]).set(seconds);
+            self.health.clock_offset.with_label_values(&[&broker.to_string()]).set(seconds);
         }
-        self.slow_disk.set(status.has_slow_disk.into());
-        self.clock_wrong.set(status.has_wrong_clock.into());
-        self.rolled_back.set(status.rolled_back as i64);
+        self.health.slow_disk.set(status.has_slow_disk.into());
+        self.health.clock_wrong.set(status.has_wrong_clock.into());
+        self.health.rolled_back.set(status.rolled_back as i64);
         self.asleep.set(status.asleep as i64);
     }
 
     /// Names the subscriptions whose dead-letter topic does not exist.
     fn set_missing_topics(&self, meta: &MetadataState) {
-        self.dead_letter_topic_missing.reset();
+        self.health.dead_letter_topic_missing.reset();
         for subscription in meta.subscriptions.values() {
             let topic = &subscription.spec.dead_letter_topic;
             if !topic.is_empty() && !meta.topics.contains_key(topic) {
-                self.dead_letter_topic_missing.with_label_values(&[&subscription.name]).set(1);
+                self.health
+                    .dead_letter_topic_missing
+                    .with_label_values(&[&subscription.name])
+                    .set(1);
             }
         }
     }
 
     /// Sets the free bytes and the size of the disk.
     pub fn set_disk(&self, free: u64, size: u64) {
-        self.disk_free_bytes.set(free as i64);
-        self.disk_size_bytes.set(size as i64);
+        self.health.disk_free_bytes.set(free as i64);
+        self.health.disk_size_bytes.set(size as i64);
     }
 
     /// Returns all metrics in Prometheus' text format.
@@ -514,7 +412,7 @@ mod tests {
             }
             metrics.pushed.with_label_values(&[name, "taken"]).inc();
             metrics.unfiltered.with_label_values(&[name]).inc();
-            metrics.dead_letter_topic_missing.with_label_values(&[name]).set(1);
+            metrics.health.dead_letter_topic_missing.with_label_values(&[name]).set(1);
             let g = &metrics.partitions;
             for vec in [&g.term, &g.replicas, &g.in_sync, &g.high_watermark, &g.log_bytes] {
                 vec.with_label_values(&[name, "0"]).set(1);

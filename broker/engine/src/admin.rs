@@ -45,21 +45,21 @@ fn drain(meta: &MetadataState, id: u64, cancel: bool) -> Result<Command, Error> 
 
 impl Broker {
     async fn change(&self, change: CommandKind) -> Result<u64, Error> {
-        self.propose(change).await?;
-        Ok(self.view.meta().version)
+        self.engine.propose(change).await?;
+        Ok(self.engine.view.meta().version)
     }
 
     async fn decide_change(
         &self,
         decide: impl Fn(&MetadataState) -> Result<Command, Error>,
     ) -> Result<u64, Error> {
-        self.propose_with_retry(decide).await?;
-        Ok(self.view.meta().version)
+        self.engine.propose_with_retry(decide).await?;
+        Ok(self.engine.view.meta().version)
     }
 
     /// Creates or changes a topic; chooses the brokers of new partitions.
     pub async fn apply_topic(&self, session: &Session, change: ApplyTopic) -> Result<u64, Error> {
-        self.authorize(session, Action::Manage, Resource::Topic(&change.name))?;
+        self.engine.authorize(session, Action::Manage, Resource::Topic(&change.name))?;
         self.decide_change(|meta| {
             // also without new partitions, so that more replicas than brokers are refused and not
             // waited for
@@ -71,7 +71,7 @@ impl Broker {
 
     /// Deletes a topic, or removes its owner.
     pub async fn delete_topic(&self, session: &Session, change: Delete) -> Result<u64, Error> {
-        self.authorize(session, Action::Manage, Resource::Topic(&change.name))?;
+        self.engine.authorize(session, Action::Manage, Resource::Topic(&change.name))?;
         self.change(CommandKind::DeleteTopic(change)).await
     }
 
@@ -83,15 +83,19 @@ impl Broker {
         change: ApplySubscription,
     ) -> Result<u64, Error> {
         let spec = &change.spec;
-        self.authorize(session, Action::Manage, Resource::Subscription(&change.name))?;
-        self.authorize(session, Action::Read, Resource::Topic(&spec.topic))?;
+        self.engine.authorize(session, Action::Manage, Resource::Subscription(&change.name))?;
+        self.engine.authorize(session, Action::Read, Resource::Topic(&spec.topic))?;
         if !spec.dead_letter_topic.is_empty() {
-            self.authorize(session, Action::Publish, Resource::Topic(&spec.dead_letter_topic))?;
+            self.engine.authorize(
+                session,
+                Action::Publish,
+                Resource::Topic(&spec.dead_letter_topic),
+            )?;
         }
         self.subscriptions.filters.get(&spec.filter).await?;
         let name = change.name.clone();
         let version = self.change(CommandKind::ApplySubscription(change)).await?;
-        self.await_positions(&name).await?;
+        self.engine.await_positions(&name).await?;
         Ok(version)
     }
 
@@ -101,7 +105,7 @@ impl Broker {
         session: &Session,
         change: Delete,
     ) -> Result<u64, Error> {
-        self.authorize(session, Action::Manage, Resource::Subscription(&change.name))?;
+        self.engine.authorize(session, Action::Manage, Resource::Subscription(&change.name))?;
         self.change(CommandKind::DeleteSubscription(change)).await
     }
 
@@ -112,12 +116,16 @@ impl Broker {
         session: &Session,
         change: TakeSnapshot,
     ) -> Result<u64, Error> {
-        self.authorize(session, Action::Seek, Resource::Subscription(&change.subscription))?;
+        self.engine.authorize(
+            session,
+            Action::Seek,
+            Resource::Subscription(&change.subscription),
+        )?;
         let (subscription, name) = (change.subscription.clone(), change.name.clone());
         let version = self.change(CommandKind::TakeSnapshot(change)).await?;
-        let taken = self.view.meta().snapshot(&subscription, &name).map(|s| s.name.clone());
+        let taken = self.engine.view.meta().snapshot(&subscription, &name).map(|s| s.name.clone());
         if let Some(snapshot) = taken {
-            self.await_positions(&snapshot).await?;
+            self.engine.await_positions(&snapshot).await?;
         }
         Ok(version)
     }
@@ -128,11 +136,11 @@ impl Broker {
         session: &Session,
         TakeSnapshot { subscription, name }: TakeSnapshot,
     ) -> Result<u64, Error> {
-        self.authorize(session, Action::Seek, Resource::Subscription(&subscription))?;
+        self.engine.authorize(session, Action::Seek, Resource::Subscription(&subscription))?;
         self.decide_change(|meta| {
             let missing = || {
                 let text = format!("subscription {subscription} has no snapshot {name}");
-                self.not_found(ErrorKind::NotFound, text)
+                self.engine.not_found(ErrorKind::NotFound, text)
             };
             let name = meta.snapshot(&subscription, &name).ok_or_else(missing)?.name.clone();
             Ok(CommandKind::DeleteSubscription(Delete { name, ..Default::default() }).into())
@@ -148,14 +156,14 @@ impl Broker {
         session: &Session,
         subscription: String,
     ) -> Result<Vec<String>, Error> {
-        self.authorize(session, Action::Seek, Resource::Subscription(&subscription))?;
+        self.engine.authorize(session, Action::Seek, Resource::Subscription(&subscription))?;
         let open = OpenRedrive { subscription: subscription.clone() };
-        self.propose(CommandKind::OpenRedrive(open)).await?;
+        self.engine.propose(CommandKind::OpenRedrive(open)).await?;
         let gone = || {
             let text = format!("subscription {subscription} was deleted in the meantime");
-            self.not_found(ErrorKind::NotFound, text)
+            self.engine.not_found(ErrorKind::NotFound, text)
         };
-        let meta = self.view.meta();
+        let meta = self.engine.view.meta();
         let id = meta.subscriptions.get(&subscription).ok_or_else(gone)?.id;
         let positions = meta.subscriptions.values().filter(|s| s.redrive_of == id);
         Ok(positions.map(|s| s.name.clone()).collect())
@@ -163,9 +171,9 @@ impl Broker {
 
     /// Adds a place for a broker of this name. Returns its id.
     pub async fn add_broker(&self, session: &Session, name: String) -> Result<u64, Error> {
-        self.authorize(session, Action::Administer, Resource::Cluster)?;
+        self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
         let broker = state::Broker { name, ..Default::default() };
-        self.propose(CommandKind::Expect(broker)).await
+        self.engine.propose(CommandKind::Expect(broker)).await
     }
 
     /// Moves everything off a broker and removes it, or cancels that.
@@ -175,7 +183,7 @@ impl Broker {
         id: u64,
         cancel: bool,
     ) -> Result<u64, Error> {
-        self.authorize(session, Action::Administer, Resource::Cluster)?;
+        self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
         self.decide_change(|meta| drain(meta, id, cancel)).await
     }
 
@@ -186,7 +194,7 @@ impl Broker {
         id: u64,
         rack: String,
     ) -> Result<u64, Error> {
-        self.authorize(session, Action::Administer, Resource::Cluster)?;
+        self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
         self.decide_change(|meta| {
             let broker = meta.brokers.get(&id).ok_or_else(|| no_broker(id))?.clone();
             let update = state::Broker { rack: rack.clone(), ..broker };
@@ -195,11 +203,21 @@ impl Broker {
         .await
     }
 
+    /// Makes a change to the process of this broker, such as to the filter of its logs.
+    pub fn configure(
+        &self,
+        session: &Session,
+        change: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<u64, Error> {
+        self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
+        change().map(|()| self.engine.view.meta().version)
+    }
+
     /// Raises the cluster's feature level to the highest one that all brokers support; returns it.
     pub async fn finalize_upgrade(&self, session: &Session) -> Result<u32, Error> {
-        self.authorize(session, Action::Administer, Resource::Cluster)?;
-        let to = self.view.meta().common_level().number();
-        self.propose(CommandKind::RaiseFeatureLevel(RaiseFeatureLevel { to })).await?;
+        self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
+        let to = self.engine.view.meta().common_level().number();
+        self.engine.propose(CommandKind::RaiseFeatureLevel(RaiseFeatureLevel { to })).await?;
         Ok(to)
     }
 }

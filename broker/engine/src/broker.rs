@@ -1,34 +1,105 @@
-//! Everything that a listener may ask of a broker. Each request names its session, and is refused
-//! if the session may not make it.
+//! The facade: everything that a listener may ask of a broker. A request that reads or changes
+//! messages or metadata names its session, and is refused if the session may not make it. The
+//! requests are in `publish.rs`, `fetch.rs`, `cluster.rs` and `admin.rs`, and in the public fields.
 
+use crate::budget::Budget;
 use crate::engine::Engine;
+use crate::inbox::Inboxes;
+use crate::metrics::Metrics;
+use crate::readiness::{what_is_lacking, why_not_ready};
 use crate::schedule::Schedules;
 use crate::subscribe::Subscriptions;
-use std::ops::Deref;
+use std::sync::Arc;
 
-/// A running broker, for listeners: publishing and reading are requests to the [`Engine`],
-/// administration is in this type, and the rest belongs to the two fields.
+/// A running broker, for listeners. It gives no access to its [`Engine`], which acts without a
+/// session. Clones share all state.
 #[derive(Clone)]
 pub struct Broker {
-    engine: Engine,
+    pub(crate) engine: Engine,
     /// Subscriptions in the partitions led here.
     pub subscriptions: Subscriptions,
     /// Scheduled messages in the partitions led here.
     pub schedules: Schedules,
+    /// Inboxes of the requesters that are connected here.
+    pub inboxes: Arc<Inboxes>,
 }
 
 impl Broker {
-    /// Adds subscriptions and schedules to a running engine.
+    /// Adds subscriptions, schedules and inboxes to a running engine.
     pub fn new(engine: Engine) -> Self {
-        let subscriptions = Subscriptions::new(engine.clone());
-        Self { subscriptions, schedules: Schedules::new(engine.clone()), engine }
+        Self {
+            subscriptions: Subscriptions::new(engine.clone()),
+            schedules: Schedules::new(engine.clone()),
+            inboxes: Arc::new(Inboxes::new(engine.clone())),
+            engine,
+        }
+    }
+
+    /// Memory budget in which listeners hold requests and answers.
+    pub fn budget(&self) -> &Budget {
+        &self.engine.budget
+    }
+
+    /// Metrics in which listeners count connections and refusals.
+    pub fn metrics(&self) -> &Arc<Metrics> {
+        &self.engine.metrics
+    }
+
+    /// Returns why a readiness probe fails. The text names no topic or subscription.
+    pub fn why_not_ready(&self) -> Option<String> {
+        why_not_ready(&self.engine.view).or_else(|| what_is_lacking(&self.engine.view))
     }
 }
 
-impl Deref for Broker {
-    type Target = Engine;
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::ErrorKind;
+    use crate::fetch::Position;
+    use crate::publish::Batch;
+    use crate::subscribe::SubscriptionPartition;
+    use crate::testing;
+    use std::time::Duration;
+    use weir_security::{Action, Authorizer, PrincipalKind, Resource, Session};
 
-    fn deref(&self) -> &Engine {
-        &self.engine
+    /// Permits everything to brokers and nothing to others.
+    struct OnlyBrokers;
+
+    impl Authorizer for OnlyBrokers {
+        fn permits(&self, session: &Session, _: Action, _: Resource<'_>) -> bool {
+            session.principal.kind == PrincipalKind::Broker
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn every_request_of_a_client_is_decided_before_anything_is_looked_up() {
+        let engine = testing::start_with(Arc::new(OnlyBrokers)).await;
+        engine.create_topic(1).await;
+        let (client, topic_id, partition) = (&Session::default(), 0, 0);
+        let answers = engine.budget.answers(Default::default());
+        let broker = Broker::new(engine);
+        let Broker { schedules, subscriptions, .. } = &broker;
+        for name in ["default/t", "default/unknown"] {
+            let topic = name.to_owned();
+            let at = Position { topic: topic.clone(), topic_id, partition, offset: 0 };
+            let batch = Batch { topic, topic_id, partition, data: Default::default() };
+            let limits = (1 << 20, Duration::ZERO);
+            let place = SubscriptionPartition { subscription: name.into(), ..Default::default() };
+            let refusals = [
+                broker.publish(client, batch).await.err(),
+                broker.choose_partition(client, name, None).err(),
+                broker.fetch(client, &at, limits, &answers).await.err(),
+                broker.check_position(client, &at).await.err(),
+                broker.offsets(client, &at, None).await.err(),
+                schedules.add(client, name, topic_id, partition, Vec::new(), None).await.err(),
+                schedules.cancel(client, name, topic_id, partition, 0).await.err(),
+                subscriptions.permit(client, place).err(),
+            ];
+            for refusal in refusals {
+                assert_eq!(refusal.map(|error| error.kind), Some(ErrorKind::Denied), "{name}");
+            }
+        }
+        let at = Position { topic: "default/t".into(), topic_id, partition, offset: 0 };
+        assert!(broker.check_position(&Session::broker(), &at).await.is_ok());
     }
 }

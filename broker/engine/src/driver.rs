@@ -47,9 +47,17 @@ pub type Ack = (u64, Result<u64, Error>, Held);
 pub enum AckTo {
     /// One waiting call.
     Call(oneshot::Sender<Result<u64, Error>>),
-    /// A publish stream, with the id of the request. The batch holds `budget` of the broker until
-    /// it is answered, and `unread` until the outcome is read.
-    Stream { to: mpsc::UnboundedSender<Ack>, id: u64, budget: OwnedSemaphorePermit, unread: Held },
+    /// A publish stream.
+    Stream {
+        /// Queue of the outcomes of the stream.
+        to: mpsc::UnboundedSender<Ack>,
+        /// Id that the client chose for the batch.
+        id: u64,
+        /// Memory of the batch, held until it is answered.
+        budget: OwnedSemaphorePermit,
+        /// Memory of the outcome, held until it is read.
+        unread: Held,
+    },
 }
 
 impl AckTo {

@@ -1,4 +1,4 @@
-//! The parts of a broker that its tasks and listeners share, and the requests that all of them use.
+//! The parts of a broker that its tasks and requests share, and the checks that they use.
 
 use crate::budget::Budget;
 use crate::driver::Driver;
@@ -14,18 +14,23 @@ use weir_core::ids::RaftGroupId;
 use weir_core::machine::metadata::command::{Command, Placement};
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{MetadataState, TopicSpec};
+use weir_core::machine::partition::producer::OWN_PRODUCERS;
 use weir_security::{Action, Authorizer, Resource, Session};
 
 /// Time to wait for the first committed entry of a new leader.
 const SERVES_WITHIN: Duration = Duration::from_secs(1);
 /// Time to wait until a command that another broker has applied is applied here.
 pub(crate) const APPLIED_WITHIN: Duration = Duration::from_secs(2);
+/// Longest time for which an isolated leader of a quiescent partition can remain leader. Another
+/// leader may have committed records in this time, so an offset beyond the end may be valid.
+const CUT_OFF_MAX: Duration = Duration::from_millis(1_500);
 /// Limit of repetitions of a command whose metadata changed concurrently.
 const STALE_MAX: u32 = 5;
 /// Default limit of a batch, in bytes.
 pub const BATCH_BYTES_DEFAULT: u32 = 1 << 20;
 
-/// A running broker without its listeners. Clones share all state.
+/// A running broker without its listeners. It acts without a session, so only the server and the
+/// code between brokers hold it. Clones share all state.
 #[derive(Clone)]
 pub struct Engine {
     /// State that the core publishes.
@@ -43,21 +48,30 @@ pub struct Engine {
     authorizer: Arc<dyn Authorizer>,
 }
 
-/// A partition of a topic.
-pub struct Found {
-    /// Raft group of the partition.
-    pub group: RaftGroupId,
-    /// Largest accepted batch, in bytes.
-    pub batch_bytes_max: u32,
-    /// Full name of the topic.
-    pub topic: String,
+/// Position of a published batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Appended {
     /// Id of the topic.
     pub topic_id: u64,
+    /// Offset of the first record.
+    pub base_offset: u64,
+}
+
+/// A partition of a topic.
+pub(crate) struct Found {
+    /// Raft group of the partition.
+    pub(crate) group: RaftGroupId,
+    /// Largest accepted batch, in bytes.
+    pub(crate) batch_bytes_max: u32,
+    /// Full name of the topic.
+    pub(crate) topic: String,
+    /// Id of the topic.
+    pub(crate) topic_id: u64,
 }
 
 impl Found {
     /// Checks that the topic has the id that a request expects; 0 accepts any.
-    pub fn of_topic(self, wanted: u64) -> Result<Self, Error> {
+    pub(crate) fn of_topic(self, wanted: u64) -> Result<Self, Error> {
         let rule = "offsets and sequences of the earlier topic are invalid, start again";
         check_id(("topic", &self.topic), self.topic_id, wanted, (ErrorKind::TopicRecreated, rule))?;
         Ok(self)
@@ -87,6 +101,31 @@ pub(crate) fn check_id(
     let text =
         format!("{kind} {name} was deleted and re-created: it has id {id}, not {wanted}; {rule}");
     Err(Error::new(refusal, text))
+}
+
+/// Refuses an offset that is outside of the log of a partition.
+pub(crate) async fn check_range(
+    engine: &Engine,
+    partition: &mut PartitionReader,
+    offset: u64,
+) -> Result<(), Error> {
+    if offset > partition.tail.high_watermark() {
+        let seen =
+            partition.progress.wait_for(|p| p.high_watermark >= offset || p.serving.is_none());
+        let _ = tokio::time::timeout(CUT_OFF_MAX, seen).await;
+        if partition.serving().is_none() {
+            return Err(engine.view.not_leader(partition.group));
+        }
+    }
+    let (start, end) = (partition.tail.start_offset(), partition.tail.high_watermark());
+    if (start..=end).contains(&offset) {
+        return Ok(());
+    }
+    let number = engine.view.meta().assignment(partition.group).map_or(0, |a| a.partition);
+    let text = format!(
+        "offset {offset} is outside of the log of partition {number}: use {start} to {end}"
+    );
+    Err(Error::new(ErrorKind::OffsetOutOfRange, text))
 }
 
 /// Chooses brokers for the partitions that a topic lacks.
@@ -120,7 +159,7 @@ impl Engine {
     }
 
     /// Refuses what the session may not do. The error is the same for objects that do not exist.
-    pub fn authorize(
+    pub(crate) fn authorize(
         &self,
         session: &Session,
         action: Action,
@@ -131,6 +170,8 @@ impl Engine {
         }
         let on = match on {
             Resource::Cluster => "the cluster".to_owned(),
+            Resource::Inboxes => "inboxes".to_owned(),
+            Resource::Metrics => "metrics".to_owned(),
             Resource::Topic(name) => format!("topic {name}"),
             Resource::Subscription(name) => format!("subscription {name}"),
         };
@@ -139,7 +180,7 @@ impl Engine {
     }
 
     /// Finds a partition of the topic with this full name, for a request of a client.
-    pub fn resolve_partition(
+    pub(crate) fn resolve_partition(
         &self,
         session: &Session,
         action: Action,
@@ -172,7 +213,7 @@ impl Engine {
 
     /// Error for an object that the local metadata does not contain. A broker that is not ready may
     /// have outdated metadata, and reports that instead.
-    pub fn not_found(&self, kind: ErrorKind, text: String) -> Error {
+    pub(crate) fn not_found(&self, kind: ErrorKind, text: String) -> Error {
         match why_not_ready(&self.view) {
             Some(why) => Error::new(ErrorKind::NotReady, format!("broker not ready: {why}")),
             None => Error::new(kind, text),
@@ -181,7 +222,7 @@ impl Engine {
 
     /// Returns a reader of a partition led here. Waits until a new leader has applied everything
     /// that was committed before its term.
-    pub async fn led_partition(&self, group: RaftGroupId) -> Result<PartitionReader, Error> {
+    pub(crate) async fn led_partition(&self, group: RaftGroupId) -> Result<PartitionReader, Error> {
         if !self.view.leads(group) {
             return Err(self.view.not_leader(group));
         }
@@ -192,6 +233,26 @@ impl Engine {
         let decided = tokio::time::timeout(SERVES_WITHIN, decided);
         let serves = matches!(decided.await, Ok(Ok(p)) if p.serving.is_some());
         if serves { Ok(partition) } else { Err(self.view.not_leader(group)) }
+    }
+
+    /// Refuses a producer id that no client can have. With an id of brokers, or one that another
+    /// client gets later, messages of that producer would seem to exist already and be lost.
+    pub(crate) async fn check_producer(&self, id: u64) -> Result<(), Error> {
+        let is_allocated = |meta: &MetadataState| id < meta.next_producer_id;
+        let (kind, why) = if id >= OWN_PRODUCERS {
+            (ErrorKind::ReservedProducer, "is reserved for brokers")
+        } else if is_allocated(&self.view.meta()) {
+            return Ok(());
+        } else {
+            // another broker may have allocated it a moment ago
+            let mut seen = self.view.meta.subscribe();
+            let allocated = seen.wait_for(|meta| is_allocated(meta));
+            if matches!(tokio::time::timeout(APPLIED_WITHIN, allocated).await, Ok(Ok(_))) {
+                return Ok(());
+            }
+            (ErrorKind::InvalidProducer, "was not allocated")
+        };
+        Err(Error::new(kind, format!("producer id {id} {why}; use ids from AllocateProducerIds")))
     }
 
     /// Proposes a metadata command at the leader of the metadata group. Returns the id of the new
@@ -223,7 +284,7 @@ impl Engine {
 
     /// Proposes the command that `decide` derives from the metadata; repeats both if the metadata
     /// changed concurrently.
-    pub async fn propose_with_retry<F>(&self, decide: F) -> Result<u64, Error>
+    pub(crate) async fn propose_with_retry<F>(&self, decide: F) -> Result<u64, Error>
     where
         F: Fn(&MetadataState) -> Result<Command, Error>,
     {
@@ -238,57 +299,5 @@ impl Engine {
                 other => return other,
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fetch::Position;
-    use crate::publish::Batch;
-    use crate::schedule::Schedules;
-    use crate::subscribe::{SubscriptionPartition, Subscriptions};
-    use crate::testing;
-    use weir_security::PrincipalKind;
-
-    /// Permits everything to brokers and nothing to others.
-    struct OnlyBrokers;
-
-    impl Authorizer for OnlyBrokers {
-        fn permits(&self, session: &Session, _: Action, _: Resource<'_>) -> bool {
-            session.principal.kind == PrincipalKind::Broker
-        }
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn every_request_of_a_client_is_decided_before_anything_is_looked_up() {
-        let engine = testing::start_with(Arc::new(OnlyBrokers)).await;
-        engine.create_topic(1).await;
-        let (client, topic_id, partition) = (&Session::default(), 0, 0);
-        let answers = engine.budget.answers(Default::default());
-        let schedules = Schedules::new(engine.clone());
-        let subscriptions = Subscriptions::new(engine.clone());
-        for name in ["default/t", "default/unknown"] {
-            let topic = name.to_owned();
-            let at = Position { topic: topic.clone(), topic_id, partition, offset: 0 };
-            let batch = Batch { topic, topic_id, partition, data: Default::default() };
-            let limits = (1 << 20, Duration::ZERO);
-            let place = SubscriptionPartition { subscription: name.into(), ..Default::default() };
-            let refusals = [
-                engine.publish(client, batch).await.err(),
-                engine.choose_partition(client, name, None).err(),
-                engine.fetch(client, &at, limits, &answers).await.err(),
-                engine.check_position(client, &at).await.err(),
-                engine.offsets(client, &at, None).await.err(),
-                schedules.add(client, name, topic_id, partition, Vec::new(), None).await.err(),
-                schedules.cancel(client, name, topic_id, partition, 0).await.err(),
-                subscriptions.permit(client, Action::Consume, place).err(),
-            ];
-            for refusal in refusals {
-                assert_eq!(refusal.map(|error| error.kind), Some(ErrorKind::Denied), "{name}");
-            }
-        }
-        let at = Position { topic: "default/t".into(), topic_id, partition, offset: 0 };
-        assert!(engine.check_position(&Session::broker(), &at).await.is_ok());
     }
 }

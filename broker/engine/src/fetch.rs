@@ -1,8 +1,10 @@
 //! Reading by offset.
 
+use crate::broker::Broker;
 use crate::budget::{Answers, Held};
-use crate::engine::{Engine, Found};
-use crate::error::{Error, ErrorKind};
+use crate::engine::{Found, check_range};
+use crate::error::Error;
+use crate::subscribe::response::batch_bytes_max;
 use crate::view::PartitionReader;
 use std::time::Duration;
 use weir_core::replica::tail::LogBatch;
@@ -10,11 +12,6 @@ use weir_security::{Action, Session};
 
 /// Bytes of an answer beside its batches.
 const ENVELOPE_BYTES: usize = 64;
-/// Bytes of a batch in an answer beside its data.
-const BATCH_BYTES: usize = 64;
-/// Longest time for which an isolated leader of a quiescent partition can remain leader. Another
-/// leader may have committed records in this time, so an offset beyond the end may be valid.
-const CUT_OFF_MAX: Duration = Duration::from_millis(1_500);
 
 /// Position in a partition.
 #[derive(Clone, Debug)]
@@ -55,11 +52,6 @@ pub struct Offsets {
     pub found: u64,
 }
 
-/// Largest encoded size of a batch, in bytes.
-pub fn batch_bytes_max(batch: &LogBatch) -> usize {
-    BATCH_BYTES + batch.data.len()
-}
-
 impl Fetched {
     /// Largest encoded size, in bytes.
     pub fn bytes_max(&self) -> usize {
@@ -67,47 +59,23 @@ impl Fetched {
     }
 }
 
-/// Refuses an offset that is outside of the log of a partition.
-pub(crate) async fn check_range(
-    engine: &Engine,
-    partition: &mut PartitionReader,
-    offset: u64,
-) -> Result<(), Error> {
-    if offset > partition.tail.high_watermark() {
-        let seen =
-            partition.progress.wait_for(|p| p.high_watermark >= offset || p.serving.is_none());
-        let _ = tokio::time::timeout(CUT_OFF_MAX, seen).await;
-        if partition.serving().is_none() {
-            return Err(engine.view.not_leader(partition.group));
-        }
-    }
-    let (start, end) = (partition.tail.start_offset(), partition.tail.high_watermark());
-    if (start..=end).contains(&offset) {
-        return Ok(());
-    }
-    let number = engine.view.meta().assignment(partition.group).map_or(0, |a| a.partition);
-    let text = format!(
-        "offset {offset} is outside of the log of partition {number}: use {start} to {end}"
-    );
-    Err(Error::new(ErrorKind::OffsetOutOfRange, text))
-}
-
-impl Engine {
+impl Broker {
     async fn open(
         &self,
         session: &Session,
         at: &Position,
     ) -> Result<(Found, PartitionReader), Error> {
-        let found = self.resolve_partition(session, Action::Read, &at.topic, at.partition)?;
+        let found =
+            self.engine.resolve_partition(session, Action::Read, &at.topic, at.partition)?;
         let found = found.of_topic(at.topic_id)?;
-        let partition = self.led_partition(found.group).await?;
+        let partition = self.engine.led_partition(found.group).await?;
         Ok((found, partition))
     }
 
     /// Checks that a position can be read here. Returns the id of the topic.
     pub async fn check_position(&self, session: &Session, at: &Position) -> Result<u64, Error> {
         let (found, mut partition) = self.open(session, at).await?;
-        check_range(self, &mut partition, at.offset).await?;
+        check_range(&self.engine, &mut partition, at.offset).await?;
         Ok(found.topic_id)
     }
 
@@ -121,7 +89,7 @@ impl Engine {
         answers: &Answers,
     ) -> Result<(Fetched, Held), Error> {
         let (found, mut partition) = self.open(session, from).await?;
-        check_range(self, &mut partition, from.offset).await?;
+        check_range(&self.engine, &mut partition, from.offset).await?;
         let is_over =
             partition.progress.wait_for(|p| p.high_watermark > from.offset || p.serving.is_none());
         let _ = tokio::time::timeout(wait, is_over).await;
@@ -133,7 +101,7 @@ impl Engine {
             if bytes <= held.bytes() {
                 let records = fetched.batches.iter().map(|batch| u64::from(batch.count)).sum();
                 let bytes = fetched.batches.iter().map(|batch| batch.data.len() as u64).sum();
-                self.metrics.delivered(&found.topic, records, bytes);
+                self.engine.metrics.delivered(&found.topic, records, bytes);
                 return Ok((fetched, held));
             }
             drop((fetched, held)); // no memory is held while waiting

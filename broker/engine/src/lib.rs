@@ -2,6 +2,8 @@
 //! records, delivers subscriptions and publishes scheduled messages. Listeners translate protocols
 //! to requests to a [`Broker`]; the code between brokers implements [`remote::Remote`].
 
+#![warn(missing_docs)]
+
 mod admin;
 mod blocking;
 mod broker;
@@ -9,12 +11,15 @@ pub mod budget;
 pub mod calls;
 pub mod catch_up;
 pub mod clock;
+pub mod cluster;
 pub mod driver;
 mod engine;
 pub mod error;
 pub mod fetch;
 pub mod forward;
+pub mod inbox;
 pub mod metrics;
+pub mod model;
 mod monitoring;
 pub mod names;
 mod positions;
@@ -33,4 +38,4 @@ pub mod view;
 pub mod vital;
 
 pub use broker::Broker;
-pub use engine::{BATCH_BYTES_DEFAULT, Engine, Found};
+pub use engine::{BATCH_BYTES_DEFAULT, Engine};

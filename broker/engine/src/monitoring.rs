@@ -8,7 +8,7 @@ use weir_core::node::status::{CursorStatus, GroupStatus};
 
 impl Engine {
     /// Returns the status of the groups that this broker leads, by id, starting at `first`.
-    pub async fn describe(&self, first: RaftGroupId) -> Vec<PartitionStatus> {
+    pub(crate) async fn describe(&self, first: RaftGroupId) -> Vec<PartitionStatus> {
         let meta = self.view.meta();
         let groups = self.driver.inspect(move |node| node.observe(first)).await;
         let named = |group: GroupStatus| {
@@ -20,7 +20,11 @@ impl Engine {
     }
 
     /// Returns the backlog behind a cursor; `None` if its subscription was deleted.
-    pub async fn backlog(&self, group: &GroupStatus, cursor: &CursorStatus) -> Option<Backlog> {
+    pub(crate) async fn backlog(
+        &self,
+        group: &GroupStatus,
+        cursor: &CursorStatus,
+    ) -> Option<Backlog> {
         let meta = self.view.meta();
         let subscription = meta.subscription_by_id(SubscriptionId(cursor.subscription))?;
         let messages = group.high_watermark.saturating_sub(cursor.position + cursor.acked_above);
@@ -43,7 +47,7 @@ impl Engine {
     }
 
     /// Measures everything that metrics show. What the core knows is missing once it has stopped.
-    pub async fn measure(&self) -> BrokerStatus {
+    pub(crate) async fn measure(&self) -> BrokerStatus {
         let mut partitions = Vec::new();
         for partition in self.describe(RaftGroupId::default()).await {
             let mut backlogs = Vec::new();

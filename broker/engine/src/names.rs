@@ -4,9 +4,11 @@
 use crate::error::{Error, ErrorKind};
 use weir_core::machine::metadata::names;
 
+pub use names::is_internal;
+
 /// Refuses a full name in the namespace that brokers use for their own objects.
 pub fn check_not_internal(name: &str) -> Result<(), Error> {
-    if !names::is_internal(name) {
+    if !is_internal(name) {
         return Ok(());
     }
     let rule = "is reserved for brokers; its topics can only be listed and read by offset";

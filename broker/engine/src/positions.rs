@@ -81,24 +81,25 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn subscriptions_and_snapshots_have_their_positions_when_the_request_returns() {
-        let broker = Broker::new(testing::start().await);
-        let groups = broker.create_topic(3).await;
+        let engine = testing::start().await;
+        let broker = Broker::new(engine.clone());
+        let groups = engine.create_topic(3).await;
         let (session, name) = (&Session::default(), "default/s".to_owned());
         let spec = SubscriptionSpec { topic: "default/t".to_owned(), ..Default::default() };
         let change = ApplySubscription { name: name.clone(), spec, ..Default::default() };
         let snapshot = TakeSnapshot { subscription: name.clone(), name: "x".to_owned() };
-        let positioned = async |id| broker.driver.inspect(move |n| n.positioned(id)).await.unwrap();
+        let positioned = async |id| engine.driver.inspect(move |n| n.positioned(id)).await.unwrap();
         broker.apply_subscription(session, change).await.unwrap();
-        let id = broker.view.meta().subscriptions[&name].id;
+        let id = engine.view.meta().subscriptions[&name].id;
         assert_eq!(positioned(SubscriptionId(id)).await, groups);
         broker.take_snapshot(session, snapshot).await.unwrap();
-        let id = broker.view.meta().snapshot(&name, "x").unwrap().id;
+        let id = engine.view.meta().snapshot(&name, "x").unwrap().id;
         assert_eq!(positioned(SubscriptionId(id)).await, groups);
 
         for group in groups {
-            broker.view.set_leader(group, Some((u64::MAX, BrokerId(9))), None);
+            engine.view.set_leader(group, Some((u64::MAX, BrokerId(9))), None);
         }
-        let lost = broker.await_positions(&name).await.unwrap_err();
+        let lost = engine.await_positions(&name).await.unwrap_err();
         assert_eq!(lost.kind, ErrorKind::NoCursor);
         assert!(lost.message.contains("partition 0 of topic default/t"), "{lost}");
     }

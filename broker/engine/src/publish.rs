@@ -1,8 +1,9 @@
 //! Publishing by clients: single batches, and streams of them.
 
+use crate::broker::Broker;
 use crate::budget::{Answers, Connection, Held};
 use crate::driver::{Ack, AckTo, Append};
-use crate::engine::{APPLIED_WITHIN, Engine, Found, check_bytes};
+use crate::engine::{Engine, Found, check_bytes};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
 use bytes::Bytes;
@@ -12,10 +13,11 @@ use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use weir_core::batch::BatchHeader;
 use weir_core::ids::RaftGroupId;
-use weir_core::machine::metadata::state::MetadataState;
-use weir_core::machine::partition::producer::OWN_PRODUCERS;
+use weir_core::machine::metadata::command::CommandKind;
 use weir_records::{self as records, DecompressedSize};
-use weir_security::{Action, Session};
+use weir_security::{Action, Resource, Session};
+
+pub use crate::engine::Appended;
 
 /// Memory of a batch's outcome in bytes, with the longest message of an error.
 const OUTCOME_BYTES: usize = 1_024;
@@ -33,15 +35,6 @@ pub struct Batch {
     pub data: Bytes,
 }
 
-/// Position of a published batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
-    /// Id of the topic.
-    pub topic_id: u64,
-    /// Offset of the first record.
-    pub base_offset: u64,
-}
-
 struct Accepted {
     topic: String,
     topic_id: u64,
@@ -50,52 +43,32 @@ struct Accepted {
     header: BatchHeader,
 }
 
-impl Engine {
-    /// Refuses a producer id that no client can have. With an id of brokers, or one that another
-    /// client gets later, messages of that producer would seem to exist already and be lost.
-    pub(crate) async fn check_producer(&self, id: u64) -> Result<(), Error> {
-        let is_allocated = |meta: &MetadataState| id < meta.next_producer_id;
-        let (kind, why) = if id >= OWN_PRODUCERS {
-            (ErrorKind::ReservedProducer, "is reserved for brokers")
-        } else if is_allocated(&self.view.meta()) {
-            return Ok(());
-        } else {
-            // another broker may have allocated it a moment ago
-            let mut seen = self.view.meta.subscribe();
-            let allocated = seen.wait_for(|meta| is_allocated(meta));
-            if matches!(tokio::time::timeout(APPLIED_WITHIN, allocated).await, Ok(Ok(_))) {
-                return Ok(());
-            }
-            (ErrorKind::InvalidProducer, "was not allocated")
-        };
-        Err(Error::new(kind, format!("producer id {id} {why}; use ids from AllocateProducerIds")))
-    }
-
+impl Broker {
     /// Publishes a batch. Returns once it is committed.
     pub async fn publish(&self, session: &Session, batch: Batch) -> Result<Appended, Error> {
-        let accepted = self.accept(session, batch).await?;
+        let accepted = self.engine.accept(session, batch).await?;
         let started = Instant::now();
         let Accepted { topic, topic_id, group, data, header } = accepted;
         let bytes = data.len();
-        let _budget = self.admit(group, bytes).await;
-        let base_offset = self.driver.append_one(group, data, header).await?;
-        self.metrics.published(&topic, header.count, bytes, started);
+        let _budget = self.engine.admit(group, bytes).await;
+        let base_offset = self.engine.driver.append_one(group, data, header).await?;
+        self.engine.metrics.published(&topic, header.count, bytes, started);
         Ok(Appended { topic_id, base_offset })
     }
 
-    /// Opens a stream of batches of a connection.
+    /// Opens a stream of batches of a connection. Each batch is authorized for its session.
     pub fn produce(&self, connection: Arc<Connection>) -> (Producer, Outcomes) {
         let (to, outcomes) = mpsc::unbounded_channel();
         let in_flight = InFlight::default();
-        self.metrics.open_streams.inc();
+        self.engine.metrics.open_streams.inc();
         let producer = Producer {
-            engine: self.clone(),
-            unread: self.budget.outcomes(connection.clone()),
+            engine: self.engine.clone(),
+            unread: self.engine.budget.outcomes(connection.clone()),
             connection,
             to,
             in_flight: in_flight.clone(),
         };
-        (producer, Outcomes { engine: self.clone(), outcomes, in_flight })
+        (producer, Outcomes { engine: self.engine.clone(), outcomes, in_flight })
     }
 
     /// Chooses the partition of a key. A message without a key is published to a partition that is
@@ -106,16 +79,24 @@ impl Engine {
         topic: &str,
         key: Option<&[u8]>,
     ) -> Result<u32, Error> {
-        self.resolve_partition(session, Action::Publish, topic, 0)?;
-        let meta = self.view.meta();
+        self.engine.resolve_partition(session, Action::Publish, topic, 0)?;
+        let meta = self.engine.view.meta();
         let groups = meta.topics.get(topic).map_or(&[][..], |topic| &topic.groups);
         if let Some(key) = key {
             return Ok(records::partition_of(key, groups.len() as u32));
         }
-        let led = groups.iter().position(|group| self.view.leads(RaftGroupId(*group)));
+        let led = groups.iter().position(|group| self.engine.view.leads(RaftGroupId(*group)));
         Ok(led.unwrap_or(0) as u32)
     }
 
+    /// Allocates `count` consecutive ids for idempotent producers. Returns the first one.
+    pub async fn allocate_producer_ids(&self, session: &Session, count: u32) -> Result<u64, Error> {
+        self.engine.authorize(session, Action::Publish, Resource::Cluster)?;
+        self.engine.propose(CommandKind::AllocateProducers(count)).await
+    }
+}
+
+impl Engine {
     async fn accept(&self, session: &Session, batch: Batch) -> Result<Accepted, Error> {
         let accepted = self.check_batch(session, batch)?;
         if let Some(stamp) = accepted.header.producer {
@@ -277,7 +258,7 @@ mod tests {
         };
         let mut unread = Vec::new();
         for _ in 0..10 {
-            let (producer, outcomes) = engine.produce(connection.clone());
+            let (producer, outcomes) = Broker::new(engine.clone()).produce(connection.clone());
             let batch = unknown.clone();
             tokio::spawn(async move { while producer.submit(0, Ok(batch.clone())).await {} });
             unread.push(outcomes);

@@ -83,7 +83,7 @@ pub struct Schedules {
 
 impl Schedules {
     /// Creates the state of the schedulers of a broker.
-    pub fn new(engine: Engine) -> Self {
+    pub(crate) fn new(engine: Engine) -> Self {
         let readers = Arc::new(Semaphore::new(READERS_MAX));
         Self { engine, tasks: Tasks::default(), readers }
     }
@@ -397,7 +397,11 @@ mod tests {
         let Found { topic, topic_id, .. } =
             schedules.engine.find_partition("default/t", partition).unwrap();
         let list = vec![(Record::default(), due_ms)];
-        schedules.add(&Session::default(), &topic, topic_id, partition, list, None).await.unwrap()
+        schedules
+            .add(&Session::default(), &topic, topic_id, partition, list, None)
+            .await
+            .unwrap()
+            .base_offset
     }
 
     /// Cancels a message once the scheduler of its partition is running.
@@ -479,6 +483,7 @@ mod tests {
             |value: &'static str| (Record { value: Some(value.into()), ..Default::default() }, 0);
         let list = ["a", "bad", "b", "c"].map(message).to_vec();
         let first = schedules.add(&Session::default(), &topic, topic_id, 0, list, None).await;
+        let first = first.map(|added| added.base_offset);
         let other = Broker { name: "b".to_owned(), ..Default::default() };
         engine.propose(CommandKind::Expect(other.clone())).await.unwrap();
         engine.propose(CommandKind::Register(other)).await.unwrap();

@@ -152,6 +152,7 @@ impl BrokerView {
         self.standing.read().unwrap_or_else(PoisonError::into_inner).1.clone()
     }
 
+    /// Publishes the values that have changed; `None` keeps the current one.
     pub fn set_standing(
         &self,
         standing: Option<Standing>,
@@ -164,7 +165,7 @@ impl BrokerView {
         }
     }
 
-    pub fn set_pace(&self, group: RaftGroupId, limit: Option<u64>, now_ms: u64) {
+    pub(crate) fn set_pace(&self, group: RaftGroupId, limit: Option<u64>, now_ms: u64) {
         let mut paces = self.paces.write().unwrap_or_else(PoisonError::into_inner);
         match limit {
             // the burst is 50 ms of the rate
@@ -253,7 +254,7 @@ impl BrokerView {
         self.leader(METADATA_GROUP)
     }
 
-    pub fn set_leader(
+    pub(crate) fn set_leader(
         &self,
         group: RaftGroupId,
         leader: Option<(u64, BrokerId)>,

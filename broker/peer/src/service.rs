@@ -20,23 +20,18 @@ use weir_engine::Engine;
 use weir_engine::driver::Applied;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::forward::{self, Limit};
+use weir_engine::inbox::Inboxes;
 use weir_engine::subscribe::filter::Filters;
 use weir_proto::v1;
 use weir_proto::v1::peer_server::Peer;
-use weir_records::Record;
 use weir_rpc::declare;
 use weir_rpc::status::{self, OrStatus as _};
+use weir_security::Session;
 
 /// Time without messages, in ms, after which a broker can be replaced under its name.
 const SILENCE_MS: u64 = 2_000;
 /// Longest stored reason why a broker starts with an empty disk, in characters.
 const REASON_CHARS_MAX: usize = 500;
-
-/// Takes replies for the inboxes of this broker.
-pub trait TakeReply: Send + Sync {
-    /// Puts a reply into the inbox with this address.
-    fn take_reply(&self, address: &str, reply: Record) -> Result<(), Error>;
-}
 
 /// A running broker, as its peers use it.
 #[derive(Clone)]
@@ -50,7 +45,7 @@ pub struct Context {
     /// Connections to other brokers.
     pub remote: Arc<RemoteBrokers>,
     /// Inboxes of requesters.
-    pub replies: Arc<dyn TakeReply>,
+    pub inboxes: Arc<Inboxes>,
 }
 
 impl Deref for Context {
@@ -338,7 +333,7 @@ impl Peer for PeerService {
         let context = self.called_by(hello).await.or_status()?;
         let missing = || Error::new(ErrorKind::Empty, "the message is missing");
         let reply = message.ok_or_else(missing).or_status()?.into();
-        context.replies.take_reply(&address, reply).or_status()?;
+        context.inboxes.take_reply(&Session::broker(), &address, reply).or_status()?;
         Ok(Response::new(v1::ReplyResponse {}))
     }
 

@@ -79,9 +79,10 @@ impl Session {
 /// What a request does with a [`Resource`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// Publish messages, also scheduled ones, or cancel them.
+    /// Publish messages, also scheduled ones, or cancel them. On the cluster: allocate
+    /// producer ids.
     Publish,
-    /// Read records by offset.
+    /// Read records by offset, or metrics.
     Read,
     /// Receive and acknowledge messages of a subscription.
     Consume,
@@ -118,6 +119,10 @@ pub enum Resource<'a> {
     Topic(&'a str),
     /// A subscription.
     Subscription(&'a str),
+    /// Inboxes for replies: requesters consume them, and responders publish to them.
+    Inboxes,
+    /// Metrics of a broker, which name all topics and subscriptions.
+    Metrics,
 }
 
 /// Decides which requests are permitted.

@@ -9,6 +9,7 @@ pub mod data_dir;
 pub mod disk_space;
 pub mod files;
 mod identity;
+mod listen;
 pub mod logging;
 pub mod output;
 pub mod verify;
@@ -17,16 +18,11 @@ use anyhow::Context as _;
 use config::Config;
 use data_dir::CanReplace;
 use disk_space::DiskReserve;
-use files::Shares;
-use std::io::ErrorKind;
+use listen::Sockets;
 use std::net::SocketAddr;
-use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
-use tokio::net::{TcpListener, UnixListener};
-use tonic::service::Routes;
-use tonic::transport::Server;
 use weir_core::features::FeatureLevel;
 use weir_core::ids::{BrokerId, METADATA_GROUP, ReplicaId};
 use weir_core::limits::Limits;
@@ -36,22 +32,17 @@ use weir_core::node::Node;
 use weir_core::storage::StoreError;
 use weir_engine::clock::Clock;
 use weir_engine::driver::{self, Driver};
-use weir_engine::error::Error;
 use weir_engine::metrics::Metrics;
 use weir_engine::readiness::why_not_ready;
 use weir_engine::view::BrokerView;
 use weir_engine::{Engine, catch_up, vital};
 use weir_grpc::Context;
-use weir_net::{Brief, Deadlines};
 use weir_peer::formation::Identity;
 use weir_peer::introductions::Introductions;
 use weir_peer::peers::Peers;
 use weir_peer::remote::RemoteBrokers;
-use weir_peer::service::{self, PeerService, TakeReply};
-use weir_proto::v1;
-use weir_records::Record;
-use weir_rpc::call_layer::CallLayer;
-use weir_security::PermitAll;
+use weir_peer::service::{self, PeerService};
+use weir_security::{Authorizer, PermitAll};
 use weir_store::rocks::RocksStore;
 
 /// A broker running in this process.
@@ -68,6 +59,7 @@ pub struct Running {
     pub broker: BrokerId,
     /// State that the core publishes.
     pub view: Arc<BrokerView>,
+    driver: Driver,
     context: Context,
     store: Weak<RocksStore>,
     _registration: Option<weir_proto::inproc::Registration>,
@@ -85,59 +77,21 @@ pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     builder.enable_all().build()
 }
 
-async fn bind(address: SocketAddr, what: &str) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address)
-        .await
-        .with_context(|| format!("cannot listen on {address} for {what}; is it in use?"))
-}
-
-/// Binds a Unix socket; replaces a socket that a stopped broker left at the path.
-fn bind_unix(path: &Path) -> anyhow::Result<UnixListener> {
-    let stale = path.metadata().is_ok_and(|m| m.file_type().is_socket())
-        && std::os::unix::net::UnixStream::connect(path)
-            .is_err_and(|e| e.kind() == ErrorKind::ConnectionRefused);
-    if stale {
-        let _ = std::fs::remove_file(path);
-    }
-    UnixListener::bind(path)
-        .with_context(|| format!("cannot listen on {} for clients; is it in use?", path.display()))
-}
-
-/// HTTP/2 windows for the requests of one stream and of one connection, in bytes. They bound the
-/// bytes that a connection holds outside the memory budget: those that no call has read yet.
-const REQUEST_WINDOW_BYTES: u32 = 2 << 20;
-const REQUESTS_WINDOW_BYTES: u32 = 8 << 20;
-
-fn server(deadlines: Deadlines) -> Server {
-    Server::builder()
-        .tcp_nodelay(true)
-        .initial_stream_window_size(REQUEST_WINDOW_BYTES)
-        .initial_connection_window_size(REQUESTS_WINDOW_BYTES)
-        .max_frame_size(weir_proto::FRAME_BYTES)
-        .max_concurrent_streams(1_024)
-        .http2_keepalive_interval(Some(deadlines.ping_after))
-        .http2_keepalive_timeout(Some(deadlines.answer_within))
-}
-
 /// Starts a broker: opens its data, obtains its identity (forming or joining a cluster if
 /// necessary), and serves.
 pub async fn start(config: Config) -> anyhow::Result<Running> {
+    start_with(config, Arc::new(PermitAll)).await
+}
+
+/// As [`start`], with an authorizer that decides the requests of all listeners.
+pub async fn start_with(
+    config: Config,
+    authorizer: Arc<dyn Authorizer>,
+) -> anyhow::Result<Running> {
     let peers = config.peer_list().map_err(anyhow::Error::msg)?;
-    config.check().map_err(anyhow::Error::msg)?;
-    std::fs::create_dir_all(&config.data)
-        .with_context(|| format!("cannot create {}", config.data.display()))?;
-    disk_space::check(&config.data).map_err(anyhow::Error::msg)?;
-    let clients = bind(config.client_listen, "clients").await?;
-    let socket = config.client_socket.as_deref().map(bind_unix).transpose()?;
-    let peer_listener = bind(config.peer_listen, "peers").await?;
-    let admins = bind(config.admin_listen, "administrators").await?;
-    let scrapers = bind(config.metrics_listen, "metrics").await?;
-    let (client, peer, admin, metrics_at) = (
-        clients.local_addr()?,
-        peer_listener.local_addr()?,
-        admins.local_addr()?,
-        scrapers.local_addr()?,
-    );
+    prepare(&config)?;
+    let sockets = Sockets::bind(&config).await?;
+    let [client, peer, admin, metrics_at] = sockets.addresses()?;
     let shares =
         files::shares(files::raise(), config.connections_max).map_err(anyhow::Error::msg)?;
     let reserve = disk_space::DiskReserve::open(&config.data);
@@ -145,50 +99,15 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
         identity::others_can_replace(peers.clone(), config.name.clone(), config.data.clone());
     let data_dir::Opened { store, rebuilt } =
         data_dir::open(&config.data, config.accept_loss, can_replace.clone()).await?;
-    let expected = if config.cluster_id.is_empty() {
-        data_dir::cluster_id(&config.data)
-    } else {
-        config.cluster_id.clone()
-    };
-    let me = Broker {
-        name: config.name.clone(),
-        client_address: config.advertised(client),
-        peer_address: config.advertised(peer),
-        admin_address: config.advertised(admin),
-        rack: config.rack.clone(),
-        rebuilt_because: data_dir::read_renaming_reason(&config.data),
-        feature_level_max: config.feature_level_max,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        ..Default::default()
-    };
+    let expected = expected_cluster_id(&config);
+    let me = own_entry(&config, [client, peer, admin]);
     let formation = Arc::new(identity::open(me.clone(), peers, expected, store.clone())?);
     let (running, for_peers) = (Arc::new(OnceLock::new()), Arc::new(OnceLock::new()));
     let metrics = Arc::new(Metrics::default());
-    let scrapers = Brief::new(scrapers, shares.metrics, config.deadlines, metrics.clone());
-    let data = config.data.clone();
-    let disk_space = move || weir_store::room::of(&data);
-    vital::serve("the metrics server", weir_http::serve(scrapers, disk_space, running.clone()));
-    if rebuilt {
-        metrics.store_rebuilt();
-    }
+    report_recovery(&store, rebuilt, &metrics);
+    listen::serve_metrics(sockets.scrapers, running.clone(), &config, shares, &metrics);
     let service = PeerService { formation: formation.clone(), context: for_peers.clone() };
-    let service = v1::peer_server::PeerServer::new(service)
-        .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-    let service = CallLayer::new(service, &metrics, &Default::default());
-    metrics.torn_bytes.set(store.torn_bytes() as i64);
-    if store.torn_bytes() > 0 {
-        tracing::warn!(
-            bytes = store.torn_bytes(),
-            "the write-ahead log had a torn tail; an unfinished write was discarded"
-        );
-    }
-    let peer_connections =
-        weir_net::incoming(peer_listener, shares.peers, config.deadlines, metrics.clone());
-    vital::serve(
-        "the peer server",
-        server(config.deadlines).add_service(service).serve_with_incoming(peer_connections),
-    );
+    listen::serve_peers(sockets.peers, service, (shares, config.deadlines), &metrics);
     let (identity, known) = formation.establish().await?;
     let broker = BrokerId(identity.broker_id);
     data_dir::record_cluster_id(&config.data, &identity.cluster_id)
@@ -198,27 +117,25 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
     let (name, cluster) = (me.name.clone(), identity.cluster_id.clone());
     let introductions = Arc::new(Introductions::new(name, cluster, formation.others(), known));
     let remote = Arc::new(RemoteBrokers::new(formation));
-    let engine = start_core(&config, &identity, store, &introductions, metrics, remote.clone())?;
+    let (view, driver) = start_core(&config, &identity, store, &introductions, metrics.clone())?;
+    let engine = Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), authorizer);
     let api = weir_engine::Broker::new(engine.clone());
     let context = Context::new(api.clone(), logging::set_filter);
     let _ = for_peers.set(service::Context {
         filters: api.subscriptions.filters.clone(),
-        replies: Arc::new(Replies(context.clone())),
+        inboxes: api.inboxes.clone(),
         engine: engine.clone(),
         introductions,
         remote,
     });
-    let _ = running.set(engine.clone());
+    let _ = running.set(api.clone());
     let services = context.client_services()?;
-    let registration = config.inproc.then(|| {
-        let taken = || format!("another broker in this process has the name '{}'", config.name);
-        weir_proto::inproc::register(&config.name, services.clone()).with_context(taken)
-    });
-    let registration = registration.transpose().inspect_err(|_| drop(engine.driver.stop()))?;
-    serve_clients(&context, services, (clients, socket), admins, (shares, config.deadlines))?;
+    let registration = listen::register(&config, &services).inspect_err(|_| drop(driver.stop()))?;
+    let limits = (shares, config.deadlines);
+    listen::serve_clients(&context, services, sockets.clients, sockets.admins, limits)?;
     spawn_monitors(&config.data, &engine, &weak_store, reserve, can_replace);
     vital::spawn("the scheduler", api.schedules.clone().supervise());
-    vital::spawn("push", weir_webhook::supervise(api.subscriptions.clone(), shares.push));
+    vital::spawn("push", weir_webhook::supervise(api, shares.push));
     vital::spawn("the readiness monitor", catch_up::watch(engine.clone()));
     let me = Broker { id: broker.0, ..me };
     vital::spawn("the address updater", keep_addresses(engine, me));
@@ -229,11 +146,58 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
         peer,
         metrics: metrics_at,
         broker,
-        view: context.view.clone(),
+        view,
+        driver,
         context,
         store: weak_store,
         _registration: registration,
     })
+}
+
+/// Checks the configuration, and creates and checks the data folder.
+fn prepare(config: &Config) -> anyhow::Result<()> {
+    config.check().map_err(anyhow::Error::msg)?;
+    std::fs::create_dir_all(&config.data)
+        .with_context(|| format!("cannot create {}", config.data.display()))?;
+    disk_space::check(&config.data).map_err(anyhow::Error::msg)
+}
+
+/// Returns the id of the cluster to which this broker must belong; empty if any is accepted.
+fn expected_cluster_id(config: &Config) -> String {
+    if config.cluster_id.is_empty() {
+        data_dir::cluster_id(&config.data)
+    } else {
+        config.cluster_id.clone()
+    }
+}
+
+/// Returns the entry of this broker for the metadata, without an id.
+fn own_entry(config: &Config, [client, peer, admin]: [SocketAddr; 3]) -> Broker {
+    Broker {
+        name: config.name.clone(),
+        client_address: config.advertised(client),
+        peer_address: config.advertised(peer),
+        admin_address: config.advertised(admin),
+        rack: config.rack.clone(),
+        rebuilt_because: data_dir::read_renaming_reason(&config.data),
+        feature_level_max: config.feature_level_max,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        ..Default::default()
+    }
+}
+
+/// Counts and logs the repairs that opening the store needed.
+fn report_recovery(store: &RocksStore, rebuilt: bool, metrics: &Metrics) {
+    if rebuilt {
+        metrics.store_rebuilt();
+    }
+    metrics.torn_bytes.set(store.torn_bytes() as i64);
+    if store.torn_bytes() > 0 {
+        tracing::warn!(
+            bytes = store.torn_bytes(),
+            "the write-ahead log had a torn tail; an unfinished write was discarded"
+        );
+    }
 }
 
 /// Starts the core and its streams to other brokers.
@@ -243,8 +207,7 @@ fn start_core(
     store: Arc<RocksStore>,
     introductions: &Arc<Introductions>,
     metrics: Arc<Metrics>,
-    remote: Arc<RemoteBrokers>,
-) -> anyhow::Result<Engine> {
+) -> anyhow::Result<(Arc<BrokerView>, Driver)> {
     let (broker, cluster_id) = (BrokerId(identity.broker_id), identity.cluster_id.clone());
     let (driver, clock) = (Driver::default(), Clock::new());
     let core = open_core(config, identity, store.clone(), &clock)?;
@@ -269,8 +232,8 @@ fn start_core(
     peers.on_rollback(move || {
         data_dir::exit_after_removal(&data, broker.0, "has a volume that was rolled back")
     });
-    driver::start(&driver, core, store, view.clone(), metrics.clone(), peers)?;
-    Ok(Engine::new(view, driver, metrics, remote, Arc::new(PermitAll)))
+    driver::start(&driver, core, store, view.clone(), metrics, peers)?;
+    Ok((view, driver))
 }
 
 /// Monitors the disk and the store.
@@ -329,38 +292,6 @@ fn open_core(
     Ok(core)
 }
 
-fn serve_clients(
-    context: &Context,
-    services: Routes,
-    (clients, socket): (TcpListener, Option<UnixListener>),
-    admins: TcpListener,
-    (shares, deadlines): (Shares, Deadlines),
-) -> anyhow::Result<()> {
-    let metrics = || context.metrics.clone();
-    let clients = weir_net::incoming(clients, shares.clients, deadlines, metrics());
-    let clients = server(deadlines).add_routes(services.clone()).serve_with_incoming(clients);
-    let admins = weir_net::incoming(admins, shares.admins, deadlines, metrics());
-    let admins =
-        server(deadlines).add_routes(context.admin_services()?).serve_with_incoming(admins);
-    vital::serve("the client server", clients);
-    if let Some(socket) = socket {
-        let incoming = weir_net::incoming_unix(socket, shares.socket, deadlines, metrics());
-        let server = server(deadlines).add_routes(services).serve_with_incoming(incoming);
-        vital::serve("the socket's server", server);
-    }
-    vital::serve("the admin server", admins);
-    Ok(())
-}
-
-/// Takes replies that other brokers pass on.
-struct Replies(Context);
-
-impl TakeReply for Replies {
-    fn take_reply(&self, address: &str, reply: Record) -> Result<(), Error> {
-        self.0.take_reply(address, reply)
-    }
-}
-
 /// Updates this broker's addresses, rack and version in the metadata whenever they differ.
 async fn keep_addresses(engine: Engine, me: Broker) {
     loop {
@@ -402,13 +333,13 @@ impl Running {
     /// Stops gracefully: transfers leadership first, then writes checkpoints.
     pub async fn stop(self) {
         for _ in 0..40 {
-            self.context.driver.resign();
-            match self.context.driver.inspect(Node::led_with_others).await {
+            self.driver.resign();
+            match self.driver.inspect(Node::led_with_others).await {
                 Ok(0) | Err(_) => break,
                 Ok(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         }
-        let _ = tokio::time::timeout(Duration::from_secs(10), self.context.driver.stop()).await;
+        let _ = tokio::time::timeout(Duration::from_secs(10), self.driver.stop()).await;
         if let Some(store) = self.store.upgrade() {
             store.stop_background_work();
         }
@@ -423,6 +354,7 @@ mod tests {
     use tonic::{Request, Status};
     use tonic_types::StatusExt as _;
     use weir_engine::budget::PART_BYTES_MAX;
+    use weir_proto::v1;
     use weir_proto::v1::metadata_server::Metadata as _;
 
     impl Running {
@@ -449,7 +381,7 @@ mod tests {
         let running = Running::alone(data.path()).await;
         let counted = |status: Status| {
             let reason = status.get_details_error_info().unwrap().reason;
-            running.context.metrics.rejected.with_label_values(&[&reason]).get()
+            running.context.metrics().rejected.with_label_values(&[&reason]).get()
         };
         let mut admin = v1::admin_client::AdminClient::new(connect(running.admin).await);
         let no_spec = v1::ApplyTopicRequest { name: "t".into(), ..Default::default() };
@@ -472,7 +404,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let running = Running::alone(data.path()).await;
         let context = &running.context;
-        let _unread = context.budget.status(Default::default()).try_take(PART_BYTES_MAX).unwrap();
+        let _unread = context.budget().status(Default::default()).try_take(PART_BYTES_MAX).unwrap();
         let described = context.describe(Request::new(Default::default())).now_or_never();
         assert!(described.is_none(), "it waits for memory");
         let found = context.get(Request::new(Default::default())).now_or_never();

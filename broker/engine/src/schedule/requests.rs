@@ -1,7 +1,7 @@
 //! Requests to schedule messages and to cancel them.
 
 use super::{Cancel, OVERHEAD_BYTES, RETRY, Schedules, message};
-use crate::engine::{BATCH_BYTES_DEFAULT, Found, check_bytes, placements};
+use crate::engine::{Appended, BATCH_BYTES_DEFAULT, Found, check_bytes, placements};
 use crate::error::{Error, ErrorKind};
 use crate::forward::{self, Limit};
 use tokio::sync::oneshot;
@@ -77,7 +77,8 @@ impl Schedules {
     }
 
     /// Stores messages with their delivery times. With a stamp, a repetition does not store them
-    /// again. Returns the offset of the first message.
+    /// again. `topic_id` is the expected id, or 0 for any. The returned offset identifies the first
+    /// message among the scheduled ones.
     pub async fn add(
         &self,
         session: &Session,
@@ -86,16 +87,17 @@ impl Schedules {
         partition: u32,
         list: Vec<(Record, u64)>,
         stamp: Option<Stamp>,
-    ) -> Result<u64, Error> {
+    ) -> Result<Appended, Error> {
         // checks the topic's limit now: later the messages are published whatever the limit is then
         let found = self.engine.resolve_partition(session, Action::Publish, topic, partition)?;
+        let Found { topic_id, batch_bytes_max, .. } = found.of_topic(topic_id)?;
         if let Some(stamp) = stamp {
             self.engine.check_producer(stamp.id as u64).await?;
         }
         let records: usize =
             list.iter().map(|(record, _)| records::encoded_bytes_max(record)).sum();
         let bytes = weir_core::batch::HEADER_BYTES + records;
-        check_bytes(topic, bytes, found.batch_bytes_max as usize)?;
+        check_bytes(topic, bytes, batch_bytes_max as usize)?;
         let name = self.prepare_schedule(topic, topic_id).await?;
         let encode = move || message::encode(list, stamp);
         let batch = self.engine.unpacker.run_encoding(bytes, encode).await;
@@ -112,7 +114,7 @@ impl Schedules {
                     tries += 1;
                     sleep(RETRY).await;
                 }
-                other => return other,
+                other => return other.map(|base_offset| Appended { topic_id, base_offset }),
             }
         }
     }

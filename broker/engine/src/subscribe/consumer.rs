@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use weir_core::delivery::ConsumerId;
 use weir_core::machine::partition::cursor::OffsetRange;
+use weir_security::{Action, Resource, Session};
 
 /// What a consumer receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,14 +147,23 @@ impl Subscriptions {
     }
 
     /// Publishes a result of a message, or the message itself, and then acknowledges the message.
+    /// The session must be able to publish to the topic.
     pub async fn acknowledge_with_publish(
         &self,
+        session: &Session,
         place: &Permitted,
         offset: u64,
         what: ToPublish,
     ) -> Result<AckOutcome, Error> {
-        let publish =
-            |answer| ConsumerCommand::AcknowledgeWithPublish { offset, what: what.clone(), answer };
+        if let ToPublish::Result { to, .. } = &what {
+            self.engine.authorize(session, Action::Publish, Resource::Topic(to))?;
+        }
+        let publish = |answer| ConsumerCommand::AcknowledgeWithPublish {
+            session: session.clone(),
+            offset,
+            what: what.clone(),
+            answer,
+        };
         self.call_dispatcher(place, publish).await
     }
 

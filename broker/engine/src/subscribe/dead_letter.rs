@@ -12,6 +12,7 @@ use weir_core::machine::metadata::state::Subscription;
 use weir_core::machine::partition::cursor::Failed;
 use weir_core::replica::tail::LogBatch;
 use weir_records::{self as records, Compression, Record};
+use weir_security::{Action, Resource, Session};
 
 /// Prefix of the headers that describe the origin of a dead letter.
 pub const PREFIX: &str = "weir-dead-";
@@ -104,7 +105,11 @@ pub fn of_batch(source: &Source, batch: &LogBatch) -> DeadLetter {
 /// Any client can publish a message with these headers. The named subscription must therefore use
 /// this topic for its dead letters, or have used it, and read the named topic. So nothing is
 /// written to topics to which clients cannot publish, and no limit of another topic is bypassed.
-pub async fn give_back(engine: &Engine, origin: Origin) -> Result<Option<Published>, Error> {
+pub async fn give_back(
+    engine: &Engine,
+    session: &Session,
+    origin: Origin,
+) -> Result<Option<Published>, Error> {
     let partition = engine.led_partition(origin.group).await?;
     let batches = partition.read(origin.offset, 1).await?;
     let batch = batches.into_iter().next().filter(|batch| batch.base_offset <= origin.offset);
@@ -136,6 +141,7 @@ pub async fn give_back(engine: &Engine, origin: Origin) -> Result<Option<Publish
         let text = "not a dead letter: the headers with its origin are missing";
         return Err(Error::new(ErrorKind::NotADeadLetter, text));
     };
+    engine.authorize(session, Action::Publish, Resource::Topic(&topic))?;
     let meta = engine.view.meta();
     let is_its = |s: &Subscription| {
         // a former dead-letter topic has the position of its redrives

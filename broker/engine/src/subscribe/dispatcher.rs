@@ -73,8 +73,7 @@ pub(super) type Running = Tasks<Key, ConsumerCommand>;
 /// Subscriptions in the partitions that this broker leads.
 #[derive(Clone)]
 pub struct Subscriptions {
-    /// The broker.
-    pub engine: Engine,
+    pub(super) engine: Engine,
     running: Running,
     throttles: Throttles,
     /// Compiled filters.
@@ -83,7 +82,7 @@ pub struct Subscriptions {
 
 impl Subscriptions {
     /// Creates the state of the subscriptions of a broker.
-    pub fn new(engine: Engine) -> Self {
+    pub(crate) fn new(engine: Engine) -> Self {
         let (running, throttles, filters) = Default::default();
         Self { engine, running, throttles, filters }
     }
@@ -408,8 +407,8 @@ impl Dispatcher {
                 let count = self.ack(&ranges);
                 self.confirm.push(Confirm::Acks(count, answer));
             }
-            ConsumerCommand::AcknowledgeWithPublish { offset, what, answer } => {
-                self.acknowledge_with_publish(offset, what, answer);
+            ConsumerCommand::AcknowledgeWithPublish { session, offset, what, answer } => {
+                self.acknowledge_with_publish(session, offset, what, answer);
             }
             ConsumerCommand::Adjust { nacks, extensions } => self.adjust(nacks, extensions, now_ms),
             ConsumerCommand::Seek { .. } => unreachable!("handled by the caller"),
@@ -492,7 +491,7 @@ mod tests {
     use crate::testing;
     use weir_core::machine::metadata::state::Start;
     use weir_records::{self as records, Compression, Record};
-    use weir_security::{Action, Session};
+    use weir_security::Session;
 
     /// Messages of a pull call, with the numbers of their deliveries.
     async fn pull(
@@ -526,7 +525,7 @@ mod tests {
         };
         let partition = engine.subscribe(spec).await;
         let subscriptions = Subscriptions::new(engine);
-        let permitted = subscriptions.permit(&Session::default(), Action::Consume, partition);
+        let permitted = subscriptions.permit(&Session::default(), partition);
         (subscriptions, permitted.unwrap())
     }
 
@@ -563,6 +562,7 @@ mod tests {
         let (caller, place) = (subscriptions.clone(), partition.clone());
         let published = tokio::spawn(async move {
             let result = |answer| ConsumerCommand::AcknowledgeWithPublish {
+                session: Session::default(),
                 offset: 0,
                 what: ToPublish::Result {
                     to: "default/t".into(),

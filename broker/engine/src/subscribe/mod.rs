@@ -42,8 +42,8 @@ pub struct SubscriptionPartition {
     pub subscription_id: u64,
 }
 
-/// A partition of a subscription in which a client may act. Only [`Subscriptions::permit`] creates
-/// it, so that no request is passed on without a decision.
+/// A partition of a subscription that a client may consume. Listeners get it only from
+/// [`Subscriptions::permit`], so that no request is passed on without a decision.
 #[derive(Clone, Debug)]
 pub struct Permitted(SubscriptionPartition);
 
@@ -60,17 +60,17 @@ impl Permitted {
 }
 
 /// The objects that a [`SubscriptionPartition`] names.
-pub struct Resolved {
+pub(crate) struct Resolved {
     /// Full name of the subscription.
-    pub name: String,
+    pub(crate) name: String,
     /// Full name of the topic.
-    pub topic: String,
+    pub(crate) topic: String,
     /// Raft group of the partition.
-    pub group: RaftGroupId,
+    pub(crate) group: RaftGroupId,
     /// Id of the subscription.
-    pub subscription: SubscriptionId,
+    pub(crate) subscription: SubscriptionId,
     /// Spec of the subscription.
-    pub spec: SubscriptionSpec,
+    pub(crate) spec: SubscriptionSpec,
 }
 
 /// Reads the cursor of a subscription as applied here, with the term in which this broker leads the
@@ -116,19 +116,22 @@ fn check_reads(meta: &MetadataState, found: &Subscription, topic: &str) -> Resul
 }
 
 impl Subscriptions {
-    /// Decides whether the session may act on a subscription.
+    /// Decides whether the session may consume a subscription.
     pub fn permit(
         &self,
         session: &Session,
-        action: Action,
         place: SubscriptionPartition,
     ) -> Result<Permitted, Error> {
-        self.engine.authorize(session, action, Resource::Subscription(&place.subscription))?;
+        self.engine.authorize(
+            session,
+            Action::Consume,
+            Resource::Subscription(&place.subscription),
+        )?;
         Ok(Permitted(place))
     }
 
     /// Finds the subscription and the partition, which must be led here.
-    pub fn resolve(&self, Permitted(place): &Permitted) -> Result<Resolved, Error> {
+    pub(crate) fn resolve(&self, Permitted(place): &Permitted) -> Result<Resolved, Error> {
         let SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id } =
             place;
         let meta = self.engine.view.meta();

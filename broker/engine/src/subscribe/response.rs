@@ -1,12 +1,13 @@
 //! Messages and batches on their way to a consumer, independent of the protocol. Their sizes are
 //! upper bounds for every protocol, so that memory can be reserved before they are encoded.
 
-use crate::fetch::batch_bytes_max;
 use bytes::Bytes;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::replica::tail::LogBatch;
 use weir_records::Record;
 
+/// Bytes of a batch in an answer beside its data.
+const BATCH_BYTES: usize = 64;
 /// Bytes of a response beside its content.
 const ENVELOPE_BYTES: usize = 64;
 /// Bytes of a message or of a skipped range beside its data.
@@ -47,9 +48,15 @@ pub struct PassedOver {
 /// Content of a [`Response`].
 #[derive(Clone, Debug)]
 pub enum Content {
-    /// Stored batches, of which only the records in `offsets` are delivered. `redelivered` has the
-    /// offsets that are delivered again, and the numbers of their deliveries.
-    Batches { batches: Vec<LogBatch>, offsets: OffsetRange, redelivered: Vec<(u64, u32)> },
+    /// A range of records in their batches.
+    Batches {
+        /// Batches as they are stored.
+        batches: Vec<LogBatch>,
+        /// Offsets within the batches that are delivered.
+        offsets: OffsetRange,
+        /// Offset and delivery attempt of each message that was delivered before.
+        redelivered: Vec<(u64, u32)>,
+    },
     /// Single messages.
     Messages(Vec<Message>),
     /// Ranges that were skipped since the previous response.
@@ -203,4 +210,9 @@ impl BatchResponses {
     pub(super) fn into_responses(self) -> Vec<Response> {
         self.responses
     }
+}
+
+/// Largest encoded size of a batch, in bytes.
+pub(crate) fn batch_bytes_max(batch: &LogBatch) -> usize {
+    BATCH_BYTES + batch.data.len()
 }

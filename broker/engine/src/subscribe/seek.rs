@@ -1,10 +1,11 @@
 //! Moving the position of a subscription.
 
 use super::dispatcher::{ConsumerCommand, SeekTo, Subscriptions};
-use super::{Permitted, Resolved};
+use super::{Permitted, Resolved, SubscriptionPartition};
+use crate::engine::check_range;
 use crate::error::{Error, ErrorKind};
-use crate::fetch::check_range;
 use weir_core::ids::SubscriptionId;
+use weir_security::{Action, Resource, Session};
 
 /// New position of a subscription in one partition.
 #[derive(Clone, Debug)]
@@ -23,7 +24,18 @@ pub enum Target {
 
 impl Subscriptions {
     /// Moves the position of a subscription. Returns its offset, which is not known for a snapshot.
-    pub async fn seek(&self, place: &Permitted, target: Target) -> Result<Option<u64>, Error> {
+    pub async fn seek(
+        &self,
+        session: &Session,
+        place: SubscriptionPartition,
+        target: Target,
+    ) -> Result<Option<u64>, Error> {
+        self.engine.authorize(
+            session,
+            Action::Seek,
+            Resource::Subscription(&place.subscription),
+        )?;
+        let place = &Permitted(place);
         let Resolved { name, group, .. } = self.resolve(place)?;
         let mut partition = self.engine.led_partition(group).await?;
         let offset = match target {

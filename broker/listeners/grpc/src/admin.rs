@@ -2,14 +2,14 @@
 
 use crate::Context;
 use tonic::{Request, Response, Status};
-use weir_core::machine::metadata::command::{ApplySubscription, ApplyTopic, Delete, TakeSnapshot};
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::model::{ApplySubscription, ApplyTopic, Delete, TakeSnapshot};
 use weir_proto::v1::admin_server::Admin;
 use weir_proto::{limits, v1};
 use weir_rpc::declare;
 use weir_rpc::names::full_name;
 use weir_rpc::status::OrStatus as _;
-use weir_security::{Action, Resource, Session};
+use weir_security::Session;
 
 fn delete(request: v1::DeleteRequest) -> Result<Delete, Error> {
     let v1::DeleteRequest { name, owner_uid, release } = request;
@@ -161,14 +161,11 @@ impl Admin for Context {
         &self,
         request: Request<v1::SetLogLevelRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
-        self.authorize(&self.session(&request), Action::Administer, Resource::Cluster)
-            .or_status()?;
-        let filter = request.into_inner().filter;
-        limits::LOG_FILTER.check_chars(&filter).map_err(declare::out_of_bounds).or_status()?;
-        (self.set_log_filter)(&filter)
-            .map_err(|e| Error::new(ErrorKind::InvalidFilter, e))
-            .or_status()?;
-        applied(Ok(self.view.meta().version))
+        let filter = &request.get_ref().filter;
+        applied(self.broker.configure(&self.session(&request), || {
+            limits::LOG_FILTER.check_chars(filter).map_err(declare::out_of_bounds)?;
+            (self.set_log_filter)(filter).map_err(|e| Error::new(ErrorKind::InvalidFilter, e))
+        }))
     }
 }
 

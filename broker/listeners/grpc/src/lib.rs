@@ -25,8 +25,6 @@ pub struct Context {
     set_log_filter: SetLogFilter,
     /// Budget of requests without a connection.
     local: Arc<Connection>,
-    /// Open inboxes.
-    inboxes: requester::Inboxes,
     /// Counter that rotates the first partition of pull calls without a partition.
     pull_rotation: Arc<AtomicUsize>,
 }
@@ -42,8 +40,8 @@ impl Deref for Context {
 impl Context {
     /// Adds the state of the services to a running broker.
     pub fn new(broker: Broker, set_log_filter: SetLogFilter) -> Self {
-        let (local, inboxes, pull_rotation) = Default::default();
-        Self { broker, set_log_filter, local, inboxes, pull_rotation }
+        let (local, pull_rotation) = Default::default();
+        Self { broker, set_log_filter, local, pull_rotation }
     }
 
     /// Connection of a request, for its share of the memory budget.
@@ -53,6 +51,6 @@ impl Context {
 
     /// Memory budget for the messages in answers to a request.
     pub fn answers<T>(&self, request: &tonic::Request<T>) -> Answers {
-        self.budget.answers(self.connection(request))
+        self.budget().answers(self.connection(request))
     }
 }

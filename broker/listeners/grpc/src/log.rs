@@ -6,10 +6,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
-use weir_core::replica::tail::LogBatch;
 use weir_engine::budget::{Answers, Connection};
 use weir_engine::error::Error;
 use weir_engine::fetch::{Fetched, Position};
+use weir_engine::model::LogBatch;
 use weir_proto::v1;
 use weir_proto::v1::log_server::Log;
 use weir_rpc::answer::{self, Answer};
@@ -61,7 +61,7 @@ struct Follow {
 impl Follow {
     async fn fetch(&mut self) -> Result<Answer, Error> {
         let Self { context, connection, answers, from, limits } = self;
-        let fetched = (**context).fetch(&connection.session, from, *limits, answers).await;
+        let fetched = context.broker.fetch(&connection.session, from, *limits, answers).await;
         let (fetched, held) = fetched?;
         from.offset = fetched.batches.last().map_or(from.offset, LogBatch::end_offset);
         Ok(Answer::new(&response(fetched), held))

@@ -4,10 +4,10 @@ use crate::Context;
 use crate::pages::{self, Behind, PageSpace, StatusPosition};
 use std::collections::HashSet;
 use tonic::{Request, Response, Status};
-use weir_core::ids::{METADATA_GROUP, RaftGroupId};
-use weir_core::machine::metadata::{index, names, state as core};
-use weir_core::node::status::ReplicaStatus;
 use weir_engine::budget::ANSWER_BYTES_MAX;
+use weir_engine::cluster::ClusterView;
+use weir_engine::model::{self, METADATA_GROUP, RaftGroupId, ReplicaStatus};
+use weir_engine::names;
 use weir_engine::status::PartitionStatus;
 use weir_proto::v1;
 use weir_proto::v1::metadata_server::Metadata;
@@ -15,19 +15,13 @@ use weir_rpc::answer::{self, Answer};
 use weir_rpc::bounds;
 use weir_rpc::declare;
 use weir_rpc::status::OrStatus as _;
-use weir_security::{Action, Resource, Session};
 
-fn partition(
-    context: &Context,
-    meta: &core::MetadataState,
-    partition: u32,
-    group: u64,
-) -> v1::Partition {
-    let assignment = meta.groups.get(&group);
+fn partition(cluster: &ClusterView<'_>, partition: u32, group: u64) -> v1::Partition {
+    let assignment = cluster.assignment(RaftGroupId(group));
     v1::Partition {
         partition,
         group,
-        leader: context.view.leader(RaftGroupId(group)).map_or(0, |b| b.0),
+        leader: cluster.leader(RaftGroupId(group)).map_or(0, |b| b.0),
         replicas: assignment
             .map(|a| a.replicas.iter().map(|r| r.broker).collect())
             .unwrap_or_default(),
@@ -35,15 +29,12 @@ fn partition(
     }
 }
 
-fn topic(context: &Context, meta: &core::MetadataState, topic: &core::Topic) -> v1::Topic {
+fn topic(cluster: &ClusterView<'_>, topic: &model::Topic) -> v1::Topic {
     v1::Topic {
         name: topic.name.clone(),
         id: topic.id,
         spec: Some(declare::topic_declared(&topic.spec)),
-        partitions: (0..)
-            .zip(&topic.groups)
-            .map(|(at, g)| partition(context, meta, at, *g))
-            .collect(),
+        partitions: (0..).zip(&topic.groups).map(|(at, g)| partition(cluster, at, *g)).collect(),
         owner_uid: topic.owner_uid.clone(),
         generation: topic.generation,
         internal: names::is_internal(&topic.name),
@@ -51,7 +42,7 @@ fn topic(context: &Context, meta: &core::MetadataState, topic: &core::Topic) -> 
     }
 }
 
-fn broker(broker: &core::Broker) -> v1::Broker {
+fn broker(broker: &model::Broker) -> v1::Broker {
     v1::Broker {
         id: broker.id,
         name: broker.name.clone(),
@@ -65,8 +56,8 @@ fn broker(broker: &core::Broker) -> v1::Broker {
     }
 }
 
-fn subscription(meta: &index::Metadata, s: &core::Subscription) -> v1::Subscription {
-    let mut topics: Vec<String> = meta.topics_of(&s.spec).map(|t| t.name.clone()).collect();
+fn subscription(cluster: &ClusterView<'_>, s: &model::Subscription) -> v1::Subscription {
+    let mut topics: Vec<String> = cluster.topics_of(s).map(|t| t.name.clone()).collect();
     topics.sort_unstable(); // a page that ends within the topics continues after the last name
     v1::Subscription {
         name: s.name.clone(),
@@ -82,76 +73,70 @@ fn subscription(meta: &index::Metadata, s: &core::Subscription) -> v1::Subscript
     }
 }
 
-impl Context {
-    /// Status of the partitions that this broker leads, by group, starting at `from`. An empty list
-    /// of `topics` (full names) selects all. Stops at `bytes_max` on the wire and then returns the
-    /// next position.
-    async fn describe_page(
-        &self,
-        session: &Session,
-        topics: &HashSet<String>,
-        from: StatusPosition,
-        bytes_max: usize,
-    ) -> (Vec<v1::PartitionStatus>, Option<StatusPosition>) {
-        let mut out = Vec::new();
-        let mut space = PageSpace::beside(
-            &v1::DescribeResponse { broker: u64::MAX, ..Default::default() },
-            bytes_max,
-        );
-        let first = RaftGroupId(from.group);
-        for PartitionStatus { topic, partition: number, group: status } in
-            (**self).describe(first).await
-        {
-            let on = if topic.is_empty() { Resource::Cluster } else { Resource::Topic(&topic) };
-            let is_wanted = topics.is_empty() || topics.contains(&topic);
-            if !is_wanted || self.authorize(session, Action::Describe, on).is_err() {
-                continue;
-            }
-            let replica = |r: &ReplicaStatus| v1::ReplicaStatus {
-                broker: r.broker.0,
-                in_sync: r.in_sync,
-                voter: r.voter,
-                entries_behind: r.entries_behind,
-                bytes_behind: r.bytes_behind,
+/// Status of the partitions that this broker leads, by group, starting at `from`. An empty list
+/// of `topics` (full names) selects all. Stops at `bytes_max` on the wire and then returns the
+/// next position.
+async fn describe_page(
+    cluster: &ClusterView<'_>,
+    topics: &HashSet<String>,
+    from: StatusPosition,
+    bytes_max: usize,
+) -> (Vec<v1::PartitionStatus>, Option<StatusPosition>) {
+    let mut out = Vec::new();
+    let mut space = PageSpace::beside(
+        &v1::DescribeResponse { broker: u64::MAX, ..Default::default() },
+        bytes_max,
+    );
+    let first = RaftGroupId(from.group);
+    for PartitionStatus { topic, partition: number, group: status } in cluster.describe(first).await
+    {
+        if !topics.is_empty() && !topics.contains(&topic) {
+            continue;
+        }
+        let replica = |r: &ReplicaStatus| v1::ReplicaStatus {
+            broker: r.broker.0,
+            in_sync: r.in_sync,
+            voter: r.voter,
+            entries_behind: r.entries_behind,
+            bytes_behind: r.bytes_behind,
+        };
+        let mut partition = v1::PartitionStatus {
+            topic,
+            partition: number,
+            group: status.group.0,
+            term: status.term,
+            start_offset: status.start_offset,
+            high_watermark: status.high_watermark,
+            log_bytes: status.log_bytes,
+            replicas: status.replicas.iter().map(replica).collect(),
+            subscriptions: Vec::new(),
+            slowed_percent: status.slowed_percent,
+        };
+        let behind = if status.group == first { from.subscription } else { 0 };
+        let mut place = StatusPosition { group: status.group.0, subscription: behind };
+        if !space.take(&partition) {
+            return (out, Some(place));
+        }
+        for cursor in status.cursors.iter().filter(|c| c.subscription > behind) {
+            let Some(backlog) = cluster.backlog(&status, cursor).await else { continue };
+            let position = v1::SubscriptionStatus {
+                subscription: backlog.subscription,
+                position: cursor.position,
+                backlog: backlog.messages,
+                backlog_bytes: backlog.bytes,
+                acked_above: cursor.acked_above,
+                oldest_ms: backlog.oldest_ms,
             };
-            let mut partition = v1::PartitionStatus {
-                topic,
-                partition: number,
-                group: status.group.0,
-                term: status.term,
-                start_offset: status.start_offset,
-                high_watermark: status.high_watermark,
-                log_bytes: status.log_bytes,
-                replicas: status.replicas.iter().map(replica).collect(),
-                subscriptions: Vec::new(),
-                slowed_percent: status.slowed_percent,
-            };
-            let behind = if status.group == first { from.subscription } else { 0 };
-            let mut place = StatusPosition { group: status.group.0, subscription: behind };
-            if !space.take(&partition) {
+            if !space.take(&position) {
+                out.push(partition);
                 return (out, Some(place));
             }
-            for cursor in status.cursors.iter().filter(|c| c.subscription > behind) {
-                let Some(backlog) = self.backlog(&status, cursor).await else { continue };
-                let position = v1::SubscriptionStatus {
-                    subscription: backlog.subscription,
-                    position: cursor.position,
-                    backlog: backlog.messages,
-                    backlog_bytes: backlog.bytes,
-                    acked_above: cursor.acked_above,
-                    oldest_ms: backlog.oldest_ms,
-                };
-                if !space.take(&position) {
-                    out.push(partition);
-                    return (out, Some(place));
-                }
-                place.subscription = cursor.subscription;
-                partition.subscriptions.push(position);
-            }
-            out.push(partition);
+            place.subscription = cursor.subscription;
+            partition.subscriptions.push(position);
         }
-        (out, None)
+        out.push(partition);
     }
+    (out, None)
 }
 
 #[tonic::async_trait]
@@ -161,32 +146,27 @@ impl Metadata for Context {
         request: Request<v1::GetMetadataRequest>,
     ) -> Result<Response<v1::GetMetadataResponse>, Status> {
         let connection = self.connection(&request);
-        let answers = self.budget.metadata(connection.clone());
+        let answers = self.budget().metadata(connection.clone());
         let v1::GetMetadataRequest { topics: wanted, page_token } = request.into_inner();
         let behind = Behind::parse(&page_token).or_status()?;
         let wanted = bounds::topics(&wanted).or_status()?;
         let held = answers.take(ANSWER_BYTES_MAX).await;
-        let meta = self.view.meta();
+        let cluster = &self.cluster(&connection.session).or_status()?;
         let head = v1::GetMetadataResponse {
-            cluster_id: meta.cluster_id.clone(),
-            version: meta.version,
-            brokers: meta.brokers.values().map(broker).collect(),
-            answered_by: self.view.broker.0,
-            controller: self.view.controller().map_or(0, |b| b.0),
-            metadata_group: Some(partition(self, &meta, 0, METADATA_GROUP.0)),
-            feature_level: meta.feature_level().number(),
-            rolled_back_brokers: self.view.rolled_back().iter().map(|b| b.0).collect(),
+            cluster_id: cluster.id().to_owned(),
+            version: cluster.version(),
+            brokers: cluster.brokers().map(broker).collect(),
+            answered_by: cluster.this_broker().0,
+            controller: cluster.leader(METADATA_GROUP).map_or(0, |b| b.0),
+            metadata_group: Some(partition(cluster, 0, METADATA_GROUP.0)),
+            feature_level: cluster.feature_level(),
+            rolled_back_brokers: cluster.rolled_back().iter().map(|b| b.0).collect(),
             ..Default::default()
         };
-        let may =
-            |on: Resource<'_>| self.authorize(&connection.session, Action::Describe, on).is_ok();
-        let is_wanted = |t: &core::Topic| {
-            (wanted.is_empty() || wanted.contains(&t.name)) && may(Resource::Topic(&t.name))
-        };
-        let topic = |t: &core::Topic| is_wanted(t).then(|| topic(self, &meta, t));
-        let page = pages::fill(head, &meta, behind, topic, |s| {
-            may(Resource::Subscription(&s.name)).then(|| subscription(&meta, s))
-        });
+        let is_wanted = |t: &&model::Topic| wanted.is_empty() || wanted.contains(&t.name);
+        let topics = |from| cluster.topics(from).filter(is_wanted).map(|t| topic(cluster, t));
+        let subscriptions = |from| cluster.subscriptions(from).map(|s| subscription(cluster, s));
+        let page = pages::fill(head, behind, topics, subscriptions);
         Ok(answer::once(Default::default(), Answer::new(&page, held)))
     }
 
@@ -195,15 +175,16 @@ impl Metadata for Context {
         request: Request<v1::DescribeRequest>,
     ) -> Result<Response<v1::DescribeResponse>, Status> {
         let connection = self.connection(&request);
-        let answers = self.budget.status(connection.clone());
+        let answers = self.budget().status(connection.clone());
         let v1::DescribeRequest { topics, page_token } = request.into_inner();
         let from = StatusPosition::parse(&page_token).or_status()?;
         let topics = bounds::topics(&topics).or_status()?;
         let held = answers.take(ANSWER_BYTES_MAX).await;
-        let (partitions, next) =
-            self.describe_page(&connection.session, &topics, from, ANSWER_BYTES_MAX).await;
+        let cluster = &self.cluster(&connection.session).or_status()?;
+        let (partitions, next) = describe_page(cluster, &topics, from, ANSWER_BYTES_MAX).await;
         let next_page_token = next.map_or(String::new(), StatusPosition::token);
-        let page = v1::DescribeResponse { broker: self.view.broker.0, partitions, next_page_token };
+        let page =
+            v1::DescribeResponse { broker: cluster.this_broker().0, partitions, next_page_token };
         Ok(answer::once(Default::default(), Answer::new(&page, held)))
     }
 }

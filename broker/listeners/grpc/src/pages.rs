@@ -2,8 +2,7 @@
 //! after the last name of the previous one, so that a broker keeps no state between pages.
 
 use prost::Message;
-use std::ops::Bound::{Excluded, Unbounded};
-use weir_core::machine::metadata::state as core;
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use weir_engine::budget::ANSWER_BYTES_MAX;
 use weir_engine::error::{Error, ErrorKind};
 use weir_proto::limits::PAGE_TOKEN_BYTES_MAX;
@@ -119,15 +118,13 @@ impl Behind {
     }
 }
 
-/// Fills the page after `behind` with `head`, and with topics and subscriptions of `meta`. `topic`
-/// and `subscription` convert them; they return `None` for what the caller may not see or did not
-/// request.
-pub(super) fn fill(
+/// Fills the page after `behind` with `head`, topics and subscriptions. `topics` and
+/// `subscriptions` list them by name, starting at a bound.
+pub(super) fn fill<T: Iterator<Item = v1::Topic>, S: Iterator<Item = v1::Subscription>>(
     head: v1::GetMetadataResponse,
-    meta: &core::MetadataState,
     behind: Behind,
-    topic: impl Fn(&core::Topic) -> Option<v1::Topic>,
-    subscription: impl Fn(&core::Subscription) -> Option<v1::Subscription>,
+    topics: impl Fn(Bound<String>) -> T,
+    subscriptions: impl Fn(Bound<String>) -> S,
 ) -> v1::GetMetadataResponse {
     let mut space = PageSpace::beside(&head, ANSWER_BYTES_MAX);
     let (mut page, mut done) = (head, behind);
@@ -136,8 +133,7 @@ pub(super) fn fill(
         Behind::Topic(name) => Some(Excluded(name.clone())),
         Behind::Subscription(..) => None,
     };
-    let topics = topics_from.into_iter().flat_map(|from| meta.topics.range((from, Unbounded)));
-    for next in topics.filter_map(|(_, next)| topic(next)) {
+    for next in topics_from.into_iter().flat_map(topics) {
         if !space.take(&next) {
             page.next_page_token = done.token();
             return page;
@@ -152,13 +148,12 @@ pub(super) fn fill(
         Behind::Nothing | Behind::Topic(_) => (None, Unbounded),
     };
     let rest = rest.and_then(|(name, after)| {
-        let mut divided = subscription(meta.subscriptions.get(name)?)?;
+        let mut divided =
+            subscriptions(Included(name.clone())).next().filter(|s| s.name == *name)?;
         divided.topics.retain(|topic| topic > after);
         (!divided.topics.is_empty()).then_some(divided)
     });
-    let others = meta.subscriptions.range((subscriptions_from, Unbounded));
-    let others = others.filter_map(|(_, s)| subscription(s));
-    for mut next in rest.into_iter().chain(others) {
+    for mut next in rest.into_iter().chain(subscriptions(subscriptions_from)) {
         let (fits, last) = space.take_divided(&mut next);
         if fits {
             done = Behind::Subscription(next.name.clone(), last.clone());
@@ -200,61 +195,43 @@ impl StatusPosition {
 mod tests {
     use super::*;
     use std::cell::RefCell;
-    use weir_core::machine::metadata::index::Metadata;
+    use std::collections::BTreeMap;
     use weir_rpc::answer::wire_bytes;
 
-    fn topic(topic: &core::Topic) -> Option<v1::Topic> {
+    /// Thousands of topics, thousands of subscriptions of one topic, and two of all topics.
+    fn metadata() -> (BTreeMap<String, v1::Topic>, BTreeMap<String, v1::Subscription>) {
+        let topic_name = |id: u64| format!("default/{id:0>200}");
         let partition =
-            |g: &u64| v1::Partition { group: *g, replicas: vec![1, 2, 3], ..Default::default() };
-        let partitions = topic.groups.iter().map(partition).collect();
-        Some(v1::Topic { name: topic.name.clone(), id: topic.id, partitions, ..Default::default() })
+            |group| v1::Partition { group, replicas: vec![1, 2, 3], ..Default::default() };
+        let topic = |id| {
+            let (name, partitions) =
+                (topic_name(id), (id * 10..id * 10 + 10).map(partition).collect());
+            (name.clone(), v1::Topic { id, name, partitions, ..Default::default() })
+        };
+        let subscription = |id| {
+            let name = format!("default/s{id:0>100}");
+            let read = if id == 700 || id == 701 { 0..20_000 } else { id..id + 1 };
+            let topics = read.map(topic_name).collect();
+            let spec =
+                Some(v1::SubscriptionSpec { filter: "x".repeat(2_000), ..Default::default() });
+            (name.clone(), v1::Subscription { id, name, spec, topics, ..Default::default() })
+        };
+        ((0..20_000).map(topic).collect(), (1..=3_000).map(subscription).collect())
     }
 
-    /// Thousands of topics, thousands of subscriptions of one topic, and two of all topics.
-    fn metadata() -> Metadata {
-        let mut meta = core::MetadataState::default();
-        for id in 0..20_000_u64 {
-            let name = format!("default/{id:0>200}");
-            let groups = (id * 10..id * 10 + 10).collect();
-            meta.topics
-                .insert(name.clone(), core::Topic { id, name, groups, ..Default::default() });
-        }
-        for id in 1..=3_000_u64 {
-            let name = format!("default/s{id:0>100}");
-            let (topic, topic_id) = if id == 700 || id == 701 {
-                ("default/#".to_owned(), 0)
-            } else {
-                (format!("default/{id:0>200}"), id)
-            };
-            let spec =
-                core::SubscriptionSpec { topic, filter: "x".repeat(2_000), ..Default::default() };
-            meta.subscriptions.insert(
-                name.clone(),
-                core::Subscription { id, name, spec, topic_id, ..Default::default() },
-            );
-        }
-        meta.into()
+    fn list<T: Clone>(all: &BTreeMap<String, T>, from: Bound<String>) -> impl Iterator<Item = T> {
+        all.range((from, Unbounded)).map(|(_, element)| element.clone())
     }
 
     #[test]
     fn pages_are_bounded_and_together_they_hold_everything_once() {
-        let meta = metadata();
-        let subscription = |s: &core::Subscription| {
-            let topics = meta.topics_of(&s.spec).map(|t| t.name.clone()).collect();
-            let spec = v1::SubscriptionSpec { filter: s.spec.filter.clone(), ..Default::default() };
-            v1::Subscription {
-                name: s.name.clone(),
-                id: s.id,
-                spec: Some(spec),
-                topics,
-                ..Default::default()
-            }
-        };
+        let (topics, subscriptions) = metadata();
         let sizes = RefCell::new(Vec::new());
         let call = async |request: v1::GetMetadataRequest| {
             let head = v1::GetMetadataResponse { version: 7, ..Default::default() };
             let behind = Behind::parse(&request.page_token).unwrap();
-            let page = fill(head, &meta, behind, topic, |s| Some(subscription(s)));
+            let page =
+                fill(head, behind, |from| list(&topics, from), |from| list(&subscriptions, from));
             sizes.borrow_mut().push(wire_bytes(&page));
             Ok(page)
         };
@@ -264,14 +241,10 @@ mod tests {
         assert!(sizes.iter().all(|bytes| *bytes <= ANSWER_BYTES_MAX), "{sizes:?}");
         let few = wire_bytes(&whole) / (ANSWER_BYTES_MAX / 2);
         assert!((5..=few).contains(&sizes.len()), "pages are full: {} of them", sizes.len());
-        assert!(whole.topics.iter().map(|t| &t.name).eq(meta.topics.keys()));
-        assert!(whole.subscriptions.iter().map(|s| &s.name).eq(meta.subscriptions.keys()));
+        assert!(whole.topics.iter().map(|t| &t.name).eq(topics.keys()));
+        assert!(whole.subscriptions.iter().map(|s| &s.name).eq(subscriptions.keys()));
         for s in &whole.subscriptions {
-            assert_eq!(
-                s,
-                &subscription(&meta.subscriptions[&s.name]),
-                "none of its topics is missing or there twice"
-            );
+            assert_eq!(s, &subscriptions[&s.name], "none of its topics is missing or there twice");
         }
         assert_eq!((whole.version, whole.next_page_token.as_str()), (7, ""));
     }

@@ -4,8 +4,6 @@ use crate::Context;
 use futures::{Stream, StreamExt as _};
 use std::pin::Pin;
 use tonic::{Request, Response, Status, Streaming};
-use weir_core::machine::metadata::command::CommandKind;
-use weir_engine::Found;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::publish::{Appended, Batch, Outcomes, Producer};
 use weir_proto::v1;
@@ -14,7 +12,6 @@ use weir_records::{self as records, Compression, Record, Stamp};
 use weir_rpc::bounds;
 use weir_rpc::names::{any_name, full_name};
 use weir_rpc::status::{self, OrStatus as _};
-use weir_security::Action;
 
 fn now_ms() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
@@ -62,15 +59,10 @@ impl Publisher for Context {
                 let text = "deliver_at_ms must be set for all messages of a call or for none";
                 return Err(status::of(Error::new(ErrorKind::InvalidDeliverAt, text)));
             }
-            let found = self.resolve_partition(session, Action::Publish, &topic, partition);
-            let Found { topic, topic_id, .. } =
-                found.and_then(|found| found.of_topic(request.topic_id)).or_status()?;
             let list = request.messages.into_iter().map(record).zip(times).collect();
-            let base_offset = self
-                .schedules
-                .add(session, &topic, topic_id, partition, list, stamp)
-                .await
-                .or_status()?;
+            let added =
+                self.schedules.add(session, &topic, request.topic_id, partition, list, stamp);
+            let Appended { topic_id, base_offset } = added.await.or_status()?;
             return Ok(Response::new(v1::PublishResponse {
                 partition,
                 base_offset,
@@ -84,7 +76,7 @@ impl Publisher for Context {
             .or_status()?;
         drop(list); // the call may wait below
         let batch = Batch { topic, topic_id: request.topic_id, partition, data: batch };
-        let appended = (**self).publish(session, batch).await.or_status()?;
+        let appended = self.broker.publish(session, batch).await.or_status()?;
         let Appended { topic_id, base_offset } = appended;
         Ok(Response::new(v1::PublishResponse {
             partition,
@@ -126,8 +118,10 @@ impl Publisher for Context {
         &self,
         request: Request<v1::AllocateProducerIdsRequest>,
     ) -> Result<Response<v1::AllocateProducerIdsResponse>, Status> {
+        let connection = self.connection(&request);
         let count = bounds::producer_ids(request.into_inner().count).or_status()?;
-        let first_id = self.propose(CommandKind::AllocateProducers(count)).await.or_status()?;
+        let first_id =
+            self.broker.allocate_producer_ids(&connection.session, count).await.or_status()?;
         Ok(Response::new(v1::AllocateProducerIdsResponse { first_id }))
     }
 }

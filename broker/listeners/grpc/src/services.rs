@@ -24,7 +24,7 @@ macro_rules! reflection {
             $(.with_service_name(concat!("weir.v1.", $service)))*
             .build_v1()
             .map(|s| s.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
-            .map(|s| Reserving::new(s, &$context.budget, REFLECTION_BYTES))
+            .map(|s| Reserving::new(s, $context.budget(), REFLECTION_BYTES))
     };
 }
 
@@ -35,7 +35,7 @@ impl Context {
         let (_, health) = tonic_health::server::health_reporter();
         let limit = weir_proto::MESSAGE_BYTES_MAX;
         let (c, metrics, requests) =
-            (|| context.clone(), &context.metrics, &context.budget.requests);
+            (|| context.clone(), context.metrics(), &context.budget().requests);
         let publisher = v1::publisher_server::PublisherServer::new(c());
         let subscriber = v1::subscriber_server::SubscriberServer::new(c());
         let requester = v1::requester_server::RequesterServer::new(c());
@@ -66,7 +66,7 @@ impl Context {
     /// Builds the services of the admin listener.
     pub fn admin_services(&self) -> Result<Routes, Error> {
         let (_, health) = tonic_health::server::health_reporter();
-        let (metrics, requests) = (&self.metrics, &self.budget.requests);
+        let (metrics, requests) = (self.metrics(), &self.budget().requests);
         let admin = v1::admin_server::AdminServer::new(self.clone());
         let metadata = v1::metadata_server::MetadataServer::new(self.clone());
         Ok(Routes::new(reflection!(self, "Admin", "Metadata")?)

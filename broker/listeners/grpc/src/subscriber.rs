@@ -8,11 +8,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
-use weir_core::delivery::Return;
-use weir_core::machine::partition::cursor::OffsetRange;
 use weir_engine::budget::Connection;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::forward::Published;
+use weir_engine::model::{OffsetRange, Return};
 use weir_engine::subscribe::dispatcher::{AckOutcome, Extension, Nack, ToPublish, Update};
 use weir_engine::subscribe::outlet::Inlet;
 use weir_engine::subscribe::response::{self as engine, Content, Message};
@@ -25,7 +24,6 @@ use weir_rpc::bounds;
 use weir_rpc::declare;
 use weir_rpc::names::{any_name, full_name};
 use weir_rpc::status::{self, OrStatus as _};
-use weir_security::{Action, Resource};
 
 /// Longest wait of a pull call.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -117,20 +115,27 @@ fn into_answers(inlet: Inlet) -> impl Stream<Item = Result<Answer, Status>> + Se
     })
 }
 
+/// Checks the syntax of the names in a request, which come with their expected ids.
+fn place(
+    (subscription, subscription_id): (&str, u64),
+    (topic, topic_id): (&str, u64),
+    partition: u32,
+) -> Result<SubscriptionPartition, Error> {
+    let topic = if topic.is_empty() { String::new() } else { any_name(topic)? };
+    let subscription = any_name(subscription)?;
+    Ok(SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id })
+}
+
 impl Context {
-    /// Decides whether the caller may act on a subscription. The syntax of names is checked first.
+    /// Decides whether the caller may consume a subscription. The syntax of names is checked first.
     fn permit(
         &self,
-        (connection, action): (&Connection, Action),
-        (subscription, subscription_id): (&str, u64),
-        (topic, topic_id): (&str, u64),
+        connection: &Connection,
+        subscription: (&str, u64),
+        topic: (&str, u64),
         partition: u32,
     ) -> Result<Permitted, Error> {
-        let topic = if topic.is_empty() { String::new() } else { any_name(topic)? };
-        let subscription = any_name(subscription)?;
-        let place =
-            SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id };
-        self.subscriptions.permit(&connection.session, action, place)
+        self.subscriptions.permit(&connection.session, place(subscription, topic, partition)?)
     }
 }
 
@@ -151,7 +156,7 @@ impl Subscriber for Context {
         bounds::pull(&first).or_status()?;
         let place = self
             .permit(
-                (&connection, Action::Consume),
+                &connection,
                 (&open.subscription, open.subscription_id),
                 (&open.topic, open.topic_id),
                 open.partition,
@@ -202,9 +207,9 @@ impl Subscriber for Context {
         let max = bounds::messages(request.messages_max).or_status()?;
         bounds::member(&request.member).or_status()?;
         let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
-        let caller = (&*connection, Action::Consume);
-        let named =
-            self.permit(caller, (&request.subscription, 0), (&request.topic, 0), 0).or_status()?;
+        let named = self
+            .permit(&connection, (&request.subscription, 0), (&request.topic, 0), 0)
+            .or_status()?;
         let partitions = match request.partition {
             Some(partition) => {
                 let topic_id = self.subscriptions.topic_id(&named).or_status()?;
@@ -265,9 +270,9 @@ impl Subscriber for Context {
             subscription_id,
         } = request.into_inner();
         bounds::settlement_call(&offsets, &[], &[]).or_status()?;
-        let (caller, subscription) =
-            ((&*connection, Action::Consume), (&*subscription, subscription_id));
-        let place = self.permit(caller, subscription, (&topic, topic_id), partition).or_status()?;
+        let subscription = (&*subscription, subscription_id);
+        let place =
+            self.permit(&connection, subscription, (&topic, topic_id), partition).or_status()?;
         let acknowledged =
             self.subscriptions.acknowledge(&place, ranges(offsets)).await.or_status()?;
         Ok(Response::new(v1::AcknowledgeResponse { acknowledged }))
@@ -297,19 +302,20 @@ impl Subscriber for Context {
             }
             let records = request.messages.into_iter().map(super::publisher::record).collect();
             let to = full_name(&request.to).or_status()?;
-            let session = &connection.session;
-            self.authorize(session, Action::Publish, Resource::Topic(&to)).or_status()?;
             ToPublish::Result { to, records }
         };
         let place = self
             .permit(
-                (&connection, Action::Consume),
+                &connection,
                 (&request.subscription, request.subscription_id),
                 (&request.topic, request.topic_id),
                 request.partition,
             )
             .or_status()?;
-        let outcome = self.subscriptions.acknowledge_with_publish(&place, offset, what).await;
+        let outcome = self
+            .subscriptions
+            .acknowledge_with_publish(&connection.session, &place, offset, what)
+            .await;
         let response = match outcome.or_status()? {
             AckOutcome::Published(Published { partition, base_offset }) => {
                 v1::AcknowledgeWithPublishResponse { partition, base_offset, already: false }
@@ -329,9 +335,9 @@ impl Subscriber for Context {
         let v1::NackRequest { subscription, partition, offsets, topic, topic_id, subscription_id } =
             request.into_inner();
         bounds::settlement_call(&[], &offsets, &[]).or_status()?;
-        let (caller, subscription) =
-            ((&*connection, Action::Consume), (&*subscription, subscription_id));
-        let place = self.permit(caller, subscription, (&topic, topic_id), partition).or_status()?;
+        let subscription = (&*subscription, subscription_id);
+        let place =
+            self.permit(&connection, subscription, (&topic, topic_id), partition).or_status()?;
         self.subscriptions.adjust(&place, nacks(offsets), Vec::new()).await.or_status()?;
         Ok(Response::new(v1::NackResponse {}))
     }
@@ -350,9 +356,9 @@ impl Subscriber for Context {
             subscription_id,
         } = request.into_inner();
         bounds::settlement_call(&[], &[], &offsets).or_status()?;
-        let (caller, subscription) =
-            ((&*connection, Action::Consume), (&*subscription, subscription_id));
-        let place = self.permit(caller, subscription, (&topic, topic_id), partition).or_status()?;
+        let subscription = (&*subscription, subscription_id);
+        let place =
+            self.permit(&connection, subscription, (&topic, topic_id), partition).or_status()?;
         self.subscriptions.adjust(&place, Vec::new(), extensions(offsets)).await.or_status()?;
         Ok(Response::new(v1::ExtendDeadlineResponse {}))
     }
@@ -364,14 +370,12 @@ impl Subscriber for Context {
         let connection = self.connection(&request);
         use v1::seek_request::To;
         let request = request.into_inner();
-        let place = self
-            .permit(
-                (&connection, Action::Seek),
-                (&request.subscription, request.subscription_id),
-                (&request.topic, request.topic_id),
-                request.partition,
-            )
-            .or_status()?;
+        let place = place(
+            (&request.subscription, request.subscription_id),
+            (&request.topic, request.topic_id),
+            request.partition,
+        )
+        .or_status()?;
         let nowhere = || {
             let text = "to must be one of offset, time_ms, earliest, latest and snapshot";
             status::of(Error::new(ErrorKind::InvalidSeek, text))
@@ -388,7 +392,8 @@ impl Subscriber for Context {
             To::Earliest(_) => Target::Earliest,
             To::Latest(_) => Target::Latest,
         };
-        let offset = self.subscriptions.seek(&place, target).await.or_status()?;
+        let offset =
+            self.subscriptions.seek(&connection.session, place, target).await.or_status()?;
         Ok(Response::new(v1::SeekResponse { offset }))
     }
 }
@@ -398,7 +403,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use proptest::prelude::*;
-    use weir_core::replica::tail::LogBatch;
+    use weir_engine::model::LogBatch;
     use weir_records::Record;
 
     fn bytes() -> impl Strategy<Value = Bytes> {

@@ -5,27 +5,33 @@ use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, HeaderValue};
 use axum::response::Response;
 use axum::routing::get;
+use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};
-use weir_engine::Engine;
-use weir_engine::readiness::{what_is_lacking, why_not_ready};
+use weir_engine::Broker;
 use weir_net::Brief;
+use weir_security::Session;
 
 /// Serves `/metrics`, `/livez` and `/readyz`. A broker without an identity is alive, but not ready.
 /// `disk_space` returns the free bytes and the size of the disk.
 pub async fn serve(
     listener: Brief,
     disk_space: impl Fn() -> Option<(u64, u64)> + Clone + Send + Sync + 'static,
-    running: Arc<OnceLock<Engine>>,
+    running: Arc<OnceLock<Broker>>,
 ) -> std::io::Result<()> {
     let text =
         |status, body: String| (status, [("content-type", "text/plain; version=0.0.4")], body);
     let (for_metrics, for_ready) = (running.clone(), running);
     let metrics = async move || match for_metrics.get() {
-        Some(context) => {
+        Some(broker) => {
             if let Some((free, size)) = disk_space() {
-                context.metrics.set_disk(free, size);
+                broker.metrics().set_disk(free, size);
             }
-            text(StatusCode::OK, context.metrics.render(&context.measure().await))
+            // scrapers are not distinguished by their addresses
+            let session = Session::anonymous("http", Ipv4Addr::UNSPECIFIED.into());
+            match broker.render_metrics(&session).await {
+                Ok(page) => text(StatusCode::OK, page),
+                Err(denied) => text(StatusCode::FORBIDDEN, format!("{}\n", denied.message)),
+            }
         }
         None => text(StatusCode::OK, String::new()),
     };
@@ -34,7 +40,7 @@ pub async fn serve(
             StatusCode::SERVICE_UNAVAILABLE,
             "not ready: waiting to form or join a cluster\n".to_owned(),
         ),
-        Some(c) => match why_not_ready(&c.view).or_else(|| what_is_lacking(&c.view)) {
+        Some(broker) => match broker.why_not_ready() {
             None => text(StatusCode::OK, "ready\n".to_owned()),
             Some(why) => text(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
         },

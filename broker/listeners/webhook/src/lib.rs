@@ -1,6 +1,6 @@
 //! Push delivery for services without a client. The leader of a partition POSTs the messages of a
-//! subscription to an endpoint, as CloudEvents 1.0 in binary content mode
-//! (<https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/bindings/http-protocol-binding.md>).
+//! subscription to an endpoint, as CloudEvents 1.0 in binary content mode:
+//! <https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/bindings/http-protocol-binding.md>
 //! Each concurrent request is a consumer of the dispatcher with credit for one message. The
 //! dispatcher therefore handles order, backoff, dead letters and rates. A partition without
 //! messages has one consumer; each message starts another one, up to the declared concurrency.
@@ -26,24 +26,23 @@ use futures::FutureExt as _;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use http_body_util::Full;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
+use std::ops::Bound::Unbounded;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use weir_core::delivery::Return;
-use weir_core::ids::{RaftGroupId, SubscriptionId};
-use weir_core::machine::metadata::state::Push;
-use weir_core::machine::partition::cursor::OffsetRange;
+use weir_engine::Broker;
 use weir_engine::budget::Answers;
 use weir_engine::error::Error;
+use weir_engine::model::{OffsetRange, Push, RaftGroupId, Return, SubscriptionId};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::{Inlet, Sent};
 use weir_engine::subscribe::response::{Content, Message};
-use weir_engine::subscribe::{Consumer, Receives, SubscriptionPartition, Subscriptions};
-use weir_security::{Action, Session};
+use weir_engine::subscribe::{Consumer, Receives, SubscriptionPartition};
+use weir_security::Session;
 
 /// Interval of checking which subscriptions are pushed from here.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -67,19 +66,24 @@ struct Pusher {
 
 /// Runs the push requests of all subscriptions with an endpoint, for the partitions led here, at
 /// most `requests_max` at a time.
-pub async fn supervise(subscriptions: Subscriptions, requests_max: usize) {
-    let engine = &subscriptions.engine;
+pub async fn supervise(broker: Broker, requests_max: usize) {
+    let session = Session::broker();
     let mut connections = None;
     let mut pushers: HashMap<(RaftGroupId, SubscriptionId), Pusher> = HashMap::new();
     let mut shares: HashMap<SubscriptionId, (Arc<Semaphore>, Answers)> = HashMap::new();
     loop {
-        let meta = engine.view.meta();
-        let mut wanted = HashMap::new();
-        for subscription in meta.subscriptions.values().filter(|s| s.snapshot_of == 0) {
+        let Ok(cluster) = broker.cluster(&session) else {
+            pushers.clear(); // the broker may not see any subscription
+            tokio::time::sleep(CHECK_EVERY).await;
+            continue;
+        };
+        let (mut wanted, mut existing) = (HashMap::new(), HashSet::new());
+        for subscription in cluster.subscriptions(Unbounded).filter(|s| s.snapshot_of == 0) {
+            existing.insert(SubscriptionId(subscription.id));
             let Some(push) = &subscription.spec.push else { continue };
-            for topic in meta.topics_of(&subscription.spec) {
+            for topic in cluster.topics_of(subscription) {
                 for (partition, group) in (0..).zip(topic.groups.iter().map(|g| RaftGroupId(*g))) {
-                    if engine.view.leads(group) {
+                    if cluster.leader(group) == Some(cluster.this_broker()) {
                         let key = (group, SubscriptionId(subscription.id));
                         wanted.insert(key, (push, subscription, topic, partition));
                     }
@@ -90,17 +94,17 @@ pub async fn supervise(subscriptions: Subscriptions, requests_max: usize) {
         pushers.retain(|_, pusher| pusher.task.try_join_next().is_none());
         pushers
             .retain(|key, pusher| wanted.get(key).is_some_and(|(push, ..)| **push == pusher.push));
-        shares.retain(|id, _| meta.subscription_by_id(*id).is_some());
+        shares.retain(|id, _| existing.contains(id));
         for (key, (push, subscription, topic, partition)) in wanted {
             if pushers.contains_key(&key) {
                 continue;
             }
             let connections =
                 connections.get_or_insert_with(|| Arc::new(Connections::new(requests_max)));
-            let new_share = || (connections.share(), engine.budget.answers(Default::default()));
+            let new_share = || (connections.share(), broker.budget().answers(Default::default()));
             let (share, answers) = shares.entry(key.1).or_insert_with(new_share);
             let pushed = Arc::new(PushedPartition {
-                subscriptions: subscriptions.clone(),
+                broker: broker.clone(),
                 connections: connections.clone(),
                 share: share.clone(),
                 answers: answers.clone(),
@@ -186,7 +190,7 @@ enum PushOutcome {
 
 /// A subscription in one partition, and what its consumers share.
 struct PushedPartition {
-    subscriptions: Subscriptions,
+    broker: Broker,
     connections: Arc<Connections>,
     /// permits and memory budget of the subscription
     share: Arc<Semaphore>,
@@ -237,9 +241,9 @@ impl PushedPartition {
             partition: self.partition,
             ..Default::default()
         };
-        let place = self.subscriptions.permit(&Session::broker(), Action::Consume, place)?;
+        let place = self.broker.subscriptions.permit(&Session::broker(), place)?;
         let name = format!("push-{number}");
-        self.subscriptions.attach(&place, &name, Receives::OnlyMessages, &self.answers).await
+        self.broker.subscriptions.attach(&place, &name, Receives::OnlyMessages, &self.answers).await
     }
 
     /// POSTs the message of a response, and reports the outcome to the dispatcher.
@@ -275,12 +279,7 @@ impl PushedPartition {
             }
         };
         self.pause_ms.store(next_pause.as_millis() as u64, Ordering::Relaxed);
-        self.subscriptions
-            .engine
-            .metrics
-            .pushed
-            .with_label_values(&[&self.subscription, label])
-            .inc();
+        self.broker.metrics().pushed.with_label_values(&[&self.subscription, label]).inc();
         // the pause may be long: the lease is kept, so that no other consumer repeats the request,
         // but not the memory
         drop(sent);
@@ -308,9 +307,7 @@ impl PushedPartition {
     }
 
     fn note(&self, message: &Message, why: &str) {
-        let Some(left_out) =
-            self.subscriptions.engine.metrics.seldom.now("push", &self.subscription)
-        else {
+        let Some(left_out) = self.broker.metrics().seldom.now("push", &self.subscription) else {
             return;
         };
         tracing::info!(

@@ -43,7 +43,7 @@ async fn answer(
         Some("GET") => {
             let offset = rest.parse().map_err(|_| invalid())?;
             let from = Position { topic, topic_id, partition, offset };
-            let answers = broker.budget.answers(connection.clone());
+            let answers = broker.budget().answers(connection.clone());
             let limits = (FETCH_BYTES, FETCH_WAIT);
             let (fetched, _held) =
                 broker.fetch(&connection.session, &from, limits, &answers).await?;

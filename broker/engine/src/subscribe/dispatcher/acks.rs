@@ -11,6 +11,7 @@ use weir_core::entry::Control;
 use weir_core::ids::SubscriptionId;
 use weir_core::machine::partition::cursor::{CursorUpdate, OffsetRange};
 use weir_records::Compression;
+use weir_security::Session;
 
 /// Outcome of publishing a result, and the caller to answer once the message is acknowledged.
 pub(super) struct ResultPublished {
@@ -84,6 +85,7 @@ impl Dispatcher {
 
     pub(super) fn acknowledge_with_publish(
         &mut self,
+        session: Session,
         offset: u64,
         what: ToPublish,
         mut answer: oneshot::Sender<Result<AckOutcome, Error>>,
@@ -121,7 +123,7 @@ impl Dispatcher {
                     }
                     () = answer.closed() => Err(Error::stopping()), // its caller has left
                 },
-                ToPublish::GiveBack => dead_letter::give_back(&engine, origin).await,
+                ToPublish::GiveBack => dead_letter::give_back(&engine, &session, origin).await,
             };
             ResultPublished { offset, published, answer }
         });

@@ -12,6 +12,7 @@ use weir_core::delivery::{ConsumerId, Return};
 use weir_core::ids::SubscriptionId;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{self as records, Record};
+use weir_security::Session;
 
 /// Commands up to this size, in bytes, are in the queue without a part of the budget.
 const SMALL_BYTES: usize = 16 << 10;
@@ -70,6 +71,8 @@ pub(crate) enum ConsumerCommand {
     /// Publishes a result of a message and then acknowledges the message. Answered once the log
     /// contains the acknowledgement.
     AcknowledgeWithPublish {
+        /// The topic of a dead letter is known, and authorized, only once it is read.
+        session: Session,
         offset: u64,
         what: ToPublish,
         answer: oneshot::Sender<Result<AckOutcome, Error>>,
@@ -150,7 +153,12 @@ impl Drop for Release {
 #[derive(Clone)]
 pub enum ToPublish {
     /// Results, for the topic `to`.
-    Result { to: String, records: Vec<Record> },
+    Result {
+        /// Full name of the topic.
+        to: String,
+        /// Records, which are published as one batch.
+        records: Vec<Record>,
+    },
     /// The message itself, a dead letter, for its original topic.
     GiveBack,
 }

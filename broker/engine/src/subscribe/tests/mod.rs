@@ -2,15 +2,20 @@
 
 mod simulation;
 
-use super::dispatcher::{Subscriptions, Update};
+use super::dead_letter::PREFIX;
+use super::dispatcher::{Subscriptions, ToPublish, Update};
+use super::seek::Target;
 use super::{Receives, SubscriptionSpec};
+use crate::error::ErrorKind;
+use crate::forward::{self, Limit};
 use crate::testing::{self, Dice};
 use std::sync::Arc;
 use std::time::Duration;
 use weir_core::delivery::{Mode, Return};
 use weir_core::machine::metadata::state::Start;
 use weir_core::machine::partition::cursor::OffsetRange;
-use weir_security::{Action, Session};
+use weir_records::{self as records, Compression, Record};
+use weir_security::{Action, Authorizer, Resource, Session};
 use weir_store::mem::MemStore;
 
 /// A consumer whose lease had expired once took the message from the next one.
@@ -24,7 +29,7 @@ async fn a_stream_returns_only_messages_that_it_still_holds() {
     engine.publish_value("x").await;
     let answers = engine.budget.answers(Default::default());
     let subscriptions = Subscriptions::new(engine);
-    let place = subscriptions.permit(&Session::default(), Action::Consume, partition).unwrap();
+    let place = subscriptions.permit(&Session::default(), partition).unwrap();
     let attach = |name| subscriptions.attach(&place, name, Receives::Messages, &answers);
     let credit = || Update { credit: 1, ..Default::default() };
     let (late, mut to_late) = attach("late").await.unwrap();
@@ -37,4 +42,40 @@ async fn a_stream_returns_only_messages_that_it_still_holds() {
     late.update(Update { nacks, ..credit() }).await;
     let again = tokio::time::timeout(Duration::from_millis(500), to_late.recv()).await;
     assert!(again.is_err(), "the next consumer has the message");
+}
+
+struct OnlyConsume;
+
+impl Authorizer for OnlyConsume {
+    fn permits(&self, _: &Session, action: Action, _: Resource<'_>) -> bool {
+        action == Action::Consume
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_permission_to_consume_permits_neither_to_seek_nor_to_publish() {
+    let engine = testing::start_with(Arc::new(OnlyConsume)).await;
+    engine.create_topic(1).await;
+    let (start, mode) = (Start::Earliest.into(), Mode::Shared.into());
+    let spec = SubscriptionSpec { start, mode, ack_deadline_ms: 600_000, ..Default::default() };
+    let partition = engine.subscribe(spec).await;
+    let header = |name| (format!("{PREFIX}{name}"), Some("default/other".into()));
+    let headers = vec![header("topic"), header("subscription")];
+    let dead_letters = vec![Record { headers, ..Default::default() }];
+    let batch = records::encode(&dead_letters, Compression::None, None).unwrap();
+    forward::append(&engine, "default/t", 0, batch, Limit::Topic).await.unwrap();
+    let answers = engine.budget.answers(Default::default());
+    let (subscriptions, session) = (Subscriptions::new(engine), &Session::default());
+    let place = subscriptions.permit(session, partition.clone()).unwrap();
+    let (consumer, mut inlet) =
+        subscriptions.attach(&place, "c", Receives::Messages, &answers).await.unwrap();
+    consumer.update(Update { credit: 1, ..Default::default() }).await;
+    let _delivered = inlet.recv().await.unwrap();
+    let result = ToPublish::Result { to: "default/t".into(), records: dead_letters };
+    for what in [result, ToPublish::GiveBack] {
+        let refused = subscriptions.acknowledge_with_publish(session, &place, 0, what).await;
+        assert_eq!(refused.unwrap_err().kind, ErrorKind::Denied);
+    }
+    let refused = subscriptions.seek(session, partition, Target::Latest).await;
+    assert_eq!(refused.unwrap_err().kind, ErrorKind::Denied);
 }

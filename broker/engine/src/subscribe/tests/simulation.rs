@@ -28,7 +28,7 @@ use weir_core::hash::mix;
 use weir_core::machine::metadata::state::{Mode, Start, SubscriptionSpec};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{self as records, Compression, Record};
-use weir_security::{Action, Session};
+use weir_security::Session;
 use weir_store::mem::MemStore;
 
 /// Log time at which a simulation starts, ms since the epoch.
@@ -136,7 +136,7 @@ impl World {
             partition = engine.subscribe(self.spec.clone()).await;
         }
         let subscriptions = Subscriptions::new(engine);
-        let place = subscriptions.permit(&Session::default(), Action::Consume, partition).unwrap();
+        let place = subscriptions.permit(&Session::default(), partition).unwrap();
         let mut broker = Broker { subscriptions, place, clients: Vec::new(), lost: Vec::new() };
         while self.steps < STEPS {
             self.settle(&mut broker).await;
@@ -413,7 +413,9 @@ impl World {
         let records = vec![Record { value, ..Default::default() }];
         let what = ToPublish::Result { to: "default/results".to_owned(), records };
         let patience = Duration::from_millis(self.dice.pick(&[3, 20, 10_000]));
-        let result = broker.subscriptions.acknowledge_with_publish(&broker.place, chosen[0], what);
+        let session = Session::default();
+        let result =
+            broker.subscriptions.acknowledge_with_publish(&session, &broker.place, chosen[0], what);
         match timeout(patience, result).await {
             Ok(outcome) => {
                 assert!(matches!(outcome, Ok(AckOutcome::Published(_))), "{outcome:?}");
@@ -501,7 +503,11 @@ impl World {
     async fn seek(&mut self, broker: &mut Broker) {
         let offset = self.dice.roll(self.oracle.end() + 1);
         let target = self.dice.pick(&[Target::Earliest, Target::Latest, Target::Offset(offset)]);
-        let to = broker.subscriptions.seek(&broker.place, target).await.unwrap();
+        let to = broker
+            .subscriptions
+            .seek(&Session::default(), broker.place.names().clone(), target)
+            .await
+            .unwrap();
         self.remove_all(broker);
         self.oracle.seek(to.expect("only snapshots have no offset"));
         self.seeks += 1;

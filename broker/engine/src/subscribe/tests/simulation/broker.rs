@@ -47,7 +47,9 @@ impl Broker {
     /// Waits until the dispatcher has handled all commands.
     pub(super) async fn wait_for_commands(&self) {
         let (offset, what) = (u64::MAX / 2, ToPublish::GiveBack);
-        let outcome = self.subscriptions.acknowledge_with_publish(&self.place, offset, what).await;
+        let session = weir_security::Session::default();
+        let outcome =
+            self.subscriptions.acknowledge_with_publish(&session, &self.place, offset, what).await;
         let error = outcome.expect_err("there is no such message");
         assert_eq!(error.kind, ErrorKind::NotDelivered, "{error}");
     }

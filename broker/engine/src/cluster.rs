@@ -1,0 +1,145 @@
+//! The cluster as a session may see it: metadata, leaders, status and metrics.
+
+use crate::broker::Broker;
+use crate::engine::Engine;
+use crate::error::Error;
+use crate::model::{
+    self, Assignment, BrokerId, CursorStatus, GroupStatus, RaftGroupId, Subscription, Topic,
+};
+use crate::status::{Backlog, PartitionStatus};
+use std::collections::BTreeSet;
+use std::ops::Bound::{self, Unbounded};
+use std::sync::Arc;
+use weir_core::machine::metadata::index::Metadata;
+use weir_security::{Action, Resource, Session};
+
+/// One version of the metadata, with the current leaders. It leaves out the topics and
+/// subscriptions that the session may not describe.
+pub struct ClusterView<'a> {
+    engine: &'a Engine,
+    session: &'a Session,
+    meta: Arc<Metadata>,
+}
+
+impl Broker {
+    /// Returns the cluster as this broker knows it now.
+    pub fn cluster<'a>(&'a self, session: &'a Session) -> Result<ClusterView<'a>, Error> {
+        self.engine.authorize(session, Action::Describe, Resource::Cluster)?;
+        Ok(ClusterView { engine: &self.engine, session, meta: self.engine.view.meta() })
+    }
+
+    /// Returns all metrics in Prometheus' text format. They name topics and subscriptions.
+    pub async fn render_metrics(&self, session: &Session) -> Result<String, Error> {
+        self.engine.authorize(session, Action::Read, Resource::Metrics)?;
+        Ok(self.engine.metrics.render(&self.engine.measure().await))
+    }
+}
+
+impl ClusterView<'_> {
+    /// Id of the cluster.
+    pub fn id(&self) -> &str {
+        &self.meta.cluster_id
+    }
+
+    /// Version of the metadata.
+    pub fn version(&self) -> u64 {
+        self.meta.version
+    }
+
+    /// Feature level of the cluster.
+    pub fn feature_level(&self) -> u32 {
+        self.meta.feature_level().number()
+    }
+
+    /// Id of the broker that answers.
+    pub fn this_broker(&self) -> BrokerId {
+        self.engine.view.broker
+    }
+
+    /// All brokers, by id.
+    pub fn brokers(&self) -> impl Iterator<Item = &model::Broker> {
+        self.meta.brokers.values()
+    }
+
+    /// Brokers whose volumes are known to be rolled back.
+    pub fn rolled_back(&self) -> BTreeSet<BrokerId> {
+        self.engine.view.rolled_back()
+    }
+
+    /// Leader of a Raft group, if it is known.
+    pub fn leader(&self, group: RaftGroupId) -> Option<BrokerId> {
+        self.engine.view.leader(group)
+    }
+
+    /// Replicas of a Raft group.
+    pub fn assignment(&self, group: RaftGroupId) -> Option<&Assignment> {
+        self.meta.assignment(group)
+    }
+
+    /// Topics by full name, starting at `from`.
+    pub fn topics(&self, from: Bound<String>) -> impl Iterator<Item = &Topic> {
+        let all = self.meta.topics.range((from, Unbounded)).map(|(_, topic)| topic);
+        all.filter(|topic| self.shows(Resource::Topic(&topic.name)))
+    }
+
+    /// Subscriptions by full name, starting at `from`.
+    pub fn subscriptions(&self, from: Bound<String>) -> impl Iterator<Item = &Subscription> {
+        let all = self.meta.subscriptions.range((from, Unbounded)).map(|(_, s)| s);
+        all.filter(|s| self.shows(Resource::Subscription(&s.name)))
+    }
+
+    /// Topics that a subscription reads.
+    pub fn topics_of<'a>(&'a self, of: &'a Subscription) -> impl Iterator<Item = &'a Topic> {
+        self.meta.topics_of(&of.spec).filter(|topic| self.shows(Resource::Topic(&topic.name)))
+    }
+
+    /// Returns the status of the groups that this broker leads, by id, starting at `first`.
+    pub async fn describe(&self, first: RaftGroupId) -> Vec<PartitionStatus> {
+        let mut led = self.engine.describe(first).await;
+        led.retain(|status| status.topic.is_empty() || self.shows(Resource::Topic(&status.topic)));
+        led
+    }
+
+    /// Returns the backlog behind a cursor; `None` if its subscription was deleted or is left out.
+    pub async fn backlog(&self, group: &GroupStatus, cursor: &CursorStatus) -> Option<Backlog> {
+        let backlog = self.engine.backlog(group, cursor).await;
+        backlog.filter(|backlog| self.shows(Resource::Subscription(&backlog.subscription)))
+    }
+
+    fn shows(&self, resource: Resource<'_>) -> bool {
+        self.engine.authorize(self.session, Action::Describe, resource).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+    use weir_security::Authorizer;
+
+    struct OneTopic;
+
+    impl Authorizer for OneTopic {
+        fn permits(&self, _: &Session, _: Action, on: Resource<'_>) -> bool {
+            matches!(on, Resource::Cluster | Resource::Topic("default/t"))
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_session_sees_only_the_topics_and_subscriptions_that_it_may_describe() {
+        let engine = testing::start_with(Arc::new(OneTopic)).await;
+        engine.create_topic(1).await;
+        engine.create_topic_named("default/secret", 1).await;
+        let place = engine.subscribe(Default::default()).await;
+        engine.await_positions(&place.subscription).await.unwrap();
+        let (broker, session) = (Broker::new(engine), Session::default());
+        let cluster = broker.cluster(&session).unwrap();
+        assert!(cluster.topics(Unbounded).map(|topic| &topic.name).eq(["default/t"]));
+        assert_eq!(cluster.subscriptions(Unbounded).count(), 0);
+        let mut led = cluster.describe(RaftGroupId::default()).await;
+        led.retain(|status| !status.topic.is_empty());
+        let [PartitionStatus { group, .. }] = &led[..] else { panic!("{led:?}") };
+        assert!(cluster.backlog(group, &group.cursors[0]).await.is_none());
+        assert!(broker.render_metrics(&session).await.is_err());
+    }
+}

@@ -3,7 +3,7 @@
 # Weir and one RabbitMQ with a quorum queue (Debian's package and its PerfTest) run in turn, RUNS times. Prints the medians.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-RUNS=${RUNS:-3} RECORDS=${RECORDS:-1000000} MEMBERS=${MEMBERS:-100}
+RUNS=${RUNS:-3} RECORDS=${RECORDS:-1000000} CONSUMERS=${CONSUMERS:-100}
 bin=${WEIR_BIN_DIR:-target/release}
 perf=$HOME/.cache/weir/perf-test
 work=$(mktemp -d)
@@ -23,7 +23,7 @@ weir_run() {
   local broker=$!
   until "$bin/weir" --server "127.0.0.1:$port" topic describe work > /dev/null 2>&1; do sleep 0.2; done
   "$bin/weir" --server "127.0.0.1:$port" bench produce --topic work --records "$RECORDS" --size 100 > /dev/null 2>&1
-  "$bin/weir" --server "127.0.0.1:$port" -o json bench share --subscription work --consumers "$MEMBERS" --records "$RECORDS" 2> /dev/null |
+  "$bin/weir" --server "127.0.0.1:$port" -o json bench share --subscription work --consumers "$CONSUMERS" --records "$RECORDS" 2> /dev/null |
     python3 -c 'import json,sys; d=json.load(sys.stdin); print(int(d["records_per_second"]))' >> "$work/weir"
   kill $broker; wait $broker 2>/dev/null || true
 }
@@ -39,8 +39,8 @@ rabbit_run() {
   local test=(java -cp "$perf/*" com.rabbitmq.perf.PerfTest -h "amqp://guest:guest@127.0.0.1:$port" --quorum-queue -u work -s 100)
   # eight publishers fill the queue with confirms; then each consumer has 200 messages in flight and acknowledges each one, as with Weir
   "${test[@]}" -x 8 -y 0 -c 500 -C $((RECORDS / 8)) > "$data/fill" 2>&1
-  "${test[@]}" -x 0 -y "$MEMBERS" -q 200 -A 1 -z 120 -i 1 > "$data/drain" 2>&1 &
-  local members=$!
+  "${test[@]}" -x 0 -y "$CONSUMERS" -q 200 -A 1 -z 120 -i 1 > "$data/drain" 2>&1 &
+  local consumers=$!
   # no consumer knows when the queue is empty, so the rate is measured over the first nine tenths of the backlog
   local rate=""
   for _ in $(seq 120); do
@@ -49,8 +49,8 @@ rabbit_run() {
       awk -v all="$RECORDS" '{sum += $2 * ($1 - t); t = $1; if (!done && sum >= 0.9 * all) {done = 1; print int(sum / t)}}')
     [ -z "$rate" ] || break
   done
-  kill $members 2> /dev/null || true
-  wait $members 2> /dev/null || true
+  kill $consumers 2> /dev/null || true
+  wait $consumers 2> /dev/null || true
   echo "${rate:-0}" >> "$work/rabbit"
   if [ -n "${VERBOSE:-}" ]; then tail -3 "$data/fill"; cat "$data/drain"; fi
   kill $broker; wait $broker 2>/dev/null || true

@@ -450,7 +450,7 @@ fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
         "messagesPerSecond": spec.messages_per_second, "bytesPerSecond": spec.bytes_per_second,
         "burst": spec.burst_messages, "ackDeadlineMs": spec.ack_deadline_ms,
         "minBackoffMs": spec.backoff_min_ms, "maxBackoffMs": spec.backoff_max_ms,
-        "maxInFlight": spec.in_flight_max, "maxInFlightPerConsumer": spec.in_flight_member_max,
+        "maxInFlight": spec.in_flight_max, "maxInFlightPerConsumer": spec.in_flight_consumer_max,
         "maxDeliveries": spec.deliveries_max, "pushEndpoint": push.map(|p| &p.endpoint),
         "pushConcurrency": push.and_then(|p| p.concurrency),
         "pushTimeoutMs": push.and_then(|p| p.timeout_ms),
@@ -480,7 +480,7 @@ fn spec_lines(spec: &v1::SubscriptionSpec) -> Vec<(&'static str, String)> {
     ];
     let in_flight = [
         spec.in_flight_max.map(|n| format!("at most {n} in each partition")),
-        spec.in_flight_member_max.map(|n| format!("at most {n} of each consumer")),
+        spec.in_flight_consumer_max.map(|n| format!("at most {n} of each consumer")),
     ];
     // The first backoff is doubled. If it is 0, all are, and the longest one has no effect.
     let backoff = match (spec.backoff_min_ms, spec.backoff_max_ms) {

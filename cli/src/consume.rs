@@ -318,7 +318,7 @@ mod tests {
             partition: 1,
             offset: 2,
             append_time_ms: 3,
-            delivery: 1,
+            delivery_attempt: 1,
             record,
         };
         let expected = serde_json::json!({

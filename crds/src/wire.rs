@@ -217,7 +217,7 @@ impl Subscription {
             messages_per_second: rate.messages_per_second,
             bytes_per_second: bytes(limits::BYTE_RATE, &rate.bytes_per_second)?,
             burst_messages: rate.burst,
-            in_flight_member_max: spec.max_in_flight_per_consumer,
+            in_flight_consumer_max: spec.max_in_flight_per_consumer,
             priorities: spec.priorities,
             routing_keys: spec.routing_keys.clone(),
             push: spec.push.as_ref().map(push).transpose()?,

@@ -85,7 +85,7 @@ limits! {
     IN_FLIGHT = "in_flight_max", "spec.maxInFlight", "IN_FLIGHT", 1, 1_000_000, Count;
     /// Number of messages of a partition that one consumer holds at one time.
     IN_FLIGHT_CONSUMER =
-        "in_flight_member_max", "spec.maxInFlightPerConsumer", "IN_FLIGHT", 1, 1_000_000, Count;
+        "in_flight_consumer_max", "spec.maxInFlightPerConsumer", "IN_FLIGHT", 1, 1_000_000, Count;
     /// Number of failed deliveries after which a message is a dead letter.
     DELIVERIES = "deliveries_max", "spec.deadLetter.maxDeliveries", "DELIVERIES", 1, 1_000, Count;
     /// Messages delivered per second.
@@ -239,7 +239,7 @@ pub fn check_subscription(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds
         return Err(BACKOFF_MIN.refuse(message));
     }
     IN_FLIGHT.check_set(spec.in_flight_max)?;
-    IN_FLIGHT_CONSUMER.check_set(spec.in_flight_member_max)?;
+    IN_FLIGHT_CONSUMER.check_set(spec.in_flight_consumer_max)?;
     DELIVERIES.check_set(spec.deliveries_max)?;
     MESSAGE_RATE.check_set(spec.messages_per_second)?;
     BYTE_RATE.check_set(spec.bytes_per_second)?;

@@ -165,10 +165,10 @@ async fn pause_readers(cluster: &Cluster, paused: &mut Vec<tokio::task::JoinHand
     }
     for at in 0..4 {
         let channel = narrow(cluster).await;
-        for member in 0..50 {
+        for consumer in 0..50 {
             let open = v1::PullOpen {
                 subscription: "paused".into(),
-                member: format!("{at}-{member}"),
+                consumer: format!("{at}-{consumer}"),
                 messages: true,
                 ..Default::default()
             };
@@ -192,7 +192,7 @@ type Pulled = Arc<Mutex<BTreeMap<&'static str, u64>>>;
 async fn pull_all(
     channel: Channel,
     subscription: &'static str,
-    member: String,
+    consumer: String,
     pulled: Pulled,
     stop: Arc<AtomicBool>,
 ) {
@@ -200,7 +200,7 @@ async fn pull_all(
     while !stop.load(Ordering::Relaxed) {
         let pull = v1::PullMessagesRequest {
             subscription: subscription.into(),
-            member: member.clone(),
+            consumer: consumer.clone(),
             messages_max: Some(1_000),
             wait_ms: 500,
             ..Default::default()
@@ -216,7 +216,7 @@ async fn pull_all(
 /// Refuses every message of a subscription, and counts them.
 async fn refuse_all(
     channel: Channel,
-    member: String,
+    consumer: String,
     refused: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
 ) {
@@ -224,7 +224,7 @@ async fn refuse_all(
     while !stop.load(Ordering::Relaxed) {
         let pull = v1::PullMessagesRequest {
             subscription: "refused".into(),
-            member: member.clone(),
+            consumer: consumer.clone(),
             messages_max: Some(1_000),
             wait_ms: 500,
             ..Default::default()
@@ -321,9 +321,9 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
         pulls.spawn(pull_all(channel, subscription, at.to_string(), pulled.clone(), stop.clone()));
     }
     let (refused, redriven) = (Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
-    for member in ["1", "2"] {
+    for consumer in ["1", "2"] {
         let channel = server.connect().await.unwrap();
-        pulls.spawn(refuse_all(channel, member.into(), refused.clone(), stop.clone()));
+        pulls.spawn(refuse_all(channel, consumer.into(), refused.clone(), stop.clone()));
     }
     pulls.spawn(redrive_all(cluster.servers.clone(), redriven.clone(), stop.clone()));
     let (begun, before, mut most) = (Instant::now(), other.served(), 0);

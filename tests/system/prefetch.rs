@@ -41,7 +41,7 @@ async fn take_rest(client: &Client, left: u64) {
             .await
             .expect("a message that was not acknowledged is missing");
         let delivered = next.unwrap().unwrap();
-        assert_eq!(delivered.message.delivery, 1, "offset {}", delivered.message.offset);
+        assert_eq!(delivered.message.delivery_attempt, 1, "offset {}", delivered.message.offset);
         delivered.ack();
     }
     rest.close().await;
@@ -107,7 +107,7 @@ async fn consumers_that_are_terminated_at_their_start_cause_no_failed_deliveries
             continue;
         };
         let delivered = next.unwrap().unwrap();
-        assert_eq!(delivered.message.delivery, 1, "offset {}", delivered.message.offset);
+        assert_eq!(delivered.message.delivery_attempt, 1, "offset {}", delivered.message.offset);
         delivered.ack();
     }
     rest.close().await;
@@ -121,7 +121,7 @@ async fn a_subscriber_requests_only_wanted_messages_and_releases_the_rest_when_i
         let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
         let seen =
             tokio::time::timeout(PATIENCE, subscriber.next()).await.unwrap().unwrap().unwrap();
-        assert_eq!(seen.message.delivery, 1, "offset {}", seen.message.offset);
+        assert_eq!(seen.message.delivery_attempt, 1, "offset {}", seen.message.offset);
         seen.ack();
         if close {
             subscriber.close().await;

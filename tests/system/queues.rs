@@ -45,7 +45,7 @@ async fn publish(client: &Client, topic: &str, numbers: std::ops::Range<u64>) {
 
 /// Consumes messages until `stop` is set. Messages selected by `poison` are refused, the others are
 /// acknowledged.
-async fn member(
+async fn consumer(
     client: Client,
     poison: fn(u64) -> bool,
     acked: Arc<Mutex<BTreeMap<u64, u32>>>,
@@ -92,8 +92,8 @@ async fn every_message_is_acknowledged_or_becomes_one_dead_letter_while_leaders_
     };
     subscribe(&client, "s", wanted).await.unwrap();
     let (acked, stop): (Arc<Mutex<BTreeMap<u64, u32>>>, Arc<AtomicBool>) = Default::default();
-    let members: Vec<_> = (0..3)
-        .map(|_| tokio::spawn(member(client.clone(), poison, acked.clone(), stop.clone())))
+    let consumers: Vec<_> = (0..3)
+        .map(|_| tokio::spawn(consumer(client.clone(), poison, acked.clone(), stop.clone())))
         .collect();
     for at in 0..3 {
         publish(&client, "t", at * COUNT / 3..(at + 1) * COUNT / 3).await;
@@ -118,8 +118,8 @@ async fn every_message_is_acknowledged_or_becomes_one_dead_letter_while_leaders_
         tokio::time::sleep(Duration::from_millis(300)).await;
     };
     stop.store(true, Ordering::Relaxed);
-    for member in members {
-        member.await.unwrap();
+    for consumer in consumers {
+        consumer.await.unwrap();
     }
     // no further message arrives, and none was moved twice
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -239,7 +239,7 @@ async fn the_number_of_delivery_attempts_survives_the_leader() {
             .expect("the message is redelivered")
             .unwrap()
             .unwrap();
-        deliveries.push(next.message.delivery);
+        deliveries.push(next.message.delivery_attempt);
         if at != 1 {
             next.nack(Some(Duration::from_millis(300)));
             continue;

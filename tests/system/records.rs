@@ -225,7 +225,7 @@ async fn every_reader_skips_and_reports_batches_that_cannot_be_decoded() {
         let pull = v1::PullMessagesRequest {
             subscription: "pulled".into(),
             partition: Some(0),
-            member: "m".into(),
+            consumer: "m".into(),
             messages_max: Some(1),
             wait_ms: 30_000,
             ..Default::default()
@@ -248,7 +248,7 @@ async fn every_reader_skips_and_reports_batches_that_cannot_be_decoded() {
     let open = v1::PullOpen {
         subscription: "streamed".into(),
         partition: 0,
-        member: "m".into(),
+        consumer: "m".into(),
         messages: true,
         ..Default::default()
     };

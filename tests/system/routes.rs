@@ -145,7 +145,7 @@ async fn a_pattern_reads_topics_that_come_later_from_their_beginning_and_routing
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn urgent_messages_overtake_and_one_member_holds_no_more_than_it_may() {
+async fn urgent_messages_overtake_and_one_consumer_holds_no_more_than_it_may() {
     const COUNT: usize = 2_000;
     const URGENT: usize = COUNT - 5;
     let cluster = Cluster::start(3);
@@ -155,7 +155,7 @@ async fn urgent_messages_overtake_and_one_member_holds_no_more_than_it_may() {
     let filter = format!("!headers.note.matches('{}')", "(a|b)*c".repeat(8));
     let wanted = v1::SubscriptionSpec {
         priorities: true,
-        in_flight_member_max: Some(1),
+        in_flight_consumer_max: Some(1),
         filter,
         ..spec("t", v1::SubscriptionMode::Shared)
     };

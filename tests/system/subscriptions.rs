@@ -29,7 +29,7 @@ async fn publish(client: &Client, topic: &str, keys: u32, count: u64) {
         };
         under_way.push(producer.send(record).await.unwrap());
         if number % 250 == 249 {
-            // so that members come and go, and leaders die, while messages flow
+            // so that consumers come and go, and leaders die, while messages flow
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -86,7 +86,7 @@ fn work(
 }
 
 /// Reads one partition as a consumer, and reopens the stream when it ends, until `stop` is set.
-async fn member(
+async fn consumer(
     client: Client,
     (subscription, topic, partition): (String, String, u32),
     name: String,
@@ -133,12 +133,12 @@ async fn work_off(mode: SubscriptionMode, kills: usize) -> Seen {
         async move { publish(&client, "t", 50, count).await }
     });
     let seen: Arc<Mutex<Seen>> = Arc::default();
-    let mut members: Vec<(Arc<AtomicBool>, Vec<tokio::task::JoinHandle<()>>)> = Vec::new();
+    let mut consumers: Vec<(Arc<AtomicBool>, Vec<tokio::task::JoinHandle<()>>)> = Vec::new();
     let begin = |at: usize| {
         let stop: Arc<AtomicBool> = Arc::default();
         let one = |partition| {
             let place = ("s".to_owned(), "t".to_owned(), partition);
-            tokio::spawn(member(
+            tokio::spawn(consumer(
                 client.clone(),
                 place,
                 format!("m{at}"),
@@ -150,7 +150,7 @@ async fn work_off(mode: SubscriptionMode, kills: usize) -> Seen {
         (stop, tasks)
     };
     for at in 0..3 {
-        members.push(begin(at));
+        consumers.push(begin(at));
     }
     let begun = Instant::now();
     let mut killed = 0;
@@ -161,12 +161,12 @@ async fn work_off(mode: SubscriptionMode, kills: usize) -> Seen {
             killed += 1;
         }
         // one consumer leaves and another joins
-        let (stop, tasks) = members.remove(0);
+        let (stop, tasks) = consumers.remove(0);
         stop.store(true, Ordering::Relaxed);
         for task in tasks {
             let _ = task.await;
         }
-        members.push(begin(members.len() + begun.elapsed().as_millis() as usize));
+        consumers.push(begin(consumers.len() + begun.elapsed().as_millis() as usize));
         let all = seen.lock().unwrap().messages.len() as u64 == count;
         if all && killed == kills && backlog(&client, "s", &["t"]).await == 0 {
             break;
@@ -175,7 +175,7 @@ async fn work_off(mode: SubscriptionMode, kills: usize) -> Seen {
         assert!(begun.elapsed() < 2 * PATIENCE, "{delivered} of {count} delivered");
     }
     publishing.await.unwrap();
-    for (stop, tasks) in members {
+    for (stop, tasks) in consumers {
         stop.store(true, Ordering::Relaxed);
         for task in tasks {
             let _ = task.await;
@@ -194,12 +194,12 @@ async fn work_off(mode: SubscriptionMode, kills: usize) -> Seen {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shared_members_that_come_and_go_get_every_message_while_leaders_are_killed() {
+async fn shared_consumers_that_come_and_go_get_every_message_while_leaders_are_killed() {
     work_off(SubscriptionMode::Shared, 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_keys_order_holds_while_members_come_and_go_and_leaders_are_killed() {
+async fn a_keys_order_holds_while_consumers_come_and_go_and_leaders_are_killed() {
     let seen = work_off(SubscriptionMode::KeyShared, 2).await;
     for (key, numbers) in &seen.order {
         assert!(numbers.is_sorted(), "key {key}: {numbers:?}");
@@ -248,7 +248,7 @@ async fn messages_are_taken_refused_extended_and_acknowledged_one_call_at_a_time
         ..Default::default()
     };
     let offsets = |r: tonic::Response<v1::PullMessagesResponse>| -> Vec<(u64, u32)> {
-        r.into_inner().messages.iter().map(|m| (m.offset, m.delivery)).collect()
+        r.into_inner().messages.iter().map(|m| (m.offset, m.delivery_attempt)).collect()
     };
     assert_eq!(offsets(subscriber.pull(pull(3, 30_000)).await.unwrap()), [(0, 1), (1, 1), (2, 1)]);
     let nacked = v1::Nacked { start: 1, end: 2, delay_ms: Some(5_000), uncounted: false };
@@ -285,7 +285,7 @@ async fn messages_are_taken_refused_extended_and_acknowledged_one_call_at_a_time
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_messages_get_through_to_a_member_with_much_credit() {
+async fn large_messages_get_through_to_a_consumer_with_much_credit() {
     let cluster = Cluster::start(1);
     let client = Client::new(&cluster.servers).unwrap();
     make_topic(&client, "t", 1, 1).await;

@@ -181,7 +181,7 @@ kinds! {
     /// The subscription does not read the topic, or reads several and none is set.
     WrongTopic = "TOPIC",
     /// The name of the consumer is too long.
-    InvalidConsumer = "MEMBER",
+    InvalidConsumer = "CONSUMER",
     /// The stream is not open, or is opened twice.
     InvalidOpen = "OPEN",
     /// A range of offsets is empty.

@@ -55,10 +55,10 @@ pub fn topics(wanted: &[String]) -> Result<HashSet<String>, Error> {
 }
 
 /// Checks the name of a consumer.
-pub fn member(name: &str) -> Result<&str, Error> {
+pub fn consumer(name: &str) -> Result<&str, Error> {
     let chars = name.chars().count();
     let text =
-        || format!("member has {chars} characters, at most {CONSUMER_CHARS_MAX} are accepted");
+        || format!("consumer has {chars} characters, at most {CONSUMER_CHARS_MAX} are accepted");
     if chars <= CONSUMER_CHARS_MAX {
         Ok(name)
     } else {
@@ -225,8 +225,8 @@ mod tests {
     #[test]
     fn names_and_their_number_are_bounded() {
         let long = "ü".repeat(CONSUMER_CHARS_MAX);
-        assert!(member("").is_ok() && member(&long).is_ok());
-        assert_eq!(member(&format!("{long}x")).unwrap_err().kind, ErrorKind::InvalidConsumer);
+        assert!(consumer("").is_ok() && consumer(&long).is_ok());
+        assert_eq!(consumer(&format!("{long}x")).unwrap_err().kind, ErrorKind::InvalidConsumer);
         let asked = |count: usize| topics(&vec!["t".to_owned(); count]);
         assert_eq!(asked(TOPICS_ASKED_MAX).unwrap().into_iter().collect::<Vec<_>>(), ["default/t"]);
         assert_eq!(asked(TOPICS_ASKED_MAX + 1).unwrap_err().kind, ErrorKind::TooManyTopics);

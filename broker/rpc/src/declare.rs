@@ -77,7 +77,7 @@ pub fn subscription(spec: Option<v1::SubscriptionSpec>) -> Result<core::Subscrip
         messages_per_second: spec.messages_per_second.unwrap_or(0),
         bytes_per_second: spec.bytes_per_second.unwrap_or(0),
         burst_messages: spec.burst_messages.unwrap_or(0),
-        in_flight_member_max: spec.in_flight_member_max.unwrap_or(0),
+        in_flight_consumer_max: spec.in_flight_consumer_max.unwrap_or(0),
         priorities: spec.priorities,
         routing_keys: routing_keys(spec.routing_keys)?,
         push: spec.push.map(push),
@@ -128,7 +128,7 @@ pub fn subscription_declared(spec: &core::SubscriptionSpec) -> v1::SubscriptionS
         messages_per_second: set(spec.messages_per_second),
         bytes_per_second: set(spec.bytes_per_second),
         burst_messages: set(spec.burst_messages),
-        in_flight_member_max: set(spec.in_flight_member_max),
+        in_flight_consumer_max: set(spec.in_flight_consumer_max),
         priorities: spec.priorities,
         routing_keys: spec.routing_keys.clone(),
         push: spec.push.as_ref().map(|p| v1::Push {
@@ -350,8 +350,8 @@ mod tests {
                 .starts_with("in_flight_max must be 1 to 1000000")
         );
         assert!(
-            subscription_of(|s| s.in_flight_member_max = Some(u32::MAX))
-                .starts_with("in_flight_member_max must be")
+            subscription_of(|s| s.in_flight_consumer_max = Some(u32::MAX))
+                .starts_with("in_flight_consumer_max must be")
         );
         assert!(
             subscription_of(|s| s.deliveries_max = Some(0))

@@ -37,7 +37,7 @@ prop_compose! {
 prop_compose! {
     fn subscription()(
         (start, mode) in (0i32..3, -1i32..5),
-        (deliveries_max, in_flight_max, in_flight_member_max) in (small(), small(), small()),
+        (deliveries_max, in_flight_max, in_flight_consumer_max) in (small(), small(), small()),
         (ack_deadline_ms, backoff_min_ms, backoff_max_ms) in (number(), number(), number()),
         (messages_per_second, bytes_per_second, burst_messages) in (number(), number(), number()),
         start_ms in proptest::option::of(number()),
@@ -47,7 +47,7 @@ prop_compose! {
         SubscriptionSpec {
             start, ack_deadline_ms, mode, backoff_min_ms, backoff_max_ms, in_flight_max,
             deliveries_max, messages_per_second, bytes_per_second, burst_messages,
-            in_flight_member_max, priorities, push, start_ms, ..Default::default()
+            in_flight_consumer_max, priorities, push, start_ms, ..Default::default()
         }
     }
 }

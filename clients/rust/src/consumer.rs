@@ -29,7 +29,7 @@ pub struct Message {
     /// Time at which the leader appended the message, in ms since the epoch.
     pub append_time_ms: u64,
     /// Number of the delivery attempt, 1 for the first.
-    pub delivery: u32,
+    pub delivery_attempt: u32,
     /// The record.
     pub record: Record,
 }
@@ -57,8 +57,16 @@ pub enum From {
 /// Converts a message that was delivered singly.
 fn received(topic: &Arc<str>, topic_id: u64, m: v1::ReceivedMessage) -> Message {
     let record = m.message.unwrap_or_default().into();
-    let v1::ReceivedMessage { partition, offset, append_time_ms, delivery, .. } = m;
-    Message { topic: topic.clone(), topic_id, partition, offset, append_time_ms, delivery, record }
+    let v1::ReceivedMessage { partition, offset, append_time_ms, delivery_attempt, .. } = m;
+    Message {
+        topic: topic.clone(),
+        topic_id,
+        partition,
+        offset,
+        append_time_ms,
+        delivery_attempt,
+        record,
+    }
 }
 
 /// A batch that is skipped because its records cannot be decoded.
@@ -109,7 +117,7 @@ fn unpack(
         partition,
         offset: batch.base_offset + at as u64,
         append_time_ms: batch.append_time_ms,
-        delivery: 1,
+        delivery_attempt: 1,
         record,
     };
     match records::decode_as(&batch.batch, message) {

@@ -248,7 +248,7 @@ pub struct PullMessagesRequest {
     /// Name of the consumer, at most 255 characters. Calls with the same name belong to the same
     /// consumer, and all calls with an empty name do too.
     #[prost(string, tag = "3")]
-    pub member: ::prost::alloc::string::String,
+    pub consumer: ::prost::alloc::string::String,
     /// Largest number of messages, 1 to 1000. Default: 100.
     #[prost(uint32, optional, tag = "4")]
     pub messages_max: ::core::option::Option<u32>,
@@ -274,7 +274,7 @@ pub struct ReceivedMessage {
     /// Number of the delivery attempt: 1 plus the number of failed deliveries. Failovers do not reset
     /// it.
     #[prost(uint32, tag = "3")]
-    pub delivery: u32,
+    pub delivery_attempt: u32,
     #[prost(message, optional, tag = "4")]
     pub message: ::core::option::Option<Message>,
     /// Time at which the leader appended the message.
@@ -459,7 +459,7 @@ pub struct PullOpen {
     /// Name of the consumer, chosen by the client, unique within the subscription, at most 255
     /// characters.
     #[prost(string, tag = "3")]
-    pub member: ::prost::alloc::string::String,
+    pub consumer: ::prost::alloc::string::String,
     /// Delivers single messages instead of whole batches. The modes SHARED and KEY_SHARED always do.
     #[prost(bool, tag = "4")]
     pub messages: bool,
@@ -524,7 +524,7 @@ pub struct Redelivered {
     pub offset: u64,
     /// Number of the delivery attempt, as in ReceivedMessage.
     #[prost(uint32, tag = "2")]
-    pub delivery: u32,
+    pub delivery_attempt: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SeekRequest {
@@ -881,7 +881,7 @@ pub struct SubscriptionSpec {
     pub burst_messages: ::core::option::Option<u64>,
     /// Number of messages that one consumer holds in each partition, 1 to 1000000. Default: no limit.
     #[prost(uint32, optional, tag = "14")]
-    pub in_flight_member_max: ::core::option::Option<u32>,
+    pub in_flight_consumer_max: ::core::option::Option<u32>,
     /// Delivers messages by priority, which is the digit in the header weir-priority, 9 first. Every
     /// eighth message is the oldest one. Requires the mode SHARED.
     #[prost(bool, tag = "15")]

@@ -50,8 +50,8 @@ impl Delivery {
         let deadline_ms = now_ms.saturating_add(self.policy.ack_deadline_ms.min(WAIT_MS_MAX));
         self.window.set_state(offset, State::Leased { consumer, deadline_ms });
         self.consumers.start_lease(consumer);
-        let delivery = self.window.slot(offset).failures.saturating_add(1);
-        Grant { consumer, offset, delivery }
+        let delivery_attempt = self.window.slot(offset).failures.saturating_add(1);
+        Grant { consumer, offset, delivery_attempt }
     }
 
     /// Sets a new deadline for the leased messages of a range.

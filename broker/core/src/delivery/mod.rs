@@ -37,7 +37,7 @@ pub struct Grant {
     /// Offset of the message.
     pub offset: u64,
     /// Number of the delivery attempt: 1, plus the number of failed deliveries.
-    pub delivery: u32,
+    pub delivery_attempt: u32,
 }
 
 /// How the lease of an unacknowledged message ends.

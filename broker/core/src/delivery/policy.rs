@@ -114,7 +114,7 @@ impl SubscriptionSpec {
                 self.in_flight_max.into()
             },
             deliveries_max: self.deliveries_max,
-            leased_by_consumer_max: match self.in_flight_member_max {
+            leased_by_consumer_max: match self.in_flight_consumer_max {
                 0 => u64::MAX,
                 max => max.into(),
             },

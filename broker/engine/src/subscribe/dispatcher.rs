@@ -508,7 +508,7 @@ mod tests {
         };
         let (messages, held) = subscriptions.call_dispatcher(partition, pull).await?;
         held.into_iter().for_each(|(_, release)| release.cancel());
-        Ok(messages.iter().map(|message| (message.offset, message.delivery)).collect())
+        Ok(messages.iter().map(|message| (message.offset, message.delivery_attempt)).collect())
     }
 
     /// An engine with a topic of one partition and a shared subscription.

@@ -27,7 +27,7 @@ pub struct Message {
     /// Offset in the partition.
     pub offset: u64,
     /// Number of the delivery attempt, 1 for the first.
-    pub delivery: u32,
+    pub delivery_attempt: u32,
     /// Time at which the leader appended the message, in ms since the epoch.
     pub append_time_ms: u64,
     /// Id of the subscription.
@@ -169,7 +169,7 @@ impl BatchResponses {
 
     /// Adds the record of `batch` at `offset`, with the number of its delivery. The offsets must
     /// grow.
-    pub(super) fn add(&mut self, batch: &LogBatch, offset: u64, delivery: u32) {
+    pub(super) fn add(&mut self, batch: &LogBatch, offset: u64, delivery_attempt: u32) {
         let more = batch_bytes_max(batch);
         let next = self.responses.last_mut().and_then(|response| match &mut response.content {
             Content::Batches { batches, offsets, redelivered } if offsets.end == offset => {
@@ -177,8 +177,8 @@ impl BatchResponses {
             }
             _ => None,
         });
-        let is_repeated = delivery > 1;
-        let repeated = is_repeated.then_some((offset, delivery));
+        let is_repeated = delivery_attempt > 1;
+        let repeated = is_repeated.then_some((offset, delivery_attempt));
         match next {
             Some((batches, offsets, redelivered))
                 if batches.last().is_some_and(|last| last.base_offset == batch.base_offset) =>

@@ -64,7 +64,7 @@ fn message(message: Message, topic_id: u64) -> v1::ReceivedMessage {
     v1::ReceivedMessage {
         partition: message.partition,
         offset: message.offset,
-        delivery: message.delivery,
+        delivery_attempt: message.delivery_attempt,
         message: Some(message.record.into()),
         append_time_ms: message.append_time_ms,
         topic: message.topic,
@@ -83,7 +83,7 @@ fn response(response: engine::Response) -> v1::PullResponse {
             until_offset: offsets.end,
             redelivered: redelivered
                 .into_iter()
-                .map(|(offset, delivery)| v1::Redelivered { offset, delivery })
+                .map(|(offset, delivery_attempt)| v1::Redelivered { offset, delivery_attempt })
                 .collect(),
             ..empty
         },
@@ -152,7 +152,7 @@ impl Subscriber for Context {
         let unopened = |text| status::of(Error::new(ErrorKind::InvalidOpen, text));
         let mut first = requests.message().await?.ok_or_else(|| unopened("the stream is empty"))?;
         let open = first.open.take().ok_or_else(|| unopened("the first request has no open"))?;
-        bounds::member(&open.member).or_status()?;
+        bounds::consumer(&open.consumer).or_status()?;
         bounds::pull(&first).or_status()?;
         let place = self
             .permit(
@@ -163,7 +163,7 @@ impl Subscriber for Context {
             )
             .or_status()?;
         let receives = if open.messages { Receives::Messages } else { Receives::Batches };
-        let attached = self.subscriptions.attach(&place, &open.member, receives, &answers).await;
+        let attached = self.subscriptions.attach(&place, &open.consumer, receives, &answers).await;
         let (mut consumer, inlet) = attached.or_status()?;
         let (refuse, refused) = oneshot::channel();
         tokio::spawn(async move {
@@ -205,7 +205,7 @@ impl Subscriber for Context {
         let (connection, answers) = (self.connection(&request), self.answers(&request));
         let request = request.into_inner();
         let max = bounds::messages(request.messages_max).or_status()?;
-        bounds::member(&request.member).or_status()?;
+        bounds::consumer(&request.consumer).or_status()?;
         let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
         let named = self
             .permit(&connection, (&request.subscription, 0), (&request.topic, 0), 0)
@@ -235,7 +235,7 @@ impl Subscriber for Context {
                     Duration::ZERO
                 };
                 let place = named.at(topic.clone(), *topic_id, *partition);
-                let (name, limits) = (&request.member, (max.into(), wait));
+                let (name, limits) = (&request.consumer, (max.into(), wait));
                 let pulled = self.subscriptions.pull(&place, name, limits, &answers).await;
                 let (messages, reserved) = pulled.or_status()?;
                 if let Some((held, release)) = reserved {
@@ -413,7 +413,7 @@ mod tests {
     prop_compose! {
         fn delivered()(
             (topic, offset) in (".{0,300}", any::<u64>()),
-            (partition, delivery) in any::<(u32, u32)>(),
+            (partition, delivery_attempt) in any::<(u32, u32)>(),
             (append_time_ms, subscription_id, timestamp_ms) in any::<(u64, u64, i64)>(),
             (key, value) in (proptest::option::of(bytes()), proptest::option::of(bytes())),
             headers in
@@ -421,7 +421,7 @@ mod tests {
         ) -> Message {
             let record = Record { key, value, headers, timestamp_ms };
             Message {
-                topic, partition, offset, delivery, append_time_ms, subscription_id, record
+                topic, partition, offset, delivery_attempt, append_time_ms, subscription_id, record
             }
         }
     }

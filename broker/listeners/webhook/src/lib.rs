@@ -315,7 +315,7 @@ impl PushedPartition {
             topic = self.topic,
             partition = self.partition,
             offset = message.offset,
-            delivery = message.delivery,
+            delivery_attempt = message.delivery_attempt,
             why,
             left_out,
             "push failed"
@@ -461,7 +461,7 @@ pub fn to_request(
     headers.insert("x-weir-topic", encoded(topic));
     headers.insert("x-weir-partition", message.partition.into());
     headers.insert("x-weir-offset", message.offset.into());
-    headers.insert("x-weir-delivery", message.delivery.into());
+    headers.insert("x-weir-delivery-attempt", message.delivery_attempt.into());
     Ok(request)
 }
 
@@ -542,7 +542,7 @@ mod tests {
         let mut message = message("alice \"a\"", headers);
         message.record.value = Some("{}".into());
         message.record.timestamp_ms = 1_700_000_000_123;
-        let message = Message { partition: 3, offset: 42, delivery: 2, ..message };
+        let message = Message { partition: 3, offset: 42, delivery_attempt: 2, ..message };
         let request = to_request("http://h/x", "shop/customers", &message).unwrap();
         let get = |name: &str| request.headers().get(name).map(|v| v.to_str().unwrap());
         assert_eq!(get("ce-specversion"), Some("1.0"));
@@ -556,7 +556,7 @@ mod tests {
             request.headers().get_all("x-weir-region").iter().collect::<Vec<_>>(),
             ["Z%C3%BCrich%201", "Bern"]
         );
-        assert_eq!(get("x-weir-delivery"), Some("2"));
+        assert_eq!(get("x-weir-delivery-attempt"), Some("2"));
     }
 
     #[test]

@@ -83,7 +83,7 @@ async fn open(channel: Channel, credit: u32) -> (Requests, Streaming<v1::PullRes
     let (requests, receiver) = tokio::sync::mpsc::channel(16);
     let open = v1::PullOpen {
         subscription: "s".into(),
-        member: "m".into(),
+        consumer: "m".into(),
         messages: true,
         ..Default::default()
     };
@@ -107,7 +107,7 @@ async fn take(responses: &mut Streaming<v1::PullResponse>, count: usize) -> Vec<
                 .expect("the stream ended")
                 .messages
                 .iter()
-                .map(|m| (m.offset, m.delivery)),
+                .map(|m| (m.offset, m.delivery_attempt)),
         );
     }
     out
@@ -257,7 +257,7 @@ async fn queued_messages_do_not_count_as_delivered_when_the_connection_is_lost()
         };
         let mut subscriber = SubscriberClient::new(connect(running.client).await);
         for message in subscriber.pull(pull).await.unwrap().into_inner().messages {
-            seen.push((message.offset, message.delivery));
+            seen.push((message.offset, message.delivery_attempt));
             let offsets = vec![v1::OffsetRange { start: message.offset, end: message.offset + 1 }];
             let acknowledge =
                 v1::AcknowledgeRequest { subscription: "s".into(), offsets, ..Default::default() };
@@ -298,7 +298,7 @@ async fn answers_fit_the_default_limit_of_clients_whatever_the_headers_contain()
         };
         let messages = subscriber.pull(pull).await.unwrap().into_inner().messages;
         assert!(!messages.is_empty(), "{} of {COUNT}", seen.len());
-        seen.extend(messages.iter().map(|m| (m.offset, m.delivery)));
+        seen.extend(messages.iter().map(|m| (m.offset, m.delivery_attempt)));
     }
     assert_eq!(seen, all_first(COUNT));
     for (messages, subscription) in [(true, "s"), (false, "x"), (true, "x")] {
@@ -313,7 +313,7 @@ async fn answers_fit_the_default_limit_of_clients_whatever_the_headers_contain()
         }
         let open = v1::PullOpen {
             subscription: subscription.into(),
-            member: "m".into(),
+            consumer: "m".into(),
             messages,
             ..Default::default()
         };
@@ -430,7 +430,7 @@ async fn batches_that_wait_for_credit_do_not_use_the_memory_of_other_readers() {
     for name in names {
         let open = v1::PullOpen {
             subscription: name.into(),
-            member: "m".into(),
+            consumer: "m".into(),
             messages: true,
             ..Default::default()
         };

@@ -416,7 +416,7 @@ async fn a_consumer_that_never_reads_is_dropped_and_another_receives_all_message
     let open = v1::PullOpen {
         subscription: "s".into(),
         partition: 0,
-        member: "sleeper".into(),
+        consumer: "sleeper".into(),
         messages: true,
         ..Default::default()
     };
@@ -433,7 +433,7 @@ async fn a_consumer_that_never_reads_is_dropped_and_another_receives_all_message
         let pull = v1::PullMessagesRequest {
             subscription: "s".into(),
             partition: Some(0),
-            member: "worker".into(),
+            consumer: "worker".into(),
             wait_ms: 500,
             ..Default::default()
         };
@@ -587,10 +587,10 @@ async fn a_second_open_request_and_oversized_texts_and_tokens_are_refused() {
     assert_eq!(refusal(metadata.describe(describe).await.unwrap_err()), invalid("TOPICS"));
 
     let mut subscriber = v1::subscriber_client::SubscriberClient::new(channel.clone());
-    let open = |member: &str| v1::PullRequest {
+    let open = |consumer: &str| v1::PullRequest {
         open: Some(v1::PullOpen {
             subscription: "s".into(),
-            member: member.to_owned(),
+            consumer: consumer.to_owned(),
             ..Default::default()
         }),
         ..Default::default()
@@ -621,13 +621,13 @@ async fn a_second_open_request_and_oversized_texts_and_tokens_are_refused() {
     assert_eq!(streamed(vec![open("m"), open("another")]).await, invalid("OPEN"));
     assert_eq!(streamed(vec![open("m"), unreadable(100_001, 1)]).await, invalid("RANGES"));
     assert_eq!(streamed(vec![open("m"), unreadable(1, 0)]).await, invalid("OFFSETS"));
-    assert_eq!(streamed(vec![open(&long)]).await, invalid("MEMBER"));
+    assert_eq!(streamed(vec![open(&long)]).await, invalid("CONSUMER"));
     let pull = v1::PullMessagesRequest {
         subscription: "s".into(),
-        member: long.clone(),
+        consumer: long.clone(),
         ..Default::default()
     };
-    assert_eq!(refusal(subscriber.pull(pull).await.unwrap_err()), invalid("MEMBER"));
+    assert_eq!(refusal(subscriber.pull(pull).await.unwrap_err()), invalid("CONSUMER"));
     let to = Some(v1::seek_request::To::Snapshot(long.clone()));
     let seek = v1::SeekRequest { subscription: "s".into(), to, ..Default::default() };
     assert_eq!(refusal(subscriber.seek(seek).await.unwrap_err()), invalid("NAME"));

@@ -63,7 +63,7 @@ impl Pull {
                 subscription: subscription.to_owned(),
                 topic: topic.to_owned(),
                 partition,
-                member: consumer.to_owned(),
+                consumer: consumer.to_owned(),
                 messages: false,
                 topic_id: cluster.topic(topic).map_or(0, |t| t.id),
                 subscription_id: cluster.subscription(subscription).map_or(0, |s| s.id),
@@ -184,7 +184,7 @@ impl Pull {
         for again in &response.redelivered {
             out.iter_mut()
                 .filter(|m| m.offset == again.offset)
-                .for_each(|m| m.delivery = again.delivery);
+                .for_each(|m| m.delivery_attempt = again.delivery_attempt);
         }
         self.report(unreadable);
         out

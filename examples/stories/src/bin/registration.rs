@@ -37,7 +37,7 @@ async fn main() -> anyhow::Result<()> {
     let (mut noticed, mut failed) = (BTreeSet::new(), 0);
     while noticed.len() < USERS {
         let delivered = next(&mut guide).await?;
-        if delivered.message.delivery == 1 {
+        if delivered.message.delivery_attempt == 1 {
             failed += 1; // the notice service fails once for each user
             delivered.nack(None);
             continue;

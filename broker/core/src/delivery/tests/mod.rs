@@ -56,7 +56,7 @@ fn failover_redelivers_unacked_messages_in_order_to_the_next_consumer() {
     d.detach(1);
     let again = d.grants(5, 100);
     assert_eq!(offsets(&again, 2), [2, 3]);
-    assert_eq!(again[0].delivery, 2);
+    assert_eq!(again[0].delivery_attempt, 2);
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn shared_mode_distributes_by_credit_and_redelivers_after_the_deadline() {
     d.credit(1, 1);
     let again = d.grants(100, 100);
     assert_eq!(again.len(), 1);
-    assert_eq!((again[0].offset, again[0].delivery), (5, 2));
+    assert_eq!((again[0].offset, again[0].delivery_attempt), (5, 2));
 }
 
 #[test]
@@ -226,7 +226,11 @@ fn an_exhausted_message_becomes_a_dead_letter_and_does_not_delay_its_lane() {
     [7, 8, 7].into_iter().for_each(|key| d.feed(key, 0));
     for delivery in 1..=2 {
         assert_eq!(
-            d.grants(0, 100).iter().filter(|g| g.offset == 0).map(|g| g.delivery).sum::<u32>(),
+            d.grants(0, 100)
+                .iter()
+                .filter(|g| g.offset == 0)
+                .map(|g| g.delivery_attempt)
+                .sum::<u32>(),
             delivery
         );
         assert!(exhausted(&d).is_empty());
@@ -254,7 +258,7 @@ fn an_exhausted_message_becomes_a_dead_letter_and_does_not_delay_its_lane() {
     d.credit(1, 100);
     [7, 8].into_iter().for_each(|key| d.feed(key, 0));
     assert_eq!(exhausted(&d), [Failed { offset: 0, deliveries: 2 }]);
-    assert_eq!(d.grants(0, 100), [Grant { consumer: 1, offset: 1, delivery: 2 }]);
+    assert_eq!(d.grants(0, 100), [Grant { consumer: 1, offset: 1, delivery_attempt: 2 }]);
 }
 
 #[test]
@@ -269,7 +273,7 @@ fn messages_taken_back_are_not_counted_and_filtered_ones_are_skipped() {
     assert_eq!(offsets(&d.grants(0, 100), 1), [1]);
     d.take_back(1, &[range(1, 2)]);
     assert_eq!((d.take_failed(), exhausted(&d)), (vec![], vec![]));
-    assert_eq!(d.grants(0, 100), [Grant { consumer: 1, offset: 1, delivery: 1 }]);
+    assert_eq!(d.grants(0, 100), [Grant { consumer: 1, offset: 1, delivery_attempt: 1 }]);
     d.detach(1);
     assert_eq!(exhausted(&d), [Failed { offset: 1, deliveries: 1 }]);
     assert_eq!(d.dead_letter(1), Some(range(1, 2)));
@@ -288,7 +292,7 @@ fn only_a_lost_connection_counts_as_a_failure_of_the_first_message_in_each_lane(
             [7, 8, 7, 8].into_iter().filter(|_| id == 1).for_each(|key| d.feed(key, 0));
             let grants = d.grants(0, 100);
             assert_eq!(offsets(&grants, id), [0, 1, 2, 3], "{mode:?}: the order is kept");
-            assert!(grants.iter().all(|g| g.delivery == 1), "{mode:?}");
+            assert!(grants.iter().all(|g| g.delivery_attempt == 1), "{mode:?}");
             if leave {
                 d.leave(id)
             } else {

@@ -252,7 +252,7 @@ pub struct SubscriptionSpec {
     pub burst_messages: u64,
     /// Limit of messages leased to one consumer in each partition; 0 for no limit.
     #[prost(uint32, tag = "14")]
-    pub in_flight_member_max: u32,
+    pub in_flight_consumer_max: u32,
     /// Whether messages are delivered by priority, only in [`Mode::Shared`].
     #[prost(bool, tag = "15")]
     pub priorities: bool,

@@ -234,7 +234,7 @@ impl Dispatcher {
             topic,
             partition,
             offset: grant.offset,
-            delivery: grant.delivery,
+            delivery_attempt: grant.delivery_attempt,
             append_time_ms: ahead.batch.append_time_ms,
             subscription_id: self.subscription.0,
             record,
@@ -354,7 +354,7 @@ impl Dispatcher {
         let mut responses = BatchResponses::new(high_watermark, bytes_max);
         for grant in grants {
             if let Some(at) = self.find(grant.offset) {
-                responses.add(&self.ahead[at].batch, grant.offset, grant.delivery);
+                responses.add(&self.ahead[at].batch, grant.offset, grant.delivery_attempt);
             }
         }
         responses.into_responses()

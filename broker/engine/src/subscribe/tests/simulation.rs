@@ -67,7 +67,7 @@ fn random_spec(dice: &mut Dice) -> SubscriptionSpec {
         backoff_min_ms,
         backoff_max_ms: 4_000,
         in_flight_max: dice.pick(&[0, 0, 5, 40]),
-        in_flight_member_max: dice.pick(&[0, 0, 3]),
+        in_flight_consumer_max: dice.pick(&[0, 0, 3]),
         deliveries_max,
         dead_letter_topic: if deliveries_max > 0 {
             "default/dead".to_owned()
@@ -356,7 +356,7 @@ impl World {
         self.oracle.advance(broker.now_ms());
         for message in messages {
             check_record(&message.record, message.offset);
-            self.oracle.deliver(id, called, message.offset, message.delivery);
+            self.oracle.deliver(id, called, message.offset, message.delivery_attempt);
         }
     }
 

@@ -82,7 +82,10 @@ pub(super) fn ranges(offsets: &[u64]) -> Vec<OffsetRange> {
 pub(super) fn messages(content: Content, unreadable: &mut Vec<u64>) -> Vec<(u64, u32, Record)> {
     let (batches, offsets, redelivered) = match content {
         Content::Messages(messages) => {
-            return messages.into_iter().map(|m| (m.offset, m.delivery, m.record)).collect();
+            return messages
+                .into_iter()
+                .map(|m| (m.offset, m.delivery_attempt, m.record))
+                .collect();
         }
         Content::PassedOver(_) => return Vec::new(),
         Content::Batches { batches, offsets, redelivered } => (batches, offsets, redelivered),

@@ -26,7 +26,7 @@ pub(super) struct Message {
     delivered: u64,
     /// Smallest number of the next delivery, and the number of the last one.
     delivery_min: u32,
-    delivery: u32,
+    delivery_attempt: u32,
     /// Event and time of the acknowledgement that ended its delivery.
     acked: Option<(u64, u64)>,
     /// True once a consumer has acknowledged it, even if the broker failed before it was written.
@@ -96,7 +96,7 @@ impl Oracle {
             changed_ms,
             delivered,
             delivery_min: 1,
-            delivery: 0,
+            delivery_attempt: 0,
             acked,
             may_be_acked,
             may_be_dead,
@@ -150,7 +150,7 @@ impl Oracle {
         let is_leased = message.until_ms > self.now_ms && message.delivered < after;
         assert!(!is_leased, "{what}: consumer {:?} has its lease", message.consumer);
         let (least, most) = (message.delivery_min, self.spec.deliveries_max);
-        let known = message.delivery;
+        let known = message.delivery_attempt;
         assert!(delivery <= known + 1, "{what}: it failed without a delivery after {known}");
         assert!(delivery >= least, "{what}: the number should be at least {least}");
         assert!(most == 0 || delivery <= most, "{what}: only {most} deliveries are allowed");
@@ -182,7 +182,7 @@ impl Oracle {
         (message.consumer, message.until_ms) = (Some(consumer), until_ms);
         message.changed_ms = now_ms;
         message.delivered = event;
-        (message.delivery_min, message.delivery) = (delivery, known.max(delivery));
+        (message.delivery_min, message.delivery_attempt) = (delivery, known.max(delivery));
         message.may_be_dead = delivery == most;
         self.check_limits(consumer);
     }
@@ -192,7 +192,7 @@ impl Oracle {
         let by_consumer = leased.clone().filter(|m| m.consumer == Some(consumer)).count();
         let limits = [
             (self.spec.in_flight_max, leased.count(), "the subscription"),
-            (self.spec.in_flight_member_max, by_consumer, "a consumer"),
+            (self.spec.in_flight_consumer_max, by_consumer, "a consumer"),
         ];
         for (most, count, whose) in limits {
             assert!(most == 0 || count <= most as usize, "{whose} has {count} leases of {most}");
@@ -287,7 +287,7 @@ impl Oracle {
         let event = self.event("seek", &[to]);
         for (offset, message) in (0..).zip(&mut self.messages) {
             (message.consumer, message.until_ms) = (None, 0);
-            (message.delivery_min, message.delivery) = (1, 0);
+            (message.delivery_min, message.delivery_attempt) = (1, 0);
             (message.may_be_acked, message.may_be_dead) = (offset < to, false);
             message.acked = (offset < to).then_some((event, 0));
         }

@@ -459,6 +459,7 @@ async fn flood(servers: String, bytes: usize, stop: Arc<AtomicBool>) -> u64 {
                 id,
                 topic: "t".into(),
                 batch: batch.clone(),
+                partition: Some(0),
                 ..Default::default()
             };
             if stop.load(Ordering::Relaxed) || to.send(batch).await.is_err() {

@@ -62,7 +62,7 @@ async fn publish_batches(cluster: &Cluster, topic: &str, partition: u32, batch: 
     let batch = move |id| v1::PublishBatch {
         id,
         topic: topic.into(),
-        partition,
+        partition: Some(partition),
         batch: batch.clone(),
         ..Default::default()
     };
@@ -147,6 +147,7 @@ async fn pause_readers(cluster: &Cluster, paused: &mut Vec<tokio::task::JoinHand
                 let fetch = v1::FetchRequest {
                     topic: "large".into(),
                     bytes_max: Some(8 << 20),
+                    partition: Some(0),
                     ..Default::default()
                 };
                 if at % 2 == 0 {
@@ -170,6 +171,7 @@ async fn pause_readers(cluster: &Cluster, paused: &mut Vec<tokio::task::JoinHand
                 subscription: "paused".into(),
                 consumer: format!("{at}-{consumer}"),
                 messages: true,
+                partition: Some(0),
                 ..Default::default()
             };
             let first =
@@ -238,8 +240,12 @@ async fn refuse_all(
         };
         let offsets: Vec<v1::Nacked> = pulled.into_inner().messages.iter().map(nacked).collect();
         let count = offsets.len() as u64;
-        let nack =
-            v1::NackRequest { subscription: "refused".into(), offsets, ..Default::default() };
+        let nack = v1::NackRequest {
+            subscription: "refused".into(),
+            offsets,
+            partition: Some(0),
+            ..Default::default()
+        };
         if count > 0 && subscriber.nack(nack).await.is_ok() {
             refused.fetch_add(count, Ordering::Relaxed);
         }

@@ -216,7 +216,13 @@ async fn clients_cannot_use_internal_objects() {
     // a batch on a stream is refused, too
     let batch =
         weir_records::encode(&[record("x")], weir_records::Compression::None, None).unwrap();
-    let batch = v1::PublishBatch { id: 1, topic: topics[0].clone(), batch, ..Default::default() };
+    let batch = v1::PublishBatch {
+        id: 1,
+        topic: topics[0].clone(),
+        batch,
+        partition: Some(0),
+        ..Default::default()
+    };
     let mut acks =
         publisher.publish_stream(tokio_stream::iter([batch])).await.unwrap().into_inner();
     let outcome = acks.message().await.unwrap().unwrap().outcome;
@@ -274,8 +280,18 @@ async fn a_reader_by_offset_gets_an_error_when_its_topic_is_re_created() {
     assert_eq!(reason(reader.recv().await.unwrap().unwrap_err()), "TOPIC_RECREATED");
     let mut log = v1::log_client::LogClient::new(client.channel(&cluster.servers).unwrap());
     for (topic_id, wanted) in [(0, None), (now, None), (before, Some(Code::FailedPrecondition))] {
-        let fetch = v1::FetchRequest { topic: "t".into(), topic_id, ..Default::default() };
-        let ends = v1::ListOffsetsRequest { topic: "t".into(), topic_id, ..Default::default() };
+        let fetch = v1::FetchRequest {
+            topic: "t".into(),
+            topic_id,
+            partition: Some(0),
+            ..Default::default()
+        };
+        let ends = v1::ListOffsetsRequest {
+            topic: "t".into(),
+            topic_id,
+            partition: Some(0),
+            ..Default::default()
+        };
         let (stream, ends) =
             (log.fetch_stream(fetch.clone()).await.map(drop), log.list_offsets(ends).await);
         let fetched = log.fetch(fetch).await;
@@ -373,6 +389,7 @@ async fn acks_seeks_and_cancellations_for_the_earlier_topic_do_not_affect_a_re_c
         topic: "t.one".into(),
         offsets,
         topic_id: old.topic_id,
+        partition: Some(0),
         ..Default::default()
     };
     assert_eq!(
@@ -384,6 +401,7 @@ async fn acks_seeks_and_cancellations_for_the_earlier_topic_do_not_affect_a_re_c
         topic: "t.one".into(),
         topic_id: before,
         to: Some(v1::seek_request::To::Offset(1)),
+        partition: Some(0),
         ..Default::default()
     };
     assert_eq!(subscriber.seek(seek).await.unwrap_err().code(), Code::FailedPrecondition);
@@ -440,6 +458,7 @@ async fn answers_to_the_earlier_subscription_do_not_affect_a_re_created_one() {
         subscription: "s".into(),
         offsets: both.clone(),
         subscription_id,
+        partition: Some(0),
         ..Default::default()
     };
     let again = v1::Nacked { start: 0, end: 1, delay_ms: Some(0), uncounted: false };
@@ -447,6 +466,7 @@ async fn answers_to_the_earlier_subscription_do_not_affect_a_re_created_one() {
         subscription: "s".into(),
         offsets: vec![again],
         subscription_id: old,
+        partition: Some(0),
         ..Default::default()
     };
     let longer = v1::Extension { start: 0, end: 2, deadline_ms: 60_000 };
@@ -454,6 +474,7 @@ async fn answers_to_the_earlier_subscription_do_not_affect_a_re_created_one() {
         subscription: "s".into(),
         offsets: vec![longer],
         subscription_id: old,
+        partition: Some(0),
         ..Default::default()
     };
     let to = Some(v1::seek_request::To::Latest(true));
@@ -461,6 +482,7 @@ async fn answers_to_the_earlier_subscription_do_not_affect_a_re_created_one() {
         subscription: "s".into(),
         to,
         subscription_id: old,
+        partition: Some(0),
         ..Default::default()
     };
     let result = v1::AcknowledgeWithPublishRequest {
@@ -469,6 +491,7 @@ async fn answers_to_the_earlier_subscription_do_not_affect_a_re_created_one() {
         to: "results".into(),
         messages: vec![record("of the earlier one").into()],
         subscription_id: old,
+        partition: Some(0),
         ..Default::default()
     };
     let refusals = [

@@ -218,7 +218,8 @@ async fn invalid_requests_are_refused_with_their_reason() {
     let answer = tokio::time::timeout(PATIENCE, publisher.publish(publish("t", 0, 1))).await;
     assert_eq!(answer.expect("an answer").unwrap().into_inner().base_offset, 0);
     let mut log = v1::log_client::LogClient::new(channel.clone());
-    let fetch = v1::FetchRequest { topic: "t".into(), offset: 5, ..Default::default() };
+    let fetch =
+        v1::FetchRequest { topic: "t".into(), offset: 5, partition: Some(0), ..Default::default() };
     let status = log.fetch(fetch).await.unwrap_err();
     assert_eq!(status.code(), OutOfRange);
     assert!(status.message().contains("0 to 1"), "{}", status.message());
@@ -234,7 +235,7 @@ async fn invalid_requests_are_refused_with_their_reason() {
     let batch = |id, bytes: Vec<u8>| v1::PublishBatch {
         id,
         topic: "t".into(),
-        partition: 0,
+        partition: Some(0),
         batch: bytes.into(),
         ..Default::default()
     };
@@ -283,7 +284,7 @@ async fn thousands_of_invalid_requests_are_refused_and_counted_and_use_no_memory
     let requests = batches.into_iter().enumerate().map(|(id, batch)| v1::PublishBatch {
         id: id as u64,
         topic: "t".into(),
-        partition: 0,
+        partition: Some(0),
         batch: batch.into(),
         ..Default::default()
     });

@@ -251,6 +251,7 @@ async fn the_number_of_delivery_attempts_survives_the_leader() {
         let nack = v1::NackRequest {
             subscription: "s".into(),
             offsets: vec![failed],
+            partition: Some(0),
             ..Default::default()
         };
         calls.nack(nack).await.unwrap();
@@ -260,6 +261,7 @@ async fn the_number_of_delivery_attempts_survives_the_leader() {
         let barrier = v1::AcknowledgeRequest {
             subscription: "s".into(),
             offsets: nothing,
+            partition: Some(0),
             ..Default::default()
         };
         assert_eq!(calls.acknowledge(barrier).await.unwrap().into_inner().acknowledged, 0);

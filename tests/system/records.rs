@@ -89,7 +89,7 @@ async fn send(client: &Client, topic: &str, batch: Bytes) -> Result<u64, v1::Err
         let batch = v1::PublishBatch {
             id: 1,
             topic: topic.to_owned(),
-            partition: 0,
+            partition: Some(0),
             batch,
             ..Default::default()
         };
@@ -235,8 +235,12 @@ async fn every_reader_skips_and_reports_batches_that_cannot_be_decoded() {
         let message = messages.remove(0);
         assert_eq!(Record::from(message.message.unwrap()), *wanted);
         let offsets = vec![v1::OffsetRange { start: message.offset, end: message.offset + 1 }];
-        let done =
-            v1::AcknowledgeRequest { subscription: "pulled".into(), offsets, ..Default::default() };
+        let done = v1::AcknowledgeRequest {
+            subscription: "pulled".into(),
+            offsets,
+            partition: Some(0),
+            ..Default::default()
+        };
         assert_eq!(calls.acknowledge(done).await.unwrap().into_inner().acknowledged, 1);
     }
     let counted = metric(&cluster, "weir_undecodable_batches_total{outcome=\"skipped\"}").await;
@@ -247,7 +251,7 @@ async fn every_reader_skips_and_reports_batches_that_cannot_be_decoded() {
     let (requests, receiver) = tokio::sync::mpsc::channel(16);
     let open = v1::PullOpen {
         subscription: "streamed".into(),
-        partition: 0,
+        partition: Some(0),
         consumer: "m".into(),
         messages: true,
         ..Default::default()
@@ -606,7 +610,13 @@ async fn an_idle_producer_continues_after_its_partition_has_forgotten_it() {
         others.extend((first..first + 1_000).map(|id| {
             let stamp = Stamp { id: id as i64, epoch: 0, sequence: 0 };
             let batch = encode(&[text("other")], Compression::None, Some(stamp)).unwrap();
-            v1::PublishBatch { id, topic: "t".into(), batch, ..Default::default() }
+            v1::PublishBatch {
+                id,
+                topic: "t".into(),
+                batch,
+                partition: Some(0),
+                ..Default::default()
+            }
         }));
     }
     let count = others.len();

@@ -254,14 +254,14 @@ async fn messages_are_taken_refused_extended_and_acknowledged_one_call_at_a_time
     let nacked = v1::Nacked { start: 1, end: 2, delay_ms: Some(5_000), uncounted: false };
     let nack = v1::NackRequest {
         subscription: "s".into(),
-        partition: 0,
+        partition: Some(0),
         offsets: vec![nacked],
         ..Default::default()
     };
     subscriber.nack(nack).await.unwrap();
     let acknowledge = |start, end| v1::AcknowledgeRequest {
         subscription: "s".into(),
-        partition: 0,
+        partition: Some(0),
         offsets: vec![v1::OffsetRange { start, end }],
         ..Default::default()
     };
@@ -349,7 +349,7 @@ async fn a_seek_to_the_start_redelivers_all_messages_while_a_consumer_acknowledg
                 subscriber
                     .seek(v1::SeekRequest {
                         subscription: "s".into(),
-                        partition: 0,
+                        partition: Some(0),
                         to,
                         ..Default::default()
                     })
@@ -379,7 +379,12 @@ async fn a_seek_without_a_place_is_refused_and_the_first_moment_of_all_is_a_plac
         v1::subscriber_client::SubscriberClient::new(client.channel(&cluster.servers).unwrap());
     // no message is acknowledged, so those outside the backlog are before the position
     let position = async || 5 - backlog(&client, "s", &["t"]).await;
-    let seek = |to| v1::SeekRequest { subscription: "s".into(), to, ..Default::default() };
+    let seek = |to| v1::SeekRequest {
+        subscription: "s".into(),
+        to,
+        partition: Some(0),
+        ..Default::default()
+    };
     assert_eq!(
         subscriber.seek(seek(Some(To::Offset(3)))).await.unwrap().into_inner().offset,
         Some(3)

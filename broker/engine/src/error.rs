@@ -166,7 +166,7 @@ kinds! {
     InvalidProducer = "PRODUCER",
     /// The producer id is reserved for brokers.
     ReservedProducer = "PRODUCER",
-    /// A call with a producer does not set its partition.
+    /// A request that needs a partition does not set it.
     PartitionNotSet = "PARTITION",
     /// The delivery time is invalid.
     InvalidDeliverAt = "DELIVER_AT",

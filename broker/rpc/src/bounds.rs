@@ -86,6 +86,11 @@ pub fn deliver_at(at_ms: u64, now_ms: u64) -> Result<u64, Error> {
     if at_ms <= latest { Ok(at_ms) } else { Err(Error::new(ErrorKind::InvalidDeliverAt, text())) }
 }
 
+/// Number of a partition, which a request must name.
+pub fn partition(partition: Option<u32>) -> Result<u32, Error> {
+    partition.ok_or_else(|| Error::new(ErrorKind::PartitionNotSet, "partition must be set"))
+}
+
 /// Offset of a message, which a request must name.
 pub fn offset(offset: Option<u64>) -> Result<u64, Error> {
     offset.ok_or_else(|| Error::new(ErrorKind::InvalidOffsets, "offset must be set"))

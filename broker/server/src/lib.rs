@@ -393,7 +393,8 @@ mod tests {
         assert_eq!(counted(peer.committed(v1::CommittedRequest::default()).await.unwrap_err()), 1);
         let client = connect(running.client).await;
         let mut log = v1::log_client::LogClient::new(client.clone());
-        let unknown = v1::FetchRequest { topic: "unknown".into(), ..Default::default() };
+        let unknown =
+            v1::FetchRequest { topic: "unknown".into(), partition: Some(0), ..Default::default() };
         assert_eq!(counted(log.fetch_stream(unknown).await.unwrap_err()), 1);
         let mut publisher = v1::publisher_client::PublisherClient::new(client);
         assert_eq!(counted(publisher.publish(v1::PublishRequest::default()).await.unwrap_err()), 1);

@@ -163,8 +163,12 @@ pub(crate) async fn offsets_of(
         .at_leader(topic, partition, Duration::from_secs(10), |address| async move {
             let channel =
                 client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
-            let request =
-                v1::ListOffsetsRequest { topic: topic.to_owned(), partition, time_ms, topic_id };
+            let request = v1::ListOffsetsRequest {
+                topic: topic.to_owned(),
+                partition: Some(partition),
+                time_ms,
+                topic_id,
+            };
             Ok(v1::log_client::LogClient::new(channel).list_offsets(request).await?.into_inner())
         })
         .await
@@ -216,9 +220,10 @@ pub async fn read_partition_with_gaps(
 async fn fetch_stream(
     client: &Client,
     request: &v1::FetchRequest,
+    partition: u32,
 ) -> Result<tonic::Streaming<v1::FetchResponse>, Error> {
     client
-        .at_leader(&request.topic, request.partition, Duration::from_secs(30), |address| {
+        .at_leader(&request.topic, partition, Duration::from_secs(30), |address| {
             let request = request.clone();
             async move {
                 let channel =
@@ -258,15 +263,16 @@ async fn read<T>(
     let name = Arc::from(crate::full_name(topic));
     let mut request = v1::FetchRequest {
         topic: topic.to_owned(),
-        partition,
+        partition: Some(partition),
         offset,
         bytes_max: Some(ANSWER_BYTES),
         wait_ms: 1_000,
         topic_id,
     };
     loop {
-        let mut responses =
-            fetch_stream(client, &request).await.map_err(|error| error.of_reader(topic))?;
+        let mut responses = fetch_stream(client, &request, partition)
+            .await
+            .map_err(|error| error.of_reader(topic))?;
         loop {
             let response = match responses.message().await {
                 Ok(Some(response)) => response,

@@ -104,7 +104,7 @@ pub async fn cancel(client: &Client, scheduled: &Scheduled) -> Result<(), Error>
     let Scheduled { topic, partition, offset, topic_id } = scheduled.clone();
     let request = v1::CancelScheduledRequest {
         topic: topic.clone(),
-        partition,
+        partition: Some(partition),
         offset: Some(offset),
         topic_id,
     };

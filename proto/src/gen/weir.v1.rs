@@ -80,9 +80,9 @@ pub struct CancelScheduledRequest {
     /// Topic to which the message was to be published.
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// Partition from the PublishResponse.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Partition from the PublishResponse; required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// Offset from the PublishResponse; required.
     #[prost(uint64, optional, tag = "3")]
     pub offset: ::core::option::Option<u64>,
@@ -100,8 +100,9 @@ pub struct PublishBatch {
     pub id: u64,
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
     #[prost(bytes = "bytes", tag = "4")]
     pub batch: ::prost::bytes::Bytes,
     /// The batch is refused if the topic has another id; 0 accepts any id.
@@ -159,8 +160,9 @@ pub struct AllocateProducerIdsResponse {
 pub struct FetchRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// First offset to return. An offset outside the log is refused with OUT_OF_RANGE and both bounds.
     #[prost(uint64, tag = "3")]
     pub offset: u64,
@@ -213,8 +215,9 @@ pub struct Batch {
 pub struct ListOffsetsRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// Requests the first record that was appended at or after this time, ms since the epoch. Default:
     /// only the start and the end of the log are returned.
     #[prost(uint64, optional, tag = "3")]
@@ -294,8 +297,9 @@ pub struct ReceivedMessage {
 pub struct AcknowledgeRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// At least one range. The same applies to the requests below.
     #[prost(message, repeated, tag = "3")]
     pub offsets: ::prost::alloc::vec::Vec<OffsetRange>,
@@ -317,8 +321,9 @@ pub struct AcknowledgeWithPublishRequest {
     pub subscription: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
     /// Offset of the message to acknowledge; required. This leader must have delivered it. Otherwise
     /// the call fails with FAILED_PRECONDITION, and the message is redelivered.
     #[prost(uint64, optional, tag = "4")]
@@ -364,8 +369,9 @@ pub struct AcknowledgeResponse {
 pub struct NackRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     #[prost(message, repeated, tag = "3")]
     pub offsets: ::prost::alloc::vec::Vec<Nacked>,
     #[prost(string, tag = "4")]
@@ -381,8 +387,9 @@ pub struct NackResponse {}
 pub struct ExtendDeadlineRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     #[prost(message, repeated, tag = "3")]
     pub offsets: ::prost::alloc::vec::Vec<Extension>,
     #[prost(string, tag = "4")]
@@ -454,8 +461,9 @@ pub struct PullRequest {
 pub struct PullOpen {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// Name of the consumer, chosen by the client, unique within the subscription, at most 255
     /// characters.
     #[prost(string, tag = "3")]
@@ -530,8 +538,9 @@ pub struct Redelivered {
 pub struct SeekRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// Topic, if the subscription reads several topics.
     #[prost(string, tag = "7")]
     pub topic: ::prost::alloc::string::String,

@@ -45,6 +45,7 @@ fn response(fetched: Fetched) -> v1::FetchResponse {
 fn position(request: &v1::FetchRequest) -> Result<Position, Error> {
     let topic = any_name(&request.topic)?;
     let v1::FetchRequest { topic_id, partition, offset, .. } = *request;
+    let partition = bounds::partition(partition)?;
     Ok(Position { topic, topic_id, partition, offset })
 }
 
@@ -121,6 +122,7 @@ impl Log for Context {
         let connection = self.connection(&request);
         let v1::ListOffsetsRequest { topic, partition, time_ms, topic_id } = request.into_inner();
         let topic = any_name(&topic).or_status()?;
+        let partition = bounds::partition(partition).or_status()?;
         let of = Position { topic, topic_id, partition, offset: 0 };
         let offsets = self.offsets(&connection.session, &of, time_ms).await.or_status()?;
         Ok(Response::new(v1::ListOffsetsResponse {

@@ -106,6 +106,7 @@ impl Publisher for Context {
         let connection = self.connection(&request);
         let v1::CancelScheduledRequest { topic, partition, offset, topic_id } =
             request.into_inner();
+        let partition = bounds::partition(partition).or_status()?;
         let (topic, offset) = (full_name(&topic).or_status()?, bounds::offset(offset).or_status()?);
         self.schedules
             .cancel(&connection.session, &topic, topic_id, partition, offset)
@@ -128,6 +129,7 @@ impl Publisher for Context {
 
 fn batch(batch: v1::PublishBatch) -> Result<Batch, Error> {
     let v1::PublishBatch { id: _, topic, partition, topic_id, batch: data } = batch;
+    let partition = bounds::partition(partition)?;
     Ok(Batch { topic: any_name(&topic)?, topic_id, partition, data })
 }
 

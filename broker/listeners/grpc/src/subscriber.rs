@@ -119,10 +119,11 @@ fn into_answers(inlet: Inlet) -> impl Stream<Item = Result<Answer, Status>> + Se
 fn place(
     (subscription, subscription_id): (&str, u64),
     (topic, topic_id): (&str, u64),
-    partition: u32,
+    partition: Option<u32>,
 ) -> Result<SubscriptionPartition, Error> {
     let topic = if topic.is_empty() { String::new() } else { any_name(topic)? };
     let subscription = any_name(subscription)?;
+    let partition = bounds::partition(partition)?;
     Ok(SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id })
 }
 
@@ -133,7 +134,7 @@ impl Context {
         connection: &Connection,
         subscription: (&str, u64),
         topic: (&str, u64),
-        partition: u32,
+        partition: Option<u32>,
     ) -> Result<Permitted, Error> {
         self.subscriptions.permit(&connection.session, place(subscription, topic, partition)?)
     }
@@ -208,7 +209,7 @@ impl Subscriber for Context {
         bounds::consumer(&request.consumer).or_status()?;
         let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
         let named = self
-            .permit(&connection, (&request.subscription, 0), (&request.topic, 0), 0)
+            .permit(&connection, (&request.subscription, 0), (&request.topic, 0), Some(0))
             .or_status()?;
         let partitions = match request.partition {
             Some(partition) => {

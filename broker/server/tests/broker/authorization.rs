@@ -70,10 +70,14 @@ async fn an_authorizer_that_denies_everything_makes_every_call_fail() {
             messages: list
         }));
     }
-    denied!(publisher.cancel_scheduled(CancelScheduledRequest { topic: name(), offset: Some(0) }));
+    denied!(publisher.cancel_scheduled(CancelScheduledRequest {
+        topic: name(),
+        partition: Some(0),
+        offset: Some(0)
+    }));
     denied!(publisher.allocate_producer_ids(AllocateProducerIdsRequest { count: 1 }));
     // a stream names no topic; each of its batches is refused
-    let batches = iter([message!(PublishBatch { topic: name() })]);
+    let batches = iter([message!(PublishBatch { topic: name(), partition: Some(0) })]);
     let mut acks = publisher.publish_stream(batches).await.unwrap().into_inner();
     match acks.message().await.unwrap().unwrap().outcome {
         Some(v1::publish_ack::Outcome::Error(error)) => assert_eq!(error.reason, "DENIED"),
@@ -82,29 +86,46 @@ async fn an_authorizer_that_denies_everything_makes_every_call_fail() {
     called.insert(key("publisher", "publish_stream"));
 
     let mut log = v1::log_client::LogClient::new(channel.clone());
-    denied!(log.fetch(FetchRequest { topic: name() }));
-    denied!(log.fetch_stream(FetchRequest { topic: name() }));
-    denied!(log.list_offsets(ListOffsetsRequest { topic: name() }));
+    denied!(log.fetch(FetchRequest { topic: name(), partition: Some(0) }));
+    denied!(log.fetch_stream(FetchRequest { topic: name(), partition: Some(0) }));
+    denied!(log.list_offsets(ListOffsetsRequest { topic: name(), partition: Some(0) }));
 
     let mut subscriber = v1::subscriber_client::SubscriberClient::new(channel.clone());
-    let first = message!(PullRequest { open: Some(message!(PullOpen { subscription: name() })) });
+    let first = message!(PullRequest {
+        open: Some(message!(PullOpen { subscription: name(), partition: Some(0) }))
+    });
     denied!(subscriber.streaming_pull(iter([first])));
     denied!(subscriber.pull(PullMessagesRequest { subscription: name() }));
     let acks = vec![message!(OffsetRange { end: 1 })];
-    denied!(subscriber.acknowledge(AcknowledgeRequest { subscription: name(), offsets: acks }));
+    denied!(subscriber.acknowledge(AcknowledgeRequest {
+        subscription: name(),
+        partition: Some(0),
+        offsets: acks
+    }));
     let nacks = vec![message!(Nacked { end: 1 })];
-    denied!(subscriber.nack(NackRequest { subscription: name(), offsets: nacks }));
+    denied!(subscriber.nack(NackRequest {
+        subscription: name(),
+        partition: Some(0),
+        offsets: nacks
+    }));
     let later = vec![message!(Extension { end: 1, deadline_ms: 1 })];
-    denied!(
-        subscriber.extend_deadline(ExtendDeadlineRequest { subscription: name(), offsets: later })
-    );
+    denied!(subscriber.extend_deadline(ExtendDeadlineRequest {
+        subscription: name(),
+        partition: Some(0),
+        offsets: later
+    }));
     denied!(subscriber.acknowledge_with_publish(AcknowledgeWithPublishRequest {
         subscription: name(),
+        partition: Some(0),
         offset: Some(0),
         give_back: true
     }));
     let start = v1::seek_request::To::Offset(0);
-    denied!(subscriber.seek(SeekRequest { subscription: name(), to: Some(start) }));
+    denied!(subscriber.seek(SeekRequest {
+        subscription: name(),
+        partition: Some(0),
+        to: Some(start)
+    }));
 
     let mut requester = v1::requester_client::RequesterClient::new(channel.clone());
     denied!(requester.inbox(InboxRequest {}));

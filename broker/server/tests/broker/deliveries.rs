@@ -85,6 +85,7 @@ async fn open(channel: Channel, credit: u32) -> (Requests, Streaming<v1::PullRes
         subscription: "s".into(),
         consumer: "m".into(),
         messages: true,
+        partition: Some(0),
         ..Default::default()
     };
     let first = v1::PullRequest { open: Some(open), credit_messages: credit, ..Default::default() };
@@ -259,8 +260,12 @@ async fn queued_messages_do_not_count_as_delivered_when_the_connection_is_lost()
         for message in subscriber.pull(pull).await.unwrap().into_inner().messages {
             seen.push((message.offset, message.delivery_attempt));
             let offsets = vec![v1::OffsetRange { start: message.offset, end: message.offset + 1 }];
-            let acknowledge =
-                v1::AcknowledgeRequest { subscription: "s".into(), offsets, ..Default::default() };
+            let acknowledge = v1::AcknowledgeRequest {
+                subscription: "s".into(),
+                offsets,
+                partition: Some(0),
+                ..Default::default()
+            };
             subscriber.acknowledge(acknowledge).await.unwrap();
         }
     }
@@ -307,6 +312,7 @@ async fn answers_fit_the_default_limit_of_clients_whatever_the_headers_contain()
             let nack = v1::NackRequest {
                 subscription: "s".into(),
                 offsets: vec![nacked],
+                partition: Some(0),
                 ..Default::default()
             };
             subscriber.nack(nack).await.unwrap();
@@ -315,6 +321,7 @@ async fn answers_fit_the_default_limit_of_clients_whatever_the_headers_contain()
             subscription: subscription.into(),
             consumer: "m".into(),
             messages,
+            partition: Some(0),
             ..Default::default()
         };
         let first =
@@ -333,8 +340,12 @@ async fn answers_fit_the_default_limit_of_clients_whatever_the_headers_contain()
         }
     }
     let mut log = LogClient::new(channel);
-    let fetch =
-        v1::FetchRequest { topic: "t".into(), bytes_max: Some(u32::MAX), ..Default::default() };
+    let fetch = v1::FetchRequest {
+        topic: "t".into(),
+        bytes_max: Some(u32::MAX),
+        partition: Some(0),
+        ..Default::default()
+    };
     let fetched = log.fetch(fetch.clone()).await.unwrap().into_inner();
     let bytes = prost::Message::encoded_len(&fetched);
     assert!((2 << 20..=3 << 20).contains(&bytes), "{bytes}");
@@ -394,7 +405,7 @@ async fn connections_that_read_nothing_are_closed_when_another_reader_needs_thei
     let topic = v1::TopicSpec { message_bytes_max: Some(9 << 20), ..Default::default() };
     declare(&running, topic, &[]).await;
     publish(&running, vec![message(vec![1; 8 << 20], 0)]).await;
-    let fetch = v1::FetchRequest { topic: "t".into(), ..Default::default() };
+    let fetch = v1::FetchRequest { topic: "t".into(), partition: Some(0), ..Default::default() };
     // together they request more memory than a broker has for answers
     let mut paused = Vec::new();
     for _ in 0..24 {
@@ -432,6 +443,7 @@ async fn batches_that_wait_for_credit_do_not_use_the_memory_of_other_readers() {
             subscription: name.into(),
             consumer: "m".into(),
             messages: true,
+            partition: Some(0),
             ..Default::default()
         };
         let first = v1::PullRequest { open: Some(open), credit_messages: 1, ..Default::default() };
@@ -442,7 +454,8 @@ async fn batches_that_wait_for_credit_do_not_use_the_memory_of_other_readers() {
         streams.push(responses);
     }
     let mut log = LogClient::new(connect(running.client).await).max_decoding_message_size(64 << 20);
-    let fetch = log.fetch(v1::FetchRequest { topic: "t".into(), ..Default::default() });
+    let fetch =
+        log.fetch(v1::FetchRequest { topic: "t".into(), partition: Some(0), ..Default::default() });
     let fetched = tokio::time::timeout(PATIENCE, fetch).await.expect("another reader is served");
     assert_eq!(fetched.unwrap().into_inner().batches[0].count, 2);
     running.stop().await;
@@ -516,6 +529,7 @@ async fn refused_give_back(running: &Running, offset: u64) -> String {
         topic: "t".into(),
         offset: Some(offset),
         give_back: true,
+        partition: Some(0),
         ..Default::default()
     };
     let status = subscriber.acknowledge_with_publish(request).await.unwrap_err();

@@ -415,7 +415,7 @@ async fn a_consumer_that_never_reads_is_dropped_and_another_receives_all_message
     }
     let open = v1::PullOpen {
         subscription: "s".into(),
-        partition: 0,
+        partition: Some(0),
         consumer: "sleeper".into(),
         messages: true,
         ..Default::default()
@@ -441,7 +441,7 @@ async fn a_consumer_that_never_reads_is_dropped_and_another_receives_all_message
             let offsets = vec![v1::OffsetRange { start: message.offset, end: message.offset + 1 }];
             let acknowledge = v1::AcknowledgeRequest {
                 subscription: "s".into(),
-                partition: 0,
+                partition: Some(0),
                 offsets,
                 ..Default::default()
             };
@@ -485,7 +485,8 @@ async fn an_offset_removed_by_retention_and_a_decompression_bomb_are_refused() {
         tokio::time::sleep(Duration::from_millis(200)).await;
     };
     let mut log = v1::log_client::LogClient::new(channel.clone());
-    let fetch = v1::FetchRequest { topic: "t".into(), offset: 0, ..Default::default() };
+    let fetch =
+        v1::FetchRequest { topic: "t".into(), offset: 0, partition: Some(0), ..Default::default() };
     let status = log.fetch(fetch).await.unwrap_err();
     assert_eq!(status.code(), Code::OutOfRange);
     assert!(status.message().contains(&format!("{start} to 50")), "{}", status.message());
@@ -510,7 +511,7 @@ async fn an_offset_removed_by_retention_and_a_decompression_bomb_are_refused() {
     let batch = |(id, batch)| v1::PublishBatch {
         id,
         topic: "t".into(),
-        partition: 0,
+        partition: Some(0),
         batch,
         ..Default::default()
     };
@@ -591,6 +592,7 @@ async fn a_second_open_request_and_oversized_texts_and_tokens_are_refused() {
         open: Some(v1::PullOpen {
             subscription: "s".into(),
             consumer: consumer.to_owned(),
+            partition: Some(0),
             ..Default::default()
         }),
         ..Default::default()
@@ -629,7 +631,8 @@ async fn a_second_open_request_and_oversized_texts_and_tokens_are_refused() {
     };
     assert_eq!(refusal(subscriber.pull(pull).await.unwrap_err()), invalid("CONSUMER"));
     let to = Some(v1::seek_request::To::Snapshot(long.clone()));
-    let seek = v1::SeekRequest { subscription: "s".into(), to, ..Default::default() };
+    let seek =
+        v1::SeekRequest { subscription: "s".into(), to, partition: Some(0), ..Default::default() };
     assert_eq!(refusal(subscriber.seek(seek).await.unwrap_err()), invalid("NAME"));
 
     let mut requester = v1::requester_client::RequesterClient::new(channel.clone());
@@ -647,7 +650,7 @@ async fn a_second_open_request_and_oversized_texts_and_tokens_are_refused() {
 
     // on a stream of batches the refusal is an answer, and its text is equally short
     let topic = format!("weir-system/{long}");
-    let batch = v1::PublishBatch { id: 7, topic, ..Default::default() };
+    let batch = v1::PublishBatch { id: 7, topic, partition: Some(0), ..Default::default() };
     let mut publisher = v1::publisher_client::PublisherClient::new(channel);
     let mut acks =
         publisher.publish_stream(futures::stream::iter([batch])).await.unwrap().into_inner();
@@ -666,5 +669,54 @@ async fn a_broker_answers_hello_with_its_version_and_feature_level() {
     let answer = peer.hello(v1::HelloRequest::default()).await.unwrap().into_inner();
     assert_eq!(answer.version, env!("CARGO_PKG_VERSION"));
     assert_eq!(answer.feature_level_max, weir_core::features::LEVEL_MAX.number());
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_request_without_its_partition_is_refused() {
+    use tonic_types::StatusExt as _;
+    /// Creates a request in which only these fields are set.
+    macro_rules! request {
+        ($kind:ident { $($field:ident: $value:expr),* }) => {
+            v1::$kind { $($field: $value.into(),)* ..Default::default() }
+        };
+    }
+    let data = tempfile::tempdir().unwrap();
+    let running = broker(data.path()).await;
+    make_topic(&running).await;
+    subscribe(&running, None).await;
+    let channel = connect(running.client).await;
+    let mut subscriber = v1::subscriber_client::SubscriberClient::new(channel.clone());
+    let mut publisher = v1::publisher_client::PublisherClient::new(channel.clone());
+    let mut log = v1::log_client::LogClient::new(channel);
+    let range = v1::OffsetRange { start: 0, end: 1 };
+    let ack = request!(AcknowledgeRequest { subscription: "s", offsets: [range] });
+    let range = v1::Nacked { end: 1, ..Default::default() };
+    let nack = request!(NackRequest { subscription: "s", offsets: [range] });
+    let range = v1::Extension { start: 0, end: 1, deadline_ms: 1 };
+    let extend = request!(ExtendDeadlineRequest { subscription: "s", offsets: [range] });
+    let result =
+        request!(AcknowledgeWithPublishRequest { subscription: "s", offset: 0, give_back: true });
+    let seek = request!(SeekRequest { subscription: "s", to: v1::seek_request::To::Latest(true) });
+    let open = request!(PullRequest { open: request!(PullOpen { subscription: "s" }) });
+    let cancel = request!(CancelScheduledRequest { topic: "t", offset: 0 });
+    let refusals = [
+        subscriber.acknowledge(ack).await.err(),
+        subscriber.nack(nack).await.err(),
+        subscriber.extend_deadline(extend).await.err(),
+        subscriber.acknowledge_with_publish(result).await.err(),
+        subscriber.seek(seek).await.err(),
+        subscriber.streaming_pull(futures::stream::iter([open])).await.err(),
+        publisher.cancel_scheduled(cancel).await.err(),
+        log.fetch(request!(FetchRequest { topic: "t" })).await.err(),
+        log.list_offsets(request!(ListOffsetsRequest { topic: "t" })).await.err(),
+    ];
+    let reasons = refusals.map(|status| Some(status?.get_details_error_info()?.reason));
+    assert!(reasons.iter().all(|reason| reason.as_deref() == Some("PARTITION")), "{reasons:?}");
+    let batches = futures::stream::iter([request!(PublishBatch { topic: "t" })]);
+    let mut acks = publisher.publish_stream(batches).await.unwrap().into_inner();
+    let ack = acks.message().await.unwrap().unwrap();
+    let Some(v1::publish_ack::Outcome::Error(error)) = ack.outcome else { panic!("{ack:?}") };
+    assert_eq!((error.code, error.reason.as_str()), (Code::InvalidArgument as i32, "PARTITION"));
     running.stop().await;
 }

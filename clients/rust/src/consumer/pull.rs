@@ -62,7 +62,7 @@ impl Pull {
             v1::PullOpen {
                 subscription: subscription.to_owned(),
                 topic: topic.to_owned(),
-                partition,
+                partition: Some(partition),
                 consumer: consumer.to_owned(),
                 messages: false,
                 topic_id: cluster.topic(topic).map_or(0, |t| t.id),
@@ -71,7 +71,7 @@ impl Pull {
         };
         let mut tries = 0;
         loop {
-            match Self::open_as(client, open(), credit).await {
+            match Self::open_as(client, open(), partition, credit).await {
                 Err(Error::Refused { reason, .. })
                     if reason.ends_with("_RECREATED") && tries < RECREATED_TRIES =>
                 {
@@ -85,8 +85,13 @@ impl Pull {
         }
     }
 
-    async fn open_as(client: &Client, open: v1::PullOpen, credit: u32) -> Result<Self, Error> {
-        let (name, topic_id, partition) = (open.topic.clone(), open.topic_id, open.partition);
+    async fn open_as(
+        client: &Client,
+        open: v1::PullOpen,
+        partition: u32,
+        credit: u32,
+    ) -> Result<Self, Error> {
+        let (name, topic_id) = (open.topic.clone(), open.topic_id);
         let subscription_id = open.subscription_id;
         let call = |address: String| {
             let (open, topic) = (open.clone(), name.as_str().into());

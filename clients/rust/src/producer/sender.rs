@@ -332,7 +332,7 @@ impl PartitionSender {
         v1::PublishBatch {
             id: batch.id,
             topic: self.topic.clone(),
-            partition: self.partition,
+            partition: Some(self.partition),
             batch: batch.bytes.clone(),
             topic_id: self.topic_id,
         }

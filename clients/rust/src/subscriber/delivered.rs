@@ -104,7 +104,7 @@ impl Delivered {
             subscription_id: self.source.subscription_id,
             topic: message.topic.to_string(),
             topic_id: message.topic_id,
-            partition: message.partition,
+            partition: Some(message.partition),
             offset: Some(message.offset),
             ..result
         };

@@ -71,7 +71,7 @@ async fn seek_all(client: &Client, subscription: &str, to: To, topic_id: u64) ->
             let request = v1::SeekRequest {
                 subscription: full.clone(),
                 topic: topic.clone(),
-                partition,
+                partition: Some(partition),
                 to: Some(to.clone()),
                 topic_id,
                 subscription_id: 0, // the subscription that has the name now

@@ -35,7 +35,7 @@ pub(crate) struct Listed {
 #[derive(clap::Args)]
 pub(crate) struct TopicName {
     /// Name of the topic.
-    #[arg(value_parser = args::name)]
+    #[arg(value_parser = args::topic)]
     name: String,
 }
 

@@ -45,7 +45,7 @@ pub(crate) enum Bench {
 #[derive(Args, Clone)]
 pub(crate) struct Load {
     /// Name of the topic.
-    #[arg(long, value_parser = args::name)]
+    #[arg(long, value_parser = args::topic)]
     topic: String,
     /// Total number of records.
     #[arg(long, default_value_t = 1_000_000, value_parser = args::count)]
@@ -71,7 +71,7 @@ pub(crate) struct Load {
 #[derive(Args, Clone)]
 pub(crate) struct Reading {
     /// Name of the topic.
-    #[arg(long, value_parser = args::name)]
+    #[arg(long, value_parser = args::topic)]
     topic: String,
     /// Number of records to read.
     #[arg(long, default_value_t = 1_000_000, value_parser = args::count)]
@@ -81,7 +81,7 @@ pub(crate) struct Reading {
 #[derive(Args, Clone)]
 pub(crate) struct Single {
     /// Name of the topic.
-    #[arg(long, value_parser = args::name)]
+    #[arg(long, value_parser = args::topic)]
     topic: String,
     /// Total number of records.
     #[arg(long, default_value_t = 10_000, value_parser = args::count)]

@@ -357,8 +357,9 @@ mod tests {
                     let line = with(base, words.len(), arg, at, value);
                     seen += 1;
                     let parsed = Cli::try_parse_from(&line);
-                    let is_name =
-                        value.to_str().is_some_and(|v| weir_proto::names::full_name(v).is_ok());
+                    let is_topic = name == "topic" || words[0] == "topic";
+                    let parse = if is_topic { args::topic } else { args::name };
+                    let is_name = value.to_str().is_some_and(|v| parse(v).is_ok());
                     let refused = MEASURED.contains(&name.as_str())
                         || NAMES.contains(&name.as_str()) && !is_name;
                     assert!(parsed.is_err() || !refused, "weir {path:?}: {name} takes {value:?}");
@@ -385,6 +386,9 @@ mod tests {
     fn arguments_that_make_sense_together_are_accepted() {
         for line in [
             &["publish", "t", "--key", "-1"][..],
+            &["publish", "Orders_V1"],
+            &["consume", "--topic", "default/-a"],
+            &["topic", "delete", "_schemas"],
             &["publish", "t", "--key", "-key", "--header", "-name=-1"],
             &["serve", "--brokers", "1", "--socket", "x"],
             &["consume", "--subscription", "s", "--nack", "--max", "5", "--until-end"],

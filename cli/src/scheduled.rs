@@ -11,7 +11,7 @@ pub(crate) enum Scheduled {
     #[command(after_help = "Example: weir scheduled cancel reminders 0 17 --topic-id 42")]
     Cancel {
         /// Topic to which the message would be published.
-        #[arg(value_parser = args::name)]
+        #[arg(value_parser = args::topic)]
         topic: String,
         /// Partition, as `weir publish --delay -o json` printed it.
         #[arg(value_parser = args::partition)]

@@ -20,7 +20,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(200);
 #[derive(Args, Clone)]
 pub(crate) struct Verify {
     /// Name of the topic.
-    #[arg(long, value_parser = args::name)]
+    #[arg(long, value_parser = args::topic)]
     topic: String,
     /// Time to publish, in seconds.
     #[arg(long, default_value_t = 60, value_parser = args::count)]

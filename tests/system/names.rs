@@ -572,3 +572,35 @@ async fn metrics_of_deleted_objects_are_removed() {
     }
     assert!(series("\"default/kept\"").await.len() >= 6);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_with_a_name_of_kafka_is_used_like_any_other() {
+    let cluster = Cluster::start(3);
+    let client = Client::new(&cluster.servers).unwrap();
+    let (topic, other_case, dead) = ("_Orders..EU-", "_orders..eu-", "Dead_Letters");
+    for name in [topic, other_case, dead] {
+        make_topic(&client, name, 1, 3).await;
+    }
+    let reading = |topic| v1::SubscriptionSpec {
+        deliveries_max: Some(3),
+        dead_letter_topic: dead.into(),
+        ..spec(topic, v1::SubscriptionMode::Shared)
+    };
+    subscribe(&client, "one", reading(topic)).await.unwrap();
+    subscribe(&client, "many", reading("_Orders.#")).await.unwrap();
+    assert!(subscribe(&client, "No_Dns", reading(topic)).await.is_err());
+    publish(&client, topic, &["now"]).await;
+    schedule(&client, topic, vec![(record("later"), soon())]).await.unwrap();
+    until("the scheduled message is published", async || {
+        let seen = values(&client, topic).await;
+        if seen == ["now", "later"] { Ok(()) } else { Err(seen) }
+    })
+    .await;
+    assert!(values(&client, other_case).await.is_empty());
+    for name in ["one", "many"] {
+        let mut reader = Subscriber::open(&client, name, Default::default()).await.unwrap();
+        let first = tokio::time::timeout(PATIENCE, reader.next()).await.unwrap().unwrap().unwrap();
+        assert_eq!(*first.message.topic, format!("default/{topic}"));
+    }
+    delete_topic(&client, topic).await;
+}

@@ -1,7 +1,7 @@
 //! Limits of request fields. Empty requests, empty ranges and numbers out of range are refused and
 //! never interpreted as something else.
 
-use crate::names::any_name;
+use crate::names::any_topic_name;
 use std::collections::HashSet;
 use weir_engine::budget::ANSWER_BYTES_MAX;
 use weir_engine::error::{Error, ErrorKind};
@@ -51,7 +51,7 @@ pub fn topics(wanted: &[String]) -> Result<HashSet<String>, Error> {
         );
         return Err(Error::new(ErrorKind::TooManyTopics, text));
     }
-    wanted.iter().map(|t| any_name(t)).collect()
+    wanted.iter().map(|t| any_topic_name(t)).collect()
 }
 
 /// Checks the name of a consumer.

@@ -2,7 +2,7 @@
 //! defaults are set here. The functions are pure; the gRPC listener proposes the results.
 
 use crate::bounds;
-use crate::names::full_name;
+use crate::names::{full_name, topic_name};
 use weir_core::delivery::Mode;
 use weir_core::machine::metadata::command::{Command, CommandKind};
 use weir_core::machine::metadata::state as core;
@@ -71,7 +71,7 @@ pub fn subscription(spec: Option<v1::SubscriptionSpec>) -> Result<core::Subscrip
         deliveries_max: spec.deliveries_max.unwrap_or(0),
         dead_letter_topic: match spec.dead_letter_topic.as_str() {
             "" => String::new(),
-            topic => full_name(topic)?,
+            topic => topic_name(topic)?,
         },
         filter: spec.filter,
         messages_per_second: spec.messages_per_second.unwrap_or(0),
@@ -147,13 +147,13 @@ fn set<T: Default + PartialEq>(value: T) -> Option<T> {
 /// Checks the topic of a subscription, which is a name or a pattern within one namespace.
 fn topic_or_pattern(topic: &str) -> Result<String, Error> {
     if !pattern::is_pattern(topic) {
-        return full_name(topic);
+        return topic_name(topic);
     }
     let (namespace, names) =
         topic.split_once('/').unwrap_or((weir_proto::names::NAMESPACE_DEFAULT, topic));
     // replaces wildcards by a word, so that the rest can be checked as a name
     let instance = names.replace(['*', '#'], "x");
-    full_name(&format!("{namespace}/{instance}"))?;
+    topic_name(&format!("{namespace}/{instance}"))?;
     if !pattern::is_well_formed(names) {
         let text = format!("'{topic}' is not a pattern: * and # replace whole words between dots");
         return Err(Error::new(ErrorKind::InvalidPattern, text));
@@ -195,7 +195,7 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
             owner_uid(change.owner_uid.clone())?;
             let mut declared = change.spec.clone();
             if declared.schedule_for.is_empty() {
-                full_name(&change.name)?;
+                topic_name(&change.name)?;
             } else {
                 declared.message_bytes_max =
                     declared.message_bytes_max.saturating_sub(schedule::OVERHEAD_BYTES);

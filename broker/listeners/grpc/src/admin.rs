@@ -7,13 +7,16 @@ use weir_engine::model::{ApplySubscription, ApplyTopic, Delete, TakeSnapshot};
 use weir_proto::v1::admin_server::Admin;
 use weir_proto::{limits, v1};
 use weir_rpc::declare;
-use weir_rpc::names::full_name;
+use weir_rpc::names::{full_name, topic_name};
 use weir_rpc::status::OrStatus as _;
 use weir_security::Session;
 
-fn delete(request: v1::DeleteRequest) -> Result<Delete, Error> {
+fn delete(
+    request: v1::DeleteRequest,
+    parse_name: fn(&str) -> Result<String, Error>,
+) -> Result<Delete, Error> {
     let v1::DeleteRequest { name, owner_uid, release } = request;
-    Ok(Delete { name: full_name(&name)?, owner_uid: declare::owner_uid(owner_uid)?, release })
+    Ok(Delete { name: parse_name(&name)?, owner_uid: declare::owner_uid(owner_uid)?, release })
 }
 
 fn snapshot(request: v1::SnapshotRequest) -> Result<TakeSnapshot, Error> {
@@ -49,7 +52,7 @@ impl Admin for Context {
         let session = self.session(&request);
         let request = request.into_inner();
         let change = ApplyTopic {
-            name: full_name(&request.name).or_status()?,
+            name: topic_name(&request.name).or_status()?,
             spec: declare::topic(request.spec).or_status()?,
             owner_uid: declare::owner_uid(request.owner_uid).or_status()?,
             generation: request.generation,
@@ -63,7 +66,7 @@ impl Admin for Context {
         request: Request<v1::DeleteRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
         let session = self.session(&request);
-        let change = delete(request.into_inner()).or_status()?;
+        let change = delete(request.into_inner(), topic_name).or_status()?;
         applied(self.broker.delete_topic(&session, change).await)
     }
 
@@ -87,7 +90,7 @@ impl Admin for Context {
         request: Request<v1::DeleteRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
         let session = self.session(&request);
-        let change = delete(request.into_inner()).or_status()?;
+        let change = delete(request.into_inner(), full_name).or_status()?;
         applied(self.broker.delete_subscription(&session, change).await)
     }
 
@@ -180,9 +183,12 @@ mod tests {
             owner_uid: "u".repeat(uid),
             ..Default::default()
         };
-        assert_eq!(delete(request(limits::OWNER_UID_CHARS_MAX)).unwrap().name, "default/t");
         assert_eq!(
-            delete(request(limits::OWNER_UID_CHARS_MAX + 1)).unwrap_err().kind,
+            delete(request(limits::OWNER_UID_CHARS_MAX), topic_name).unwrap().name,
+            "default/t"
+        );
+        assert_eq!(
+            delete(request(limits::OWNER_UID_CHARS_MAX + 1), topic_name).unwrap_err().kind,
             ErrorKind::InvalidOwnerUid
         );
     }

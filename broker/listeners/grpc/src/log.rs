@@ -14,7 +14,7 @@ use weir_proto::v1;
 use weir_proto::v1::log_server::Log;
 use weir_rpc::answer::{self, Answer};
 use weir_rpc::bounds;
-use weir_rpc::names::any_name;
+use weir_rpc::names::any_topic_name;
 use weir_rpc::status::{self, OrStatus as _};
 
 /// Longest wait of a fetch, in ms.
@@ -43,7 +43,7 @@ fn response(fetched: Fetched) -> v1::FetchResponse {
 }
 
 fn position(request: &v1::FetchRequest) -> Result<Position, Error> {
-    let topic = any_name(&request.topic)?;
+    let topic = any_topic_name(&request.topic)?;
     let v1::FetchRequest { topic_id, partition, offset, .. } = *request;
     let partition = bounds::partition(partition)?;
     Ok(Position { topic, topic_id, partition, offset })
@@ -121,7 +121,7 @@ impl Log for Context {
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
         let connection = self.connection(&request);
         let v1::ListOffsetsRequest { topic, partition, time_ms, topic_id } = request.into_inner();
-        let topic = any_name(&topic).or_status()?;
+        let topic = any_topic_name(&topic).or_status()?;
         let partition = bounds::partition(partition).or_status()?;
         let of = Position { topic, topic_id, partition, offset: 0 };
         let offsets = self.offsets(&connection.session, &of, time_ms).await.or_status()?;

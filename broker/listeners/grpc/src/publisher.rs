@@ -10,7 +10,7 @@ use weir_proto::v1;
 use weir_proto::v1::publisher_server::Publisher;
 use weir_records::{self as records, Compression, Record, Stamp};
 use weir_rpc::bounds;
-use weir_rpc::names::{any_name, full_name};
+use weir_rpc::names::{any_topic_name, topic_name};
 use weir_rpc::status::{self, OrStatus as _};
 
 fn now_ms() -> u64 {
@@ -39,7 +39,7 @@ impl Publisher for Context {
             let text = "messages must not be empty";
             return Err(status::of(Error::new(ErrorKind::Empty, text)));
         }
-        let topic = full_name(&request.topic).or_status()?;
+        let topic = topic_name(&request.topic).or_status()?;
         let partition = match request.partition {
             Some(partition) => partition,
             None => {
@@ -107,7 +107,8 @@ impl Publisher for Context {
         let v1::CancelScheduledRequest { topic, partition, offset, topic_id } =
             request.into_inner();
         let partition = bounds::partition(partition).or_status()?;
-        let (topic, offset) = (full_name(&topic).or_status()?, bounds::offset(offset).or_status()?);
+        let (topic, offset) =
+            (topic_name(&topic).or_status()?, bounds::offset(offset).or_status()?);
         self.schedules
             .cancel(&connection.session, &topic, topic_id, partition, offset)
             .await
@@ -130,7 +131,7 @@ impl Publisher for Context {
 fn batch(batch: v1::PublishBatch) -> Result<Batch, Error> {
     let v1::PublishBatch { id: _, topic, partition, topic_id, batch: data } = batch;
     let partition = bounds::partition(partition)?;
-    Ok(Batch { topic: any_name(&topic)?, topic_id, partition, data })
+    Ok(Batch { topic: any_topic_name(&topic)?, topic_id, partition, data })
 }
 
 /// Submits the batches of a stream in order.

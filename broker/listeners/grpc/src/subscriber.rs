@@ -22,7 +22,7 @@ use weir_proto::v1::subscriber_server::Subscriber;
 use weir_rpc::answer::{self, Answer};
 use weir_rpc::bounds;
 use weir_rpc::declare;
-use weir_rpc::names::{any_name, full_name};
+use weir_rpc::names::{any_name, any_topic_name, topic_name};
 use weir_rpc::status::{self, OrStatus as _};
 
 /// Longest wait of a pull call.
@@ -121,7 +121,7 @@ fn place(
     (topic, topic_id): (&str, u64),
     partition: Option<u32>,
 ) -> Result<SubscriptionPartition, Error> {
-    let topic = if topic.is_empty() { String::new() } else { any_name(topic)? };
+    let topic = if topic.is_empty() { String::new() } else { any_topic_name(topic)? };
     let subscription = any_name(subscription)?;
     let partition = bounds::partition(partition)?;
     Ok(SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id })
@@ -302,7 +302,7 @@ impl Subscriber for Context {
                 return Err(status::of(Error::new(ErrorKind::InvalidDelay, text)));
             }
             let records = request.messages.into_iter().map(super::publisher::record).collect();
-            let to = full_name(&request.to).or_status()?;
+            let to = topic_name(&request.to).or_status()?;
             ToPublish::Result { to, records }
         };
         let place = self

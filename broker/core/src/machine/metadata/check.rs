@@ -41,6 +41,10 @@ fn full_name(name: &str) -> Result<(), MetadataError> {
     if names::is_full(name) { Ok(()) } else { Err(not_a_name(name)) }
 }
 
+fn topic_name(name: &str) -> Result<(), MetadataError> {
+    if names::is_full_topic(name) { Ok(()) } else { Err(not_a_name(name)) }
+}
+
 fn not_a_name(name: &str) -> MetadataError {
     let shown: String = name.chars().take(60).flat_map(char::escape_default).collect();
     invalid(format!("'{shown}' is not a name"))
@@ -56,7 +60,7 @@ fn texts(broker: &Broker) -> Result<(), MetadataError> {
 }
 
 fn topic(change: &ApplyTopic) -> Result<(), MetadataError> {
-    full_name(&change.name)?;
+    topic_name(&change.name)?;
     let (partitions, replicas) = (change.spec.partitions, change.spec.replicas);
     if partitions == 0 || replicas == 0 {
         return Err(invalid(format!(
@@ -90,17 +94,17 @@ fn subscription(change: &ApplySubscription) -> Result<(), MetadataError> {
     full_name(&change.name)?;
     let (topic, dead) = (&change.spec.topic, &change.spec.dead_letter_topic);
     if !dead.is_empty() {
-        full_name(dead)?;
+        topic_name(dead)?;
     }
     if !pattern::is_pattern(topic) {
-        return full_name(topic);
+        return topic_name(topic);
     }
     let (namespace, words) = topic.split_once('/').unwrap_or(("", topic));
     if !pattern::is_well_formed(words) {
         return Err(not_a_name(topic));
     }
     // A wildcard must be replaceable by a word.
-    full_name(&format!("{namespace}/{}", words.replace(['*', '#'], "x")))
+    topic_name(&format!("{namespace}/{}", words.replace(['*', '#'], "x")))
 }
 
 #[cfg(test)]
@@ -196,6 +200,7 @@ mod tests {
             subscription("default/new", "default/a.b*", ""),
             subscription("default/new", "default/a b.*", ""),
             subscription("default/new", "*", ""),
+            subscription("default/New", "default/t", ""),
             subscription("default/new", "*/t", ""),
             subscription("default/new", words.trim_end_matches('.'), ""),
             subscription("default/new", "default/t", "no name"),
@@ -211,7 +216,7 @@ mod tests {
             "default/",
             "/t",
             "default/two words",
-            "default/T",
+            "Default/t",
             "a/b/c",
             &format!("default/{long}"),
         ] {

@@ -20,6 +20,14 @@ pub fn is_full(name: &str) -> bool {
     name.split_once('/').is_some_and(|(namespace, name)| is_part(namespace) && is_part(name))
 }
 
+/// Returns true if a text can be the full name of a topic, which may use Kafka's characters.
+pub fn is_full_topic(name: &str) -> bool {
+    let letter = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
+    name.split_once('/').is_some_and(|(namespace, name)| {
+        is_part(namespace) && (1..=PART_BYTES_MAX).contains(&name.len()) && name.bytes().all(letter)
+    })
+}
+
 /// Returns true if a full name, `namespace/name`, is that of an internal object.
 pub fn is_internal(full_name: &str) -> bool {
     full_name.split_once('/').is_some_and(|(namespace, _)| namespace == INTERNAL_NAMESPACE)

@@ -71,6 +71,11 @@ impl ClusterView<'_> {
         self.engine.view.leader(group)
     }
 
+    /// Leader of a Raft group and its epoch (the Raft term), from one read.
+    pub fn leader_with_epoch(&self, group: RaftGroupId) -> Option<(BrokerId, u64)> {
+        self.engine.view.leader_with_epoch(group)
+    }
+
     /// Replicas of a Raft group.
     pub fn assignment(&self, group: RaftGroupId) -> Option<&Assignment> {
         self.meta.assignment(group)
@@ -141,5 +146,17 @@ mod tests {
         let [PartitionStatus { group, .. }] = &led[..] else { panic!("{led:?}") };
         assert!(cluster.backlog(group, &group.cursors[0]).await.is_none());
         assert!(broker.render_metrics(&session).await.is_err());
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_epoch_of_a_leader_is_the_term_in_which_it_serves() {
+        let engine = testing::start().await;
+        let group = engine.create_topic(1).await[0];
+        let term = engine.view.partition(group).unwrap().serving().unwrap();
+        let (broker, session) = (Broker::new(engine.clone()), Session::default());
+        let cluster = broker.cluster(&session).unwrap();
+        assert_eq!(cluster.leader_with_epoch(group), Some((cluster.this_broker(), term)));
+        engine.view.set_leader(group, Some((term + 1, BrokerId(9))), None);
+        assert_eq!(cluster.leader_with_epoch(group), Some((BrokerId(9), term + 1)));
     }
 }

@@ -222,11 +222,14 @@ impl BrokerView {
 
     /// Leader of a Raft group, if it is known.
     pub fn leader(&self, group: RaftGroupId) -> Option<BrokerId> {
-        self.leaders
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&group)
-            .map(|(_, broker)| *broker)
+        self.leader_with_epoch(group).map(|(broker, _)| broker)
+    }
+
+    /// Leader of a Raft group and its epoch, which is its Raft term. Both come from one read, so a
+    /// change of leaders cannot separate them.
+    pub fn leader_with_epoch(&self, group: RaftGroupId) -> Option<(BrokerId, u64)> {
+        let leaders = self.leaders.read().unwrap_or_else(PoisonError::into_inner);
+        leaders.get(&group).map(|(term, broker)| (*broker, *term))
     }
 
     /// Error that names the leader of a Raft group to a client.

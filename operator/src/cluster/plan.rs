@@ -571,7 +571,7 @@ mod tests {
             leader: 10,
             replicas: vec![10, 11, 12],
             settled: true,
-            partition: 0,
+            ..Default::default()
         };
         let replica =
             |broker| v1::ReplicaStatus { broker, in_sync: true, voter: true, ..Default::default() };

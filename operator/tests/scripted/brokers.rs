@@ -247,7 +247,7 @@ impl v1::admin_server::Admin for Scripted {
             let replicas: Vec<u64> = state.brokers.iter().take(1).map(|b| b.id).collect();
             let leader = replicas.first().copied().unwrap_or_default();
             let partition =
-                v1::Partition { group: 7, leader, replicas, settled: true, partition: 0 };
+                v1::Partition { group: 7, leader, replicas, settled: true, ..Default::default() };
             let topic = v1::Topic {
                 name: asked.name.clone(),
                 spec: asked.spec,

@@ -217,6 +217,7 @@ impl World {
                 replicas,
                 settled: true,
                 partition: at as u32,
+                leader_epoch: 1,
             });
         }
         state.topics.insert(topic.name.clone(), topic);

@@ -782,6 +782,10 @@ pub struct Partition {
     /// True if the replicas are those that the metadata assigns, so that no replica is being moved.
     #[prost(bool, tag = "5")]
     pub settled: bool,
+    /// Raft term in which `leader` leads; 0 if no leader is known. Of two answers about the same
+    /// group, the one with the higher epoch is newer.
+    #[prost(uint64, tag = "6")]
+    pub leader_epoch: u64,
 }
 /// Specification of a topic. A number outside its bounds is refused with INVALID_ARGUMENT and a
 /// message that names the bounds.

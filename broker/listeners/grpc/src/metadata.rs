@@ -18,10 +18,12 @@ use weir_rpc::status::OrStatus as _;
 
 fn partition(cluster: &ClusterView<'_>, partition: u32, group: u64) -> v1::Partition {
     let assignment = cluster.assignment(RaftGroupId(group));
+    let leader = cluster.leader_with_epoch(RaftGroupId(group));
     v1::Partition {
         partition,
         group,
-        leader: cluster.leader(RaftGroupId(group)).map_or(0, |b| b.0),
+        leader: leader.map_or(0, |(broker, _)| broker.0),
+        leader_epoch: leader.map_or(0, |(_, epoch)| epoch),
         replicas: assignment
             .map(|a| a.replicas.iter().map(|r| r.broker).collect())
             .unwrap_or_default(),

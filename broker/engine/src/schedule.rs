@@ -378,6 +378,7 @@ mod tests {
     use super::*;
     use crate::budget::PART_BYTES_MAX;
     use crate::driver::Applied;
+    use crate::forward::{self, Limit};
     use crate::remote::{Forwarded, Remote};
     use crate::testing::{self, Alone};
     use bytes::Bytes;
@@ -385,6 +386,7 @@ mod tests {
     use std::sync::Mutex;
     use weir_core::ids::BrokerId;
     use weir_core::machine::metadata::command::{Command, CommandKind};
+    use weir_core::machine::metadata::names;
     use weir_core::machine::metadata::state::Broker;
     use weir_records::Record;
     use weir_security::Session;
@@ -513,6 +515,29 @@ mod tests {
         for _ in 0..20 {
             let offset = schedule(&schedules, last, u64::MAX / 2).await;
             cancel(&schedules, last, offset).await;
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_scheduled_batch_that_cannot_be_decoded_is_counted_and_skipped() {
+        let engine = &testing::start().await;
+        let schedules = Schedules::new(engine.clone());
+        let target = engine.view.partition(engine.create_topic(1).await[0]).unwrap();
+        schedule(&schedules, 0, 0).await;
+        let topic_id = engine.find_partition("default/t", 0).unwrap().topic_id;
+        let name = names::scheduled(topic_id);
+        let batch = records::of_encoded(&[0xff; 40], records::Compression::None, 2).unwrap();
+        let skipped = forward::append(engine, &name, 0, batch, Limit::Carried).await.unwrap();
+        schedule(&schedules, 0, 0).await;
+        tokio::spawn(schedules.clone().supervise());
+        let mut progress = target.progress;
+        let both = progress.wait_for(|progress| progress.high_watermark == 2);
+        tokio::time::timeout(PATIENCE, both).await.expect("the others are published").unwrap();
+        assert_eq!(engine.metrics.undecodable.with_label_values(&["skipped"]).get(), 1);
+        // the records are acknowledged, so they do not prevent the deletion of the log
+        for offset in [skipped, skipped + 1] {
+            let cancelled = schedules.cancel(&Session::default(), "default/t", 0, 0, offset).await;
+            assert_eq!(cancelled.unwrap_err().kind, ErrorKind::NotScheduled);
         }
     }
 }

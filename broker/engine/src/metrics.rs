@@ -20,7 +20,7 @@ use weir_core::machine::metadata::state::MetadataState;
 pub struct Metrics {
     series: Series,
     traffic: Traffic,
-    /// From a batch's arrival to its commit.
+    /// Time from a batch's arrival to its commit.
     pub publish_seconds: Histogram,
     /// Writing and syncing one round.
     pub sync_seconds: Histogram,
@@ -77,13 +77,13 @@ impl Traffic {
             records_out: counters(
                 r,
                 "weir_records_out_total",
-                "Records given to readers",
+                "Records delivered to readers",
                 &["topic"],
             ),
             bytes_out: counters(
                 r,
                 "weir_bytes_out_total",
-                "Bytes of record batches given to readers",
+                "Bytes of record batches delivered to readers",
                 &["topic"],
             ),
         }
@@ -122,19 +122,19 @@ impl Health {
             rolled_back: gauge(
                 r,
                 "weir_rolled_back_volumes",
-                "Brokers whose volume is older than their data once was, as this broker knows",
+                "Brokers whose volumes are known to be rolled back",
             ),
             clock_offset: seconds(
                 r,
                 "weir_clock_offset_seconds",
-                "How far the clock of another broker is ahead of this one's",
+                "Offset of another broker's clock; positive if it is ahead",
                 &["broker"],
             ),
             slow_disk: gauge(
                 r,
                 "weir_disk_slow",
                 "1 while syncs here are ten times slower than on other brokers: leadership is \
-                 given away",
+                 transferred",
             ),
             clock_wrong: gauge(
                 r,
@@ -142,8 +142,8 @@ impl Health {
                 "1 while the clock here is too far from the median of all: this broker does not \
                  lead",
             ),
-            disk_free_bytes: gauge(r, "weir_disk_free_bytes", "Free on the disk of the data"),
-            disk_size_bytes: gauge(r, "weir_disk_size_bytes", "Size of the disk of the data"),
+            disk_free_bytes: gauge(r, "weir_disk_free_bytes", "Free space on the data volume"),
+            disk_size_bytes: gauge(r, "weir_disk_size_bytes", "Size of the data volume"),
         }
     }
 }
@@ -186,12 +186,12 @@ impl Default for Metrics {
             publish_seconds: latency(
                 &r,
                 "weir_publish_seconds",
-                "From a batch's arrival to its commit",
+                "Time from a batch's arrival to its commit",
             ),
             sync_seconds: latency(
                 &r,
                 "weir_sync_seconds",
-                "Writing and syncing one round of the log",
+                "Time to write and sync one group commit",
             ),
             rejected: counters(&r, "weir_rejected_total", "Requests refused", &["reason"]),
             dead_letters: counters(
@@ -212,30 +212,30 @@ impl Default for Metrics {
             scheduled_refused: counter(
                 &r,
                 "weir_scheduled_refused_total",
-                "Scheduled messages that are due and that their topic refuses: kept, unpublished",
+                "Scheduled messages that are due and that their topic refuses; they are retained",
             ),
             pushed: counters(
                 &r,
                 "weir_push_requests_total",
-                "Messages pushed, by what the endpoint said: taken, refused, later",
+                "Push deliveries by outcome: taken, refused, later",
                 &["subscription", "outcome"],
             ),
             damage: damage_counters(&r),
             open_streams: gauge(&r, "weir_open_streams", "Streams open"),
-            connections: gauge(&r, "weir_connections", "Connections open, over all listeners"),
+            connections: gauge(&r, "weir_connections", "Open connections of all listeners"),
             partitions: PartitionGauges::new(&r),
             torn_bytes: gauge(
                 &r,
                 "weir_torn_tail_bytes",
-                "Torn tail of the write-ahead log, left out at start",
+                "Torn tail of the write-ahead log, discarded at start",
             ),
             asleep: gauge(
                 &r,
                 "weir_replicas_asleep",
-                "Replicas here whose partition is idle and sends no heartbeats",
+                "Replicas here whose partition is quiescent and sends no heartbeats",
             ),
             disk_full: gauge(&r, "weir_disk_full", "1 while the disk is full and refuses messages"),
-            renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Earlier stores of this broker"),
+            renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Size of quarantined stores"),
             seldom: Default::default(),
             series: r,
         }

@@ -35,50 +35,50 @@ impl PartitionGauges {
             leaderless: gauge(
                 r,
                 "weir_partitions_leaderless",
-                "Partitions with a replica here and no known leader, or one here that gets \
-                 nothing committed",
+                "Partitions with a replica here and no known leader, or a local leader that \
+                 cannot commit",
             ),
             under_replicated: gauge(
                 r,
                 "weir_partitions_under_replicated",
-                "Partitions led here with fewer replicas in sync than wanted",
+                "Partitions led here with fewer replicas in sync than configured",
             ),
             slowed: by_partition(
                 "weir_partition_slowed_percent",
-                "Percent by which publishers are slowed, so that a replica that is far behind \
+                "Percentage by which publishers are throttled, so that a lagging replica \
                  catches up",
             ),
             term: by_partition("weir_raft_term", "Raft term of the leader"),
             replicas: by_partition("weir_partition_replicas", "Replicas wanted"),
             in_sync: by_partition(
                 "weir_partition_in_sync_replicas",
-                "Replicas that have nearly all of the log",
+                "Replicas that are in sync with the leader",
             ),
             high_watermark: by_partition(
                 "weir_partition_high_watermark",
-                "One past the last committed offset",
+                "Offset after the last committed record",
             ),
             log_bytes: by_partition(
                 "weir_partition_log_bytes",
-                "Bytes of log kept on each replica",
+                "Bytes of log retained on each replica",
             ),
             lag_bytes: gauges(
                 r,
                 "weir_replication_lag_bytes",
-                "Bytes a replica lacks, estimated",
+                "Estimated lag of a replica in bytes",
                 &["topic", "partition", "broker"],
             ),
             backlog: by_subscription(
                 "weir_subscription_backlog_messages",
-                "Messages not acknowledged",
+                "Unacknowledged messages",
             ),
             backlog_bytes: by_subscription(
                 "weir_subscription_backlog_bytes",
-                "Bytes of log they take, by the partition's average",
+                "Size of the backlog, estimated from the average size of a record",
             ),
             oldest_seconds: by_subscription(
                 "weir_subscription_oldest_unacked_seconds",
-                "Age of the oldest message not acknowledged",
+                "Age of the oldest unacknowledged message",
             ),
         }
     }

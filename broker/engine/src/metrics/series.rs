@@ -83,15 +83,15 @@ impl Series {
 }
 
 pub(super) fn counter(series: &Series, name: &str, help: &str) -> IntCounter {
-    series.add(IntCounter::new(name, help).expect("a right name"))
+    series.add(IntCounter::new(name, help).expect("a valid name"))
 }
 
 pub(super) fn gauge(series: &Series, name: &str, help: &str) -> IntGauge {
-    series.add(IntGauge::new(name, help).expect("a right name"))
+    series.add(IntGauge::new(name, help).expect("a valid name"))
 }
 
 pub(super) fn counters(series: &Series, name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
-    series.add_labelled(IntCounterVec::new(Opts::new(name, help), labels).expect("a right name"))
+    series.add_labelled(IntCounterVec::new(Opts::new(name, help), labels).expect("a valid name"))
 }
 
 /// Creates all series of a metric with one label: an increase is seen only in an existing series.
@@ -102,17 +102,17 @@ pub(super) fn create_series(metric: &IntCounterVec, values: &[&str]) {
 }
 
 pub(super) fn gauges(series: &Series, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
-    series.add_labelled(IntGaugeVec::new(Opts::new(name, help), labels).expect("a right name"))
+    series.add_labelled(IntGaugeVec::new(Opts::new(name, help), labels).expect("a valid name"))
 }
 
 pub(super) fn seconds(series: &Series, name: &str, help: &str, labels: &[&str]) -> GaugeVec {
-    series.add_labelled(GaugeVec::new(Opts::new(name, help), labels).expect("a right name"))
+    series.add_labelled(GaugeVec::new(Opts::new(name, help), labels).expect("a valid name"))
 }
 
 pub(super) fn latency(series: &Series, name: &str, help: &str) -> Histogram {
     let buckets = prometheus::exponential_buckets(0.000_1, 2.0, 18).expect("right buckets");
     series.add(
         Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets))
-            .expect("a right name"),
+            .expect("a valid name"),
     )
 }

@@ -5,6 +5,7 @@
 
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
+use crate::remote::ask;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId};
@@ -14,8 +15,6 @@ use weir_core::machine::metadata::index::Metadata;
 const DECIDED_WITHIN: Duration = Duration::from_secs(5);
 /// Interval between two questions to the leaders.
 const ASK_EVERY: Duration = Duration::from_millis(20);
-/// Timeout of a question to a leader.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Partitions that a subscription reads; `None` if it was deleted.
 fn partitions(meta: &Metadata, subscription: &str) -> Option<(SubscriptionId, Vec<RaftGroupId>)> {
@@ -68,15 +67,7 @@ impl Engine {
             return here.unwrap_or_default();
         }
         let Some(leader) = meta.broker(leader) else { return Vec::new() };
-        let answer = self.remote.positioned(leader, subscription);
-        match tokio::time::timeout(ANSWER_TIMEOUT, answer).await {
-            Ok(Ok(groups)) => groups,
-            Ok(Err(error)) => {
-                tracing::debug!(peer = leader.id, %error, "cannot ask for positions");
-                Vec::new()
-            }
-            Err(_) => Vec::new(),
-        }
+        ask(leader, "positions", self.remote.positioned(leader, subscription)).await
     }
 }
 
@@ -90,24 +81,25 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn subscriptions_and_snapshots_have_their_positions_when_the_request_returns() {
-        let broker = Broker::new(testing::start().await);
-        let groups = broker.create_topic(3).await;
+        let engine = testing::start().await;
+        let broker = Broker::new(engine.clone());
+        let groups = engine.create_topic(3).await;
         let (session, name) = (&Session::default(), "default/s".to_owned());
         let spec = SubscriptionSpec { topic: "default/t".to_owned(), ..Default::default() };
         let change = ApplySubscription { name: name.clone(), spec, ..Default::default() };
         let snapshot = TakeSnapshot { subscription: name.clone(), name: "x".to_owned() };
-        let positioned = async |id| broker.driver.inspect(move |n| n.positioned(id)).await.unwrap();
+        let positioned = async |id| engine.driver.inspect(move |n| n.positioned(id)).await.unwrap();
         broker.apply_subscription(session, change).await.unwrap();
-        let id = broker.view.meta().subscriptions[&name].id;
+        let id = engine.view.meta().subscriptions[&name].id;
         assert_eq!(positioned(SubscriptionId(id)).await, groups);
         broker.take_snapshot(session, snapshot).await.unwrap();
-        let id = broker.view.meta().snapshot(&name, "x").unwrap().id;
+        let id = engine.view.meta().snapshot(&name, "x").unwrap().id;
         assert_eq!(positioned(SubscriptionId(id)).await, groups);
 
         for group in groups {
-            broker.view.set_leader(group, Some((u64::MAX, BrokerId(9))), None);
+            engine.view.set_leader(group, Some((u64::MAX, BrokerId(9))), None);
         }
-        let lost = broker.await_positions(&name).await.unwrap_err();
+        let lost = engine.await_positions(&name).await.unwrap_err();
         assert_eq!(lost.kind, ErrorKind::NoCursor);
         assert!(lost.message.contains("partition 0 of topic default/t"), "{lost}");
     }

@@ -152,6 +152,7 @@ impl BrokerView {
         self.standing.read().unwrap_or_else(PoisonError::into_inner).1.clone()
     }
 
+    /// Publishes the values that have changed; `None` keeps the current one.
     pub fn set_standing(
         &self,
         standing: Option<Standing>,
@@ -164,7 +165,7 @@ impl BrokerView {
         }
     }
 
-    pub fn set_pace(&self, group: RaftGroupId, limit: Option<u64>, now_ms: u64) {
+    pub(crate) fn set_pace(&self, group: RaftGroupId, limit: Option<u64>, now_ms: u64) {
         let mut paces = self.paces.write().unwrap_or_else(PoisonError::into_inner);
         match limit {
             // the burst is 50 ms of the rate
@@ -221,11 +222,14 @@ impl BrokerView {
 
     /// Leader of a Raft group, if it is known.
     pub fn leader(&self, group: RaftGroupId) -> Option<BrokerId> {
-        self.leaders
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&group)
-            .map(|(_, broker)| *broker)
+        self.leader_with_epoch(group).map(|(broker, _)| broker)
+    }
+
+    /// Leader of a Raft group and its epoch, which is its Raft term. Both come from one read, so a
+    /// change of leaders cannot separate them.
+    pub fn leader_with_epoch(&self, group: RaftGroupId) -> Option<(BrokerId, u64)> {
+        let leaders = self.leaders.read().unwrap_or_else(PoisonError::into_inner);
+        leaders.get(&group).map(|(term, broker)| (*broker, *term))
     }
 
     /// Error that names the leader of a Raft group to a client.
@@ -253,7 +257,7 @@ impl BrokerView {
         self.leader(METADATA_GROUP)
     }
 
-    pub fn set_leader(
+    pub(crate) fn set_leader(
         &self,
         group: RaftGroupId,
         leader: Option<(u64, BrokerId)>,

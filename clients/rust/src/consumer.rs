@@ -29,7 +29,7 @@ pub struct Message {
     /// Time at which the leader appended the message, in ms since the epoch.
     pub append_time_ms: u64,
     /// Number of the delivery attempt, 1 for the first.
-    pub delivery: u32,
+    pub delivery_attempt: u32,
     /// The record.
     pub record: Record,
 }
@@ -44,7 +44,12 @@ pub enum From {
     /// An offset.
     Offset(u64),
     /// An offset of the topic with this id. It is refused if the topic was re-created since.
-    OffsetOf { topic_id: u64, offset: u64 },
+    OffsetOf {
+        /// Id that the topic had when the offset was read.
+        topic_id: u64,
+        /// Offset of the first record to read.
+        offset: u64,
+    },
     /// The first record that was appended at or after this time, in ms since the epoch.
     Time(u64),
 }
@@ -52,8 +57,16 @@ pub enum From {
 /// Converts a message that was delivered singly.
 fn received(topic: &Arc<str>, topic_id: u64, m: v1::ReceivedMessage) -> Message {
     let record = m.message.unwrap_or_default().into();
-    let v1::ReceivedMessage { partition, offset, append_time_ms, delivery, .. } = m;
-    Message { topic: topic.clone(), topic_id, partition, offset, append_time_ms, delivery, record }
+    let v1::ReceivedMessage { partition, offset, append_time_ms, delivery_attempt, .. } = m;
+    Message {
+        topic: topic.clone(),
+        topic_id,
+        partition,
+        offset,
+        append_time_ms,
+        delivery_attempt,
+        record,
+    }
 }
 
 /// A batch that is skipped because its records cannot be decoded.
@@ -104,7 +117,7 @@ fn unpack(
         partition,
         offset: batch.base_offset + at as u64,
         append_time_ms: batch.append_time_ms,
-        delivery: 1,
+        delivery_attempt: 1,
         record,
     };
     match records::decode_as(&batch.batch, message) {
@@ -150,8 +163,12 @@ pub(crate) async fn offsets_of(
         .at_leader(topic, partition, Duration::from_secs(10), |address| async move {
             let channel =
                 client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
-            let request =
-                v1::ListOffsetsRequest { topic: topic.to_owned(), partition, time_ms, topic_id };
+            let request = v1::ListOffsetsRequest {
+                topic: topic.to_owned(),
+                partition: Some(partition),
+                time_ms,
+                topic_id,
+            };
             Ok(v1::log_client::LogClient::new(channel).list_offsets(request).await?.into_inner())
         })
         .await
@@ -203,9 +220,10 @@ pub async fn read_partition_with_gaps(
 async fn fetch_stream(
     client: &Client,
     request: &v1::FetchRequest,
+    partition: u32,
 ) -> Result<tonic::Streaming<v1::FetchResponse>, Error> {
     client
-        .at_leader(&request.topic, request.partition, Duration::from_secs(30), |address| {
+        .at_leader(&request.topic, partition, Duration::from_secs(30), |address| {
             let request = request.clone();
             async move {
                 let channel =
@@ -245,15 +263,16 @@ async fn read<T>(
     let name = Arc::from(crate::full_name(topic));
     let mut request = v1::FetchRequest {
         topic: topic.to_owned(),
-        partition,
+        partition: Some(partition),
         offset,
         bytes_max: Some(ANSWER_BYTES),
         wait_ms: 1_000,
         topic_id,
     };
     loop {
-        let mut responses =
-            fetch_stream(client, &request).await.map_err(|error| error.of_reader(topic))?;
+        let mut responses = fetch_stream(client, &request, partition)
+            .await
+            .map_err(|error| error.of_reader(topic))?;
         loop {
             let response = match responses.message().await {
                 Ok(Some(response)) => response,

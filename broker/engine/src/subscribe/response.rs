@@ -1,12 +1,13 @@
 //! Messages and batches on their way to a consumer, independent of the protocol. Their sizes are
 //! upper bounds for every protocol, so that memory can be reserved before they are encoded.
 
-use crate::fetch::batch_bytes_max;
 use bytes::Bytes;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::replica::tail::LogBatch;
 use weir_records::Record;
 
+/// Bytes of a batch in an answer beside its data.
+const BATCH_BYTES: usize = 64;
 /// Bytes of a response beside its content.
 const ENVELOPE_BYTES: usize = 64;
 /// Bytes of a message or of a skipped range beside its data.
@@ -26,7 +27,7 @@ pub struct Message {
     /// Offset in the partition.
     pub offset: u64,
     /// Number of the delivery attempt, 1 for the first.
-    pub delivery: u32,
+    pub delivery_attempt: u32,
     /// Time at which the leader appended the message, in ms since the epoch.
     pub append_time_ms: u64,
     /// Id of the subscription.
@@ -47,9 +48,15 @@ pub struct PassedOver {
 /// Content of a [`Response`].
 #[derive(Clone, Debug)]
 pub enum Content {
-    /// Stored batches, of which only the records in `offsets` are delivered. `redelivered` has the
-    /// offsets that are delivered again, and the numbers of their deliveries.
-    Batches { batches: Vec<LogBatch>, offsets: OffsetRange, redelivered: Vec<(u64, u32)> },
+    /// A range of records in their batches.
+    Batches {
+        /// Batches as they are stored.
+        batches: Vec<LogBatch>,
+        /// Offsets within the batches that are delivered.
+        offsets: OffsetRange,
+        /// Offset and delivery attempt of each message that was delivered before.
+        redelivered: Vec<(u64, u32)>,
+    },
     /// Single messages.
     Messages(Vec<Message>),
     /// Ranges that were skipped since the previous response.
@@ -162,7 +169,7 @@ impl BatchResponses {
 
     /// Adds the record of `batch` at `offset`, with the number of its delivery. The offsets must
     /// grow.
-    pub(super) fn add(&mut self, batch: &LogBatch, offset: u64, delivery: u32) {
+    pub(super) fn add(&mut self, batch: &LogBatch, offset: u64, delivery_attempt: u32) {
         let more = batch_bytes_max(batch);
         let next = self.responses.last_mut().and_then(|response| match &mut response.content {
             Content::Batches { batches, offsets, redelivered } if offsets.end == offset => {
@@ -170,8 +177,8 @@ impl BatchResponses {
             }
             _ => None,
         });
-        let is_repeated = delivery > 1;
-        let repeated = is_repeated.then_some((offset, delivery));
+        let is_repeated = delivery_attempt > 1;
+        let repeated = is_repeated.then_some((offset, delivery_attempt));
         match next {
             Some((batches, offsets, redelivered))
                 if batches.last().is_some_and(|last| last.base_offset == batch.base_offset) =>
@@ -203,4 +210,9 @@ impl BatchResponses {
     pub(super) fn into_responses(self) -> Vec<Response> {
         self.responses
     }
+}
+
+/// Largest encoded size of a batch, in bytes.
+pub(crate) fn batch_bytes_max(batch: &LogBatch) -> usize {
+    BATCH_BYTES + batch.data.len()
 }

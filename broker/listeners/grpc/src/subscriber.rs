@@ -8,11 +8,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
-use weir_core::delivery::Return;
-use weir_core::machine::partition::cursor::OffsetRange;
 use weir_engine::budget::Connection;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::forward::Published;
+use weir_engine::model::{OffsetRange, Return};
 use weir_engine::subscribe::dispatcher::{AckOutcome, Extension, Nack, ToPublish, Update};
 use weir_engine::subscribe::outlet::Inlet;
 use weir_engine::subscribe::response::{self as engine, Content, Message};
@@ -23,9 +22,8 @@ use weir_proto::v1::subscriber_server::Subscriber;
 use weir_rpc::answer::{self, Answer};
 use weir_rpc::bounds;
 use weir_rpc::declare;
-use weir_rpc::names::{any_name, full_name};
+use weir_rpc::names::{any_name, any_topic_name, topic_name};
 use weir_rpc::status::{self, OrStatus as _};
-use weir_security::{Action, Resource};
 
 /// Longest wait of a pull call.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -66,7 +64,7 @@ fn message(message: Message, topic_id: u64) -> v1::ReceivedMessage {
     v1::ReceivedMessage {
         partition: message.partition,
         offset: message.offset,
-        delivery: message.delivery,
+        delivery_attempt: message.delivery_attempt,
         message: Some(message.record.into()),
         append_time_ms: message.append_time_ms,
         topic: message.topic,
@@ -85,7 +83,7 @@ fn response(response: engine::Response) -> v1::PullResponse {
             until_offset: offsets.end,
             redelivered: redelivered
                 .into_iter()
-                .map(|(offset, delivery)| v1::Redelivered { offset, delivery })
+                .map(|(offset, delivery_attempt)| v1::Redelivered { offset, delivery_attempt })
                 .collect(),
             ..empty
         },
@@ -117,20 +115,28 @@ fn into_answers(inlet: Inlet) -> impl Stream<Item = Result<Answer, Status>> + Se
     })
 }
 
+/// Checks the syntax of the names in a request, which come with their expected ids.
+fn place(
+    (subscription, subscription_id): (&str, u64),
+    (topic, topic_id): (&str, u64),
+    partition: Option<u32>,
+) -> Result<SubscriptionPartition, Error> {
+    let topic = if topic.is_empty() { String::new() } else { any_topic_name(topic)? };
+    let subscription = any_name(subscription)?;
+    let partition = bounds::partition(partition)?;
+    Ok(SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id })
+}
+
 impl Context {
-    /// Decides whether the caller may act on a subscription. The syntax of names is checked first.
+    /// Decides whether the caller may consume a subscription. The syntax of names is checked first.
     fn permit(
         &self,
-        (connection, action): (&Connection, Action),
-        (subscription, subscription_id): (&str, u64),
-        (topic, topic_id): (&str, u64),
-        partition: u32,
+        connection: &Connection,
+        subscription: (&str, u64),
+        topic: (&str, u64),
+        partition: Option<u32>,
     ) -> Result<Permitted, Error> {
-        let topic = if topic.is_empty() { String::new() } else { any_name(topic)? };
-        let subscription = any_name(subscription)?;
-        let place =
-            SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id };
-        self.subscriptions.permit(&connection.session, action, place)
+        self.subscriptions.permit(&connection.session, place(subscription, topic, partition)?)
     }
 }
 
@@ -147,18 +153,18 @@ impl Subscriber for Context {
         let unopened = |text| status::of(Error::new(ErrorKind::InvalidOpen, text));
         let mut first = requests.message().await?.ok_or_else(|| unopened("the stream is empty"))?;
         let open = first.open.take().ok_or_else(|| unopened("the first request has no open"))?;
-        bounds::member(&open.member).or_status()?;
+        bounds::consumer(&open.consumer).or_status()?;
         bounds::pull(&first).or_status()?;
         let place = self
             .permit(
-                (&connection, Action::Consume),
+                &connection,
                 (&open.subscription, open.subscription_id),
                 (&open.topic, open.topic_id),
                 open.partition,
             )
             .or_status()?;
         let receives = if open.messages { Receives::Messages } else { Receives::Batches };
-        let attached = self.subscriptions.attach(&place, &open.member, receives, &answers).await;
+        let attached = self.subscriptions.attach(&place, &open.consumer, receives, &answers).await;
         let (mut consumer, inlet) = attached.or_status()?;
         let (refuse, refused) = oneshot::channel();
         tokio::spawn(async move {
@@ -200,11 +206,11 @@ impl Subscriber for Context {
         let (connection, answers) = (self.connection(&request), self.answers(&request));
         let request = request.into_inner();
         let max = bounds::messages(request.messages_max).or_status()?;
-        bounds::member(&request.member).or_status()?;
+        bounds::consumer(&request.consumer).or_status()?;
         let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
-        let caller = (&*connection, Action::Consume);
-        let named =
-            self.permit(caller, (&request.subscription, 0), (&request.topic, 0), 0).or_status()?;
+        let named = self
+            .permit(&connection, (&request.subscription, 0), (&request.topic, 0), Some(0))
+            .or_status()?;
         let partitions = match request.partition {
             Some(partition) => {
                 let topic_id = self.subscriptions.topic_id(&named).or_status()?;
@@ -230,7 +236,7 @@ impl Subscriber for Context {
                     Duration::ZERO
                 };
                 let place = named.at(topic.clone(), *topic_id, *partition);
-                let (name, limits) = (&request.member, (max.into(), wait));
+                let (name, limits) = (&request.consumer, (max.into(), wait));
                 let pulled = self.subscriptions.pull(&place, name, limits, &answers).await;
                 let (messages, reserved) = pulled.or_status()?;
                 if let Some((held, release)) = reserved {
@@ -265,9 +271,9 @@ impl Subscriber for Context {
             subscription_id,
         } = request.into_inner();
         bounds::settlement_call(&offsets, &[], &[]).or_status()?;
-        let (caller, subscription) =
-            ((&*connection, Action::Consume), (&*subscription, subscription_id));
-        let place = self.permit(caller, subscription, (&topic, topic_id), partition).or_status()?;
+        let subscription = (&*subscription, subscription_id);
+        let place =
+            self.permit(&connection, subscription, (&topic, topic_id), partition).or_status()?;
         let acknowledged =
             self.subscriptions.acknowledge(&place, ranges(offsets)).await.or_status()?;
         Ok(Response::new(v1::AcknowledgeResponse { acknowledged }))
@@ -296,20 +302,21 @@ impl Subscriber for Context {
                 return Err(status::of(Error::new(ErrorKind::InvalidDelay, text)));
             }
             let records = request.messages.into_iter().map(super::publisher::record).collect();
-            let to = full_name(&request.to).or_status()?;
-            let session = &connection.session;
-            self.authorize(session, Action::Publish, Resource::Topic(&to)).or_status()?;
+            let to = topic_name(&request.to).or_status()?;
             ToPublish::Result { to, records }
         };
         let place = self
             .permit(
-                (&connection, Action::Consume),
+                &connection,
                 (&request.subscription, request.subscription_id),
                 (&request.topic, request.topic_id),
                 request.partition,
             )
             .or_status()?;
-        let outcome = self.subscriptions.acknowledge_with_publish(&place, offset, what).await;
+        let outcome = self
+            .subscriptions
+            .acknowledge_with_publish(&connection.session, &place, offset, what)
+            .await;
         let response = match outcome.or_status()? {
             AckOutcome::Published(Published { partition, base_offset }) => {
                 v1::AcknowledgeWithPublishResponse { partition, base_offset, already: false }
@@ -329,9 +336,9 @@ impl Subscriber for Context {
         let v1::NackRequest { subscription, partition, offsets, topic, topic_id, subscription_id } =
             request.into_inner();
         bounds::settlement_call(&[], &offsets, &[]).or_status()?;
-        let (caller, subscription) =
-            ((&*connection, Action::Consume), (&*subscription, subscription_id));
-        let place = self.permit(caller, subscription, (&topic, topic_id), partition).or_status()?;
+        let subscription = (&*subscription, subscription_id);
+        let place =
+            self.permit(&connection, subscription, (&topic, topic_id), partition).or_status()?;
         self.subscriptions.adjust(&place, nacks(offsets), Vec::new()).await.or_status()?;
         Ok(Response::new(v1::NackResponse {}))
     }
@@ -350,9 +357,9 @@ impl Subscriber for Context {
             subscription_id,
         } = request.into_inner();
         bounds::settlement_call(&[], &[], &offsets).or_status()?;
-        let (caller, subscription) =
-            ((&*connection, Action::Consume), (&*subscription, subscription_id));
-        let place = self.permit(caller, subscription, (&topic, topic_id), partition).or_status()?;
+        let subscription = (&*subscription, subscription_id);
+        let place =
+            self.permit(&connection, subscription, (&topic, topic_id), partition).or_status()?;
         self.subscriptions.adjust(&place, Vec::new(), extensions(offsets)).await.or_status()?;
         Ok(Response::new(v1::ExtendDeadlineResponse {}))
     }
@@ -364,14 +371,12 @@ impl Subscriber for Context {
         let connection = self.connection(&request);
         use v1::seek_request::To;
         let request = request.into_inner();
-        let place = self
-            .permit(
-                (&connection, Action::Seek),
-                (&request.subscription, request.subscription_id),
-                (&request.topic, request.topic_id),
-                request.partition,
-            )
-            .or_status()?;
+        let place = place(
+            (&request.subscription, request.subscription_id),
+            (&request.topic, request.topic_id),
+            request.partition,
+        )
+        .or_status()?;
         let nowhere = || {
             let text = "to must be one of offset, time_ms, earliest, latest and snapshot";
             status::of(Error::new(ErrorKind::InvalidSeek, text))
@@ -388,7 +393,8 @@ impl Subscriber for Context {
             To::Earliest(_) => Target::Earliest,
             To::Latest(_) => Target::Latest,
         };
-        let offset = self.subscriptions.seek(&place, target).await.or_status()?;
+        let offset =
+            self.subscriptions.seek(&connection.session, place, target).await.or_status()?;
         Ok(Response::new(v1::SeekResponse { offset }))
     }
 }
@@ -398,7 +404,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use proptest::prelude::*;
-    use weir_core::replica::tail::LogBatch;
+    use weir_engine::model::LogBatch;
     use weir_records::Record;
 
     fn bytes() -> impl Strategy<Value = Bytes> {
@@ -408,7 +414,7 @@ mod tests {
     prop_compose! {
         fn delivered()(
             (topic, offset) in (".{0,300}", any::<u64>()),
-            (partition, delivery) in any::<(u32, u32)>(),
+            (partition, delivery_attempt) in any::<(u32, u32)>(),
             (append_time_ms, subscription_id, timestamp_ms) in any::<(u64, u64, i64)>(),
             (key, value) in (proptest::option::of(bytes()), proptest::option::of(bytes())),
             headers in
@@ -416,7 +422,7 @@ mod tests {
         ) -> Message {
             let record = Record { key, value, headers, timestamp_ms };
             Message {
-                topic, partition, offset, delivery, append_time_ms, subscription_id, record
+                topic, partition, offset, delivery_attempt, append_time_ms, subscription_id, record
             }
         }
     }

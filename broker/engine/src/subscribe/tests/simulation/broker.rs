@@ -47,7 +47,9 @@ impl Broker {
     /// Waits until the dispatcher has handled all commands.
     pub(super) async fn wait_for_commands(&self) {
         let (offset, what) = (u64::MAX / 2, ToPublish::GiveBack);
-        let outcome = self.subscriptions.acknowledge_with_publish(&self.place, offset, what).await;
+        let session = weir_security::Session::default();
+        let outcome =
+            self.subscriptions.acknowledge_with_publish(&session, &self.place, offset, what).await;
         let error = outcome.expect_err("there is no such message");
         assert_eq!(error.kind, ErrorKind::NotDelivered, "{error}");
     }
@@ -80,7 +82,10 @@ pub(super) fn ranges(offsets: &[u64]) -> Vec<OffsetRange> {
 pub(super) fn messages(content: Content, unreadable: &mut Vec<u64>) -> Vec<(u64, u32, Record)> {
     let (batches, offsets, redelivered) = match content {
         Content::Messages(messages) => {
-            return messages.into_iter().map(|m| (m.offset, m.delivery, m.record)).collect();
+            return messages
+                .into_iter()
+                .map(|m| (m.offset, m.delivery_attempt, m.record))
+                .collect();
         }
         Content::PassedOver(_) => return Vec::new(),
         Content::Batches { batches, offsets, redelivered } => (batches, offsets, redelivered),

@@ -36,7 +36,7 @@ impl Trio {
             let now = Now { mono_ms: 1, log_ms: 1 };
             let mut node = Node::open(BrokerId(*id), store.clone(), Limits::default(), *id, now)
                 .expect("an empty store");
-            node.create_meta(ReplicaId(*id), Some(&meta));
+            node.create_metadata_replica(ReplicaId(*id), Some(&meta));
             (node, store)
         };
         let cores = ids.iter().zip(stores).map(open).collect();

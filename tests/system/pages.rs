@@ -68,7 +68,7 @@ async fn broker(data: &Path, state: &MetadataState) -> Running {
     let store = weir_store::rocks::RocksStore::open(&data.join("db")).unwrap();
     let state = state.encode_to_vec().into();
     let identity = Identity { cluster_id: "pages".into(), broker_id: 1, active: true, state };
-    store.put_meta(weir_store::keys::incarnations::IDENTITY, &identity.encode_to_vec()).unwrap();
+    store.put_own(weir_store::keys::incarnations::IDENTITY, &identity.encode_to_vec()).unwrap();
     drop(store);
     let mut arguments = vec!["weir-broker".to_owned(), format!("--data={}", data.display())];
     arguments.extend(

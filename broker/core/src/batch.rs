@@ -35,14 +35,14 @@ pub enum BatchError {
     #[error("the batch has {0} bytes, a header alone has 61")]
     Truncated(usize),
     /// The length field disagrees with the bytes that came.
-    #[error("the batch says it has {said} bytes after its length field, {found} came")]
-    Length { said: i32, found: usize },
+    #[error("the batch says it has {declared} bytes after its length field, {found} came")]
+    Length { declared: i32, found: usize },
     /// Only magic 2 is taken.
     #[error("record batch magic {0} is not supported; send format v2")]
     Magic(i8),
     /// CRC-32C differs.
-    #[error("the batch's CRC-32C is {said:#010x}, its bytes give {found:#010x}")]
-    Checksum { said: u32, found: u32 },
+    #[error("the batch's CRC-32C is {declared:#010x}, its bytes give {found:#010x}")]
+    Checksum { declared: u32, found: u32 },
     /// The record count is out of bounds.
     #[error(
         "the batch says it has {0} records; a batch takes 1 to {max}: send several",
@@ -76,7 +76,7 @@ pub struct BatchHeader {
     pub count: u32,
     /// Compression codec: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
     pub codec: u8,
-    /// Largest record timestamp, ms since the epoch, as the publisher said.
+    /// Largest record timestamp, ms since the epoch, as the publisher declared.
     pub max_timestamp_ms: i64,
     /// Producer id, or `None` where the publisher does not ask for idempotence.
     pub producer: Option<ProducerStamp>,
@@ -105,10 +105,10 @@ impl BatchHeader {
     pub fn validate(bytes: &[u8]) -> Result<Self, BatchError> {
         let header = Self::check_shape(bytes)?;
         header.check_count(bytes.len() - HEADER_BYTES)?;
-        let said = u32::from_be_bytes(array(bytes, 17));
+        let declared = u32::from_be_bytes(array(bytes, 17));
         let found = crc32c::crc32c(&bytes[21..]);
-        if said != found {
-            return Err(BatchError::Checksum { said, found });
+        if declared != found {
+            return Err(BatchError::Checksum { declared, found });
         }
         Ok(header)
     }
@@ -120,9 +120,9 @@ impl BatchHeader {
         if bytes.len() < HEADER_BYTES {
             return Err(BatchError::Truncated(bytes.len()));
         }
-        let said = i32::from_be_bytes(array(bytes, 8));
-        if usize::try_from(said).ok() != Some(bytes.len() - 12) {
-            return Err(BatchError::Length { said, found: bytes.len() - 12 });
+        let declared = i32::from_be_bytes(array(bytes, 8));
+        if usize::try_from(declared).ok() != Some(bytes.len() - 12) {
+            return Err(BatchError::Length { declared, found: bytes.len() - 12 });
         }
         let magic = bytes[16] as i8;
         if magic != 2 {

@@ -276,7 +276,7 @@ pub struct Effects {
     /// Groups whose known leader changed, and groups led here that begin to serve readers.
     pub leaders: Vec<RaftGroupId>,
     /// New metadata.
-    pub meta: Option<Arc<MetadataState>>,
+    pub metadata: Option<Arc<MetadataState>>,
     /// Groups whose replica here was opened, removed or quarantined.
     pub opened: Vec<RaftGroupId>,
     /// Damage and failed reads, for the log and the metrics.

@@ -147,7 +147,7 @@ pub struct Failed {
 /// After a failover the same messages are published again under the same producer and sequence, and
 /// the other partition recognizes those that it already has.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Plan {
+pub struct PublishIntent {
     /// Id of the producer.
     #[prost(uint64, tag = "1")]
     pub producer: u64,
@@ -183,7 +183,7 @@ pub struct CursorUpdate {
     pub failed: Vec<Failed>,
     /// Replaces the scheduler's plan.
     #[prost(message, optional, tag = "6")]
-    pub plan: Option<Plan>,
+    pub plan: Option<PublishIntent>,
     /// Creates the cursor as a copy of this subscription's, if that exists. An existing cursor is
     /// not changed. 0 for none.
     #[prost(uint64, tag = "7")]
@@ -202,7 +202,7 @@ impl CursorUpdate {
             acked: _,
             delete: _,
             failed,
-            plan: None | Some(Plan { producer: _, sequence: _, offsets: _, renews: _ }),
+            plan: None | Some(PublishIntent { producer: _, sequence: _, offsets: _, renews: _ }),
             snapshot_of: _,
             return_to: _,
         } = self;

@@ -46,7 +46,7 @@ fn drain(meta: &MetadataState, id: u64, cancel: bool) -> Result<Command, Error> 
 impl Broker {
     async fn change(&self, change: CommandKind) -> Result<u64, Error> {
         self.engine.propose(change).await?;
-        Ok(self.engine.view.meta().version)
+        Ok(self.engine.view.metadata().version)
     }
 
     async fn decide_change(
@@ -54,7 +54,7 @@ impl Broker {
         decide: impl Fn(&MetadataState) -> Result<Command, Error>,
     ) -> Result<u64, Error> {
         self.engine.propose_with_retry(decide).await?;
-        Ok(self.engine.view.meta().version)
+        Ok(self.engine.view.metadata().version)
     }
 
     /// Creates or changes a topic; chooses the brokers of new partitions.
@@ -123,7 +123,8 @@ impl Broker {
         )?;
         let (subscription, name) = (change.subscription.clone(), change.name.clone());
         let version = self.change(CommandKind::TakeSnapshot(change)).await?;
-        let taken = self.engine.view.meta().snapshot(&subscription, &name).map(|s| s.name.clone());
+        let taken =
+            self.engine.view.metadata().snapshot(&subscription, &name).map(|s| s.name.clone());
         if let Some(snapshot) = taken {
             self.engine.await_positions(&snapshot).await?;
         }
@@ -163,7 +164,7 @@ impl Broker {
             let text = format!("subscription {subscription} was deleted in the meantime");
             self.engine.not_found(ErrorKind::NotFound, text)
         };
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         let id = meta.subscriptions.get(&subscription).ok_or_else(gone)?.id;
         let positions = meta.subscriptions.values().filter(|s| s.redrive_of == id);
         Ok(positions.map(|s| s.name.clone()).collect())
@@ -210,13 +211,13 @@ impl Broker {
         change: impl FnOnce() -> Result<(), Error>,
     ) -> Result<u64, Error> {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
-        change().map(|()| self.engine.view.meta().version)
+        change().map(|()| self.engine.view.metadata().version)
     }
 
     /// Raises the cluster's feature level to the highest one that all brokers support; returns it.
     pub async fn finalize_upgrade(&self, session: &Session) -> Result<u32, Error> {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
-        let to = self.engine.view.meta().common_level().number();
+        let to = self.engine.view.metadata().common_level().number();
         self.engine.propose(CommandKind::RaiseFeatureLevel(RaiseFeatureLevel { to })).await?;
         Ok(to)
     }

@@ -109,7 +109,7 @@ fn open(view: &BrokerView, meta: &MetadataState, seen: &Seen) -> (HashSet<RaftGr
 
 /// Asks the leaders once; returns the number of replicas that have not caught up.
 async fn count_lacking(engine: &Engine, seen: &mut Seen) -> usize {
-    let (view, meta) = (&engine.view, engine.view.meta());
+    let (view, meta) = (&engine.view, engine.view.metadata());
     let (open_now, _) = open(view, &meta, seen);
     let leads = |g: &RaftGroupId| view.leads(*g);
     seen.whole.extend(open_now.iter().copied().filter(leads));
@@ -126,7 +126,7 @@ async fn count_lacking(engine: &Engine, seen: &mut Seen) -> usize {
             .iter()
             .filter_map(|g| Some((*g, node.group(*g)?.applied())))
             .collect::<Vec<_>>();
-        (applied, node.meta().clone())
+        (applied, node.metadata().clone())
     };
     let Ok((applied, meta)) = engine.driver.inspect(now).await else { return usize::MAX };
     for (group, applied) in applied {

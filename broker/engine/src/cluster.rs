@@ -25,7 +25,7 @@ impl Broker {
     /// Returns the cluster as this broker knows it now.
     pub fn cluster<'a>(&'a self, session: &'a Session) -> Result<ClusterView<'a>, Error> {
         self.engine.authorize(session, Action::Describe, Resource::Cluster)?;
-        Ok(ClusterView { engine: &self.engine, session, meta: self.engine.view.meta() })
+        Ok(ClusterView { engine: &self.engine, session, meta: self.engine.view.metadata() })
     }
 
     /// Returns all metrics in Prometheus' text format. They name topics and subscriptions.

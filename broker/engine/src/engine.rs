@@ -121,7 +121,7 @@ pub(crate) async fn check_range(
     if (start..=end).contains(&offset) {
         return Ok(());
     }
-    let number = engine.view.meta().assignment(partition.group).map_or(0, |a| a.partition);
+    let number = engine.view.metadata().assignment(partition.group).map_or(0, |a| a.partition);
     let text = format!(
         "offset {offset} is outside of the log of partition {number}: use {start} to {end}"
     );
@@ -193,7 +193,7 @@ impl Engine {
 
     /// As [`Self::resolve_partition`], for the broker itself.
     pub(crate) fn find_partition(&self, topic: &str, partition: u32) -> Result<Found, Error> {
-        let meta = self.view.meta();
+        let meta = self.view.metadata();
         let Some(found) = meta.topics.get(topic) else {
             let text = format!("topic {topic} does not exist");
             return Err(self.not_found(ErrorKind::UnknownTopic, text));
@@ -241,11 +241,11 @@ impl Engine {
         let is_allocated = |meta: &MetadataState| id < meta.next_producer_id;
         let (kind, why) = if id >= OWN_PRODUCERS {
             (ErrorKind::ReservedProducer, "is reserved for brokers")
-        } else if is_allocated(&self.view.meta()) {
+        } else if is_allocated(&self.view.metadata()) {
             return Ok(());
         } else {
             // another broker may have allocated it a moment ago
-            let mut seen = self.view.meta.subscribe();
+            let mut seen = self.view.metadata.subscribe();
             let allocated = seen.wait_for(|meta| is_allocated(meta));
             if matches!(tokio::time::timeout(APPLIED_WITHIN, allocated).await, Ok(Ok(_))) {
                 return Ok(());
@@ -262,7 +262,7 @@ impl Engine {
         if controller == Some(self.view.broker) {
             return Ok(self.driver.propose(command.into()).await?.number);
         }
-        let meta = self.view.meta();
+        let meta = self.view.metadata();
         let controller = controller.and_then(|id| meta.broker(id)).ok_or_else(|| {
             Error::new(ErrorKind::NoController, "the metadata group has no leader; retry")
         })?;
@@ -276,7 +276,7 @@ impl Engine {
             _ => error,
         })?;
         // waits until the result is applied here, so that the caller's next request sees it
-        let mut seen = self.view.meta.subscribe();
+        let mut seen = self.view.metadata.subscribe();
         let is_applied = seen.wait_for(|meta| meta.version >= applied.version);
         let _ = tokio::time::timeout(APPLIED_WITHIN, is_applied).await;
         Ok(applied.number)
@@ -290,7 +290,7 @@ impl Engine {
     {
         let mut tries = 0;
         loop {
-            let command = decide(&self.view.meta())?;
+            let command = decide(&self.view.metadata())?;
             match self.propose(command).await {
                 Err(error) if error.kind == ErrorKind::Stale && tries < STALE_MAX => {
                     tries += 1;

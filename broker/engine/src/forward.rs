@@ -78,7 +78,7 @@ pub async fn publish(
     origin: Origin,
     limit: Limit,
 ) -> Result<Option<Published>, Error> {
-    let partitions = engine.view.meta().topics.get(topic).map_or(0, |t| t.groups.len() as u32);
+    let partitions = engine.view.metadata().topics.get(topic).map_or(0, |t| t.groups.len() as u32);
     if partitions == 0 {
         return Err(Error::new(ErrorKind::UnknownTopic, format!("topic {topic} does not exist")));
     }
@@ -148,7 +148,7 @@ async fn try_send(
     if engine.view.leads(group) {
         return append(engine, topic, partition, batch, limit).await;
     }
-    let meta = engine.view.meta();
+    let meta = engine.view.metadata();
     let leader = engine.view.leader(group).and_then(|leader| meta.broker(leader));
     let leader = leader.ok_or_else(|| engine.view.not_leader(group))?;
     let forwarded = Forwarded { topic: topic.to_owned(), partition, batch, limit };

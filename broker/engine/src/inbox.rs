@@ -69,7 +69,7 @@ impl Inboxes {
         if place.broker == self.engine.view.broker {
             return self.put(&place, reply);
         }
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         // a broker that lost its disk has another id at the same address
         let there = meta.broker(place.broker).filter(|b| b.phase() != Phase::Lost);
         let passed = self.engine.remote.pass_reply(there.ok_or_else(closed)?, address, reply).await;

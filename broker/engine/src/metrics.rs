@@ -360,8 +360,8 @@ impl Metrics {
     pub fn render(&self, status: &BrokerStatus) -> String {
         self.set_clocks(status);
         self.partitions.set(status);
-        self.set_missing_topics(&status.meta);
-        self.series.keep_existing(&status.meta);
+        self.set_missing_topics(&status.metadata);
+        self.series.keep_existing(&status.metadata);
         TextEncoder::new().encode_to_string(&self.series.registry.gather()).unwrap_or_default()
     }
 }

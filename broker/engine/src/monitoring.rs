@@ -9,11 +9,11 @@ use weir_core::node::status::{CursorStatus, GroupStatus};
 impl Engine {
     /// Returns the status of the groups that this broker leads, by id, starting at `first`.
     pub(crate) async fn describe(&self, first: RaftGroupId) -> Vec<PartitionStatus> {
-        let meta = self.view.meta();
+        let metadata = self.view.metadata();
         let groups = self.driver.inspect(move |node| node.observe(first)).await;
         let named = |group: GroupStatus| {
-            let assignment = meta.assignment(group.group)?;
-            let topic = meta.topic_of(group.group).map_or_else(String::new, |t| t.name.clone());
+            let assignment = metadata.assignment(group.group)?;
+            let topic = metadata.topic_of(group.group).map_or_else(String::new, |t| t.name.clone());
             Some(PartitionStatus { topic, partition: assignment.partition, group })
         };
         groups.unwrap_or_default().into_iter().filter_map(named).collect()
@@ -25,8 +25,8 @@ impl Engine {
         group: &GroupStatus,
         cursor: &CursorStatus,
     ) -> Option<Backlog> {
-        let meta = self.view.meta();
-        let subscription = meta.subscription_by_id(SubscriptionId(cursor.subscription))?;
+        let metadata = self.view.metadata();
+        let subscription = metadata.subscription_by_id(SubscriptionId(cursor.subscription))?;
         let messages = group.high_watermark.saturating_sub(cursor.position + cursor.acked_above);
         let kept = group.high_watermark.saturating_sub(group.start_offset).max(1);
         let bytes = u128::from(group.log_bytes) * u128::from(messages) / u128::from(kept);
@@ -60,8 +60,8 @@ impl Engine {
             |node: &Node| (node.clock_offsets(), node.is_slow(), node.is_skewed(), node.asleep());
         let (clock_offsets, has_slow_disk, has_wrong_clock, asleep) =
             self.driver.inspect(read).await.unwrap_or_default();
-        let (view, meta) = (&self.view, self.view.meta());
-        let here = meta.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
+        let (view, metadata) = (&self.view, self.view.metadata());
+        let here = metadata.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
         // a leader that commits nothing, not even its first entry, does not count
         let is_led = |g| view.leader(g).is_some_and(|b| b != view.broker || view.serves(g));
         let leaderless = here.filter(|(g, _)| !is_led(RaftGroupId(**g))).count();
@@ -74,7 +74,7 @@ impl Engine {
             has_wrong_clock,
             rolled_back: view.rolled_back().len(),
             asleep,
-            meta,
+            metadata,
         }
     }
 }

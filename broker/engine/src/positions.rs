@@ -30,7 +30,7 @@ impl Engine {
         let begun = Instant::now();
         let mut done = BTreeSet::new();
         loop {
-            let meta = self.view.meta();
+            let meta = self.view.metadata();
             let Some((id, mut open)) = partitions(&meta, subscription) else { return Ok(()) };
             open.retain(|group| !done.contains(group));
             let Some(first) = open.first() else { return Ok(()) };
@@ -90,10 +90,10 @@ mod tests {
         let snapshot = TakeSnapshot { subscription: name.clone(), name: "x".to_owned() };
         let positioned = async |id| engine.driver.inspect(move |n| n.positioned(id)).await.unwrap();
         broker.apply_subscription(session, change).await.unwrap();
-        let id = engine.view.meta().subscriptions[&name].id;
+        let id = engine.view.metadata().subscriptions[&name].id;
         assert_eq!(positioned(SubscriptionId(id)).await, groups);
         broker.take_snapshot(session, snapshot).await.unwrap();
-        let id = engine.view.meta().snapshot(&name, "x").unwrap().id;
+        let id = engine.view.metadata().snapshot(&name, "x").unwrap().id;
         assert_eq!(positioned(SubscriptionId(id)).await, groups);
 
         for group in groups {

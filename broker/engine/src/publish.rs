@@ -80,7 +80,7 @@ impl Broker {
         key: Option<&[u8]>,
     ) -> Result<u32, Error> {
         self.engine.resolve_partition(session, Action::Publish, topic, 0)?;
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         let groups = meta.topics.get(topic).map_or(&[][..], |topic| &topic.groups);
         if let Some(key) = key {
             return Ok(records::partition_of(key, groups.len() as u32));

@@ -41,7 +41,7 @@ pub fn why_not_ready(view: &BrokerView) -> Option<String> {
 /// Returns true if every group with a replica here has a leader. Damaged groups without another
 /// replica do not count.
 fn is_led(view: &BrokerView) -> bool {
-    let meta = view.meta();
+    let meta = view.metadata();
     let mine = meta.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
     meta.broker(view.broker).is_some()
         && view.controller().is_some()

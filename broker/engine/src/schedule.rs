@@ -29,7 +29,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use weir_core::entry::Control;
 use weir_core::hash::mix;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
-use weir_core::machine::partition::cursor::{Cursor, CursorUpdate, OffsetRange, Plan};
+use weir_core::machine::partition::cursor::{Cursor, CursorUpdate, OffsetRange, PublishIntent};
 use weir_core::node::Node;
 use weir_core::schedule::Schedule;
 use weir_records as records;
@@ -92,7 +92,7 @@ impl Schedules {
     pub async fn supervise(self) {
         let engine = &self.engine;
         loop {
-            let meta = engine.view.meta();
+            let meta = engine.view.metadata();
             let schedules = meta.topics.values().filter(|t| !t.spec.schedule_for.is_empty());
             for (topic, partition, group) in schedules.flat_map(|t| {
                 t.groups.iter().enumerate().map(move |(at, g)| (t, at as u32, RaftGroupId(*g)))
@@ -324,7 +324,11 @@ impl Scheduler {
     }
 
     /// Writes acknowledgements and the next plan; returns once they are committed.
-    async fn write(&mut self, acked: Vec<OffsetRange>, plan: Option<Plan>) -> Result<(), Error> {
+    async fn write(
+        &mut self,
+        acked: Vec<OffsetRange>,
+        plan: Option<PublishIntent>,
+    ) -> Result<(), Error> {
         if acked.is_empty() && plan.is_none() {
             return Ok(());
         }
@@ -489,7 +493,7 @@ mod tests {
         let other = Broker { name: "b".to_owned(), ..Default::default() };
         engine.propose(CommandKind::Expect(other.clone())).await.unwrap();
         engine.propose(CommandKind::Register(other)).await.unwrap();
-        let other = engine.view.meta().brokers.values().find(|b| b.name == "b").unwrap().id;
+        let other = engine.view.metadata().brokers.values().find(|b| b.name == "b").unwrap().id;
         engine.view.set_leader(group, Some((u64::MAX, BrokerId(other))), None);
         tokio::spawn(schedules.clone().supervise());
         let published = || leader.0.lock().unwrap().len();

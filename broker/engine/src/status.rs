@@ -34,7 +34,7 @@ pub struct BrokerStatus {
     /// Id of the broker.
     pub broker: BrokerId,
     /// The metadata as applied there.
-    pub meta: Arc<Metadata>,
+    pub metadata: Arc<Metadata>,
     /// Partitions that it leads, with the backlogs of their subscriptions.
     pub partitions: Vec<(PartitionStatus, Vec<Backlog>)>,
     /// Number of partitions with a replica there and without a leader that commits.

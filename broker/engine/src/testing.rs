@@ -95,7 +95,7 @@ fn open(
         let broker = Broker { id: 1, name: "a".to_owned(), ..Default::default() };
         let mut state = MetadataState::form("cluster", &[broker]);
         state.feature_level = state.common_level().stored();
-        node.create_meta(ReplicaId(1), Some(&state));
+        node.create_metadata_replica(ReplicaId(1), Some(&state));
     }
     let view =
         BrokerView::new(BrokerId(1), store.clone(), Arc::new(|_, _| {}), clock, HashSet::new());
@@ -120,10 +120,10 @@ impl Engine {
     pub(crate) async fn create_topic_named(&self, name: &str, partitions: u32) -> Vec<RaftGroupId> {
         let (name, replicas) = (name.to_owned(), 1);
         let spec = TopicSpec { partitions, replicas, ..Default::default() };
-        let placements = placements(&self.view.meta(), &name, &spec).unwrap();
+        let placements = placements(&self.view.metadata(), &name, &spec).unwrap();
         let change = ApplyTopic { name: name.clone(), spec, placements, ..Default::default() };
         self.propose(CommandKind::ApplyTopic(change)).await.unwrap();
-        let meta = self.view.meta();
+        let meta = self.view.metadata();
         let groups = meta.topics[&name].groups.iter().map(|group| RaftGroupId(*group));
         while !groups.clone().all(|group| self.view.serves(group)) {
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -100,7 +100,7 @@ pub struct BrokerView {
     /// number of entries in `paces`
     slowed: AtomicUsize,
     /// The metadata as applied here.
-    pub meta: watch::Sender<Arc<Metadata>>,
+    pub metadata: watch::Sender<Arc<Metadata>>,
     /// Replicas here that could not be opened and that no other broker replaces; the broker serves
     /// without them.
     pub not_opened: HashSet<RaftGroupId>,
@@ -123,7 +123,7 @@ impl BrokerView {
         clock: Clock,
         not_opened: HashSet<RaftGroupId>,
     ) -> Self {
-        let (meta, _) = watch::channel(Arc::default());
+        let (metadata, _) = watch::channel(Arc::default());
         Self {
             broker,
             stalled_ms: AtomicU64::new(0),
@@ -132,7 +132,7 @@ impl BrokerView {
             standing: RwLock::default(),
             paces: RwLock::default(),
             slowed: AtomicUsize::new(0),
-            meta,
+            metadata,
             not_opened,
             leaders: RwLock::default(),
             partitions: RwLock::default(),
@@ -202,8 +202,8 @@ impl BrokerView {
     }
 
     /// Current metadata.
-    pub fn meta(&self) -> Arc<Metadata> {
-        self.meta.borrow().clone()
+    pub fn metadata(&self) -> Arc<Metadata> {
+        self.metadata.borrow().clone()
     }
 
     /// Reader of a partition; `None` if it has no replica here.
@@ -234,9 +234,9 @@ impl BrokerView {
 
     /// Error that names the leader of a Raft group to a client.
     pub fn not_leader(&self, group: RaftGroupId) -> Error {
-        let meta = self.meta();
+        let metadata = self.metadata();
         let leader = self.leader(group).filter(|b| *b != self.broker);
-        Error::not_leader(leader.and_then(|b| meta.broker(b)).map(|b| b.client_address.clone()))
+        Error::not_leader(leader.and_then(|b| metadata.broker(b)).map(|b| b.client_address.clone()))
     }
 
     /// Returns true if this broker leads a Raft group and accepts publishes. What it reports about

@@ -285,14 +285,14 @@ pub fn spec(data: &[u8]) {
     let Some((length, rest)) = data.split_first() else { return };
     let (topic, subscription) = rest.split_at(rest.len().min(usize::from(*length)));
     run(v1::TopicSpec::decode(topic).ok(), v1::SubscriptionSpec::decode(subscription).ok());
-    if let Ok(said) = v1::PullRequest::decode(rest)
-        && bounds::settlement(&said.acks, &said.nacks, &said.extensions).is_ok()
+    if let Ok(declared) = v1::PullRequest::decode(rest)
+        && bounds::settlement(&declared.acks, &declared.nacks, &declared.extensions).is_ok()
     {
-        let waits = said
+        let waits = declared
             .nacks
             .iter()
             .filter_map(|n| n.delay_ms)
-            .chain(said.extensions.iter().map(|e| e.deadline_ms));
+            .chain(declared.extensions.iter().map(|e| e.deadline_ms));
         assert!(waits.max().is_none_or(|longest| longest <= limits::WAIT_MS_MAX));
     }
 }

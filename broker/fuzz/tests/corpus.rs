@@ -12,7 +12,7 @@ use weir_core::machine::StateMachine as _;
 use weir_core::machine::metadata::command;
 use weir_core::machine::metadata::state::{Broker, MetadataState};
 use weir_core::machine::partition::PartitionState;
-use weir_core::machine::partition::cursor::{CursorUpdate, Failed, OffsetRange, Plan};
+use weir_core::machine::partition::cursor::{CursorUpdate, Failed, OffsetRange, PublishIntent};
 use weir_core::storage::{Checkpoint, HardState};
 use weir_proto::v1;
 use weir_records::{Compression, Record, Stamp, encode};
@@ -91,7 +91,12 @@ fn entries() -> Vec<Entry> {
         seek: Some(3),
         acked: vec![OffsetRange { start: 4, end: 6 }, OffsetRange { start: 7, end: 8 }],
         failed: vec![Failed { offset: 6, deliveries: 2 }],
-        plan: Some(Plan { producer: 1 << 62, sequence: 3, offsets: vec![8, 9], renews: true }),
+        plan: Some(PublishIntent {
+            producer: 1 << 62,
+            sequence: 3,
+            offsets: vec![8, 9],
+            renews: true,
+        }),
         ..Default::default()
     };
     let kind = command::CommandKind::Expect(Broker { name: "weir-3".into(), ..Default::default() });

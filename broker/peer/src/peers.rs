@@ -17,7 +17,7 @@ use weir_core::effects::{
 };
 use weir_core::eraftpb::{Entry, EntryType, Message, MessageType};
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId};
-use weir_core::node::incarnation::{Answer, Incarnation, Query};
+use weir_core::node::incarnation::{Incarnation, IncarnationAnswer, IncarnationQuery};
 use weir_engine::driver::PeerSender;
 use weir_engine::error::ErrorKind;
 use weir_engine::view::BrokerView;
@@ -213,7 +213,7 @@ impl PeerSender for Peers {
             let pulse = effects.pulse.take().map(pulse_to_wire);
             let frame =
                 v1::PeerFrame { leaders, damaged, disk: disk.into(), pulse, ..Default::default() };
-            let meta = self.view.meta();
+            let meta = self.view.metadata();
             for id in meta.brokers.keys() {
                 self.queue(BrokerId(*id), frame.clone());
             }
@@ -235,7 +235,7 @@ impl Link {
         let mut wait = WAIT_MIN;
         let mut failed: usize = 0;
         loop {
-            let meta = self.view.meta();
+            let meta = self.view.metadata();
             let member = meta.broker(self.to);
             // alternates with the address in the metadata; the broker proves that it is the right
             // one
@@ -348,8 +348,8 @@ mod tests {
     fn incarnation_messages_survive_encoding() {
         let pulse =
             Pulse { incarnation: Incarnation(1 << 32 | 7), log_ms: 5, sync_ms: 3, slow: true };
-        let query = Query { incarnation: Incarnation(9), nonce: 4 };
-        let answer = Answer {
+        let query = IncarnationQuery { incarnation: Incarnation(9), nonce: 4 };
+        let answer = IncarnationAnswer {
             nonce: 4,
             newest: Incarnation(8),
             takes_part: true,

@@ -35,7 +35,7 @@ const REASON_CHARS_MAX: usize = 500;
 
 /// A running broker, as its peers use it.
 #[derive(Clone)]
-pub struct Context {
+pub struct PeerContext {
     /// The broker.
     pub engine: Engine,
     /// Filters of subscriptions.
@@ -48,7 +48,7 @@ pub struct Context {
     pub inboxes: Arc<Inboxes>,
 }
 
-impl Deref for Context {
+impl Deref for PeerContext {
     type Target = Engine;
 
     fn deref(&self) -> &Engine {
@@ -62,11 +62,11 @@ pub struct PeerService {
     /// Identity of this broker.
     pub formation: Arc<Formation>,
     /// Set once the core is running.
-    pub context: Arc<OnceLock<Context>>,
+    pub context: Arc<OnceLock<PeerContext>>,
 }
 
 impl PeerService {
-    fn running(&self) -> Result<&Context, Error> {
+    fn running(&self) -> Result<&PeerContext, Error> {
         let starting = || Error::new(ErrorKind::Starting, "the broker is starting");
         self.context.get().ok_or_else(starting)
     }
@@ -96,7 +96,7 @@ impl PeerService {
     }
 
     /// Returns the running broker if the sender of a call is a member.
-    async fn called_by(&self, hello: Option<v1::PeerHello>) -> Result<&Context, Error> {
+    async fn called_by(&self, hello: Option<v1::PeerHello>) -> Result<&PeerContext, Error> {
         let context = self.running()?;
         let from = self.named(hello)?;
         check_member(context, from).await?;
@@ -105,8 +105,8 @@ impl PeerService {
 }
 
 /// Refuses a sender that is not, or no longer, a member of the cluster.
-async fn check_member(context: &Context, from: BrokerId) -> Result<(), Error> {
-    let meta = context.view.meta();
+async fn check_member(context: &PeerContext, from: BrokerId) -> Result<(), Error> {
+    let meta = context.view.metadata();
     // ids only grow: a missing one up to the newest was removed; a higher one may have joined since
     let refused = match meta.broker(from) {
         Some(broker) => (broker.phase() == Phase::Lost).then_some(ErrorKind::Removed),
@@ -122,7 +122,7 @@ async fn check_member(context: &Context, from: BrokerId) -> Result<(), Error> {
 
 /// Passes the messages of a peer to the core until the stream ends or the peer is removed.
 async fn receive_frames(
-    context: &Context,
+    context: &PeerContext,
     from: BrokerId,
     incarnation: Incarnation,
     frames: &mut Streaming<v1::PeerFrame>,
@@ -197,7 +197,7 @@ impl Peer for PeerService {
             caller_is_replaceable,
             version: self.formation.me.version.clone(),
             feature_level_max: self.formation.me.supported_level().number(),
-            members: self.context.get().map(|c| members(&c.view.meta())).unwrap_or_default(),
+            members: self.context.get().map(|c| members(&c.view.metadata())).unwrap_or_default(),
         }))
     }
 
@@ -241,7 +241,7 @@ impl Peer for PeerService {
         }
         request.rack = declare::rack(request.rack).or_status()?;
         let (controller, here) = (context.view.controller(), context.view.broker);
-        let meta = context.view.meta();
+        let meta = context.view.metadata();
         if let Some(controller) = next_for_join(controller, here, is_passed_on).or_status()? {
             let address = meta.broker(controller).map(|b| b.peer_address.clone());
             let address = address

@@ -50,7 +50,7 @@ impl Drop for OnEnd {
 }
 
 /// An encoded answer.
-pub struct Answer {
+pub struct EncodedAnswer {
     bytes: Bytes,
     end: OnEnd,
     pieces: Option<Arc<AtomicU64>>,
@@ -68,7 +68,7 @@ impl<B: AsRef<[u8]>, H> AsRef<[u8]> for Owned<B, H> {
     }
 }
 
-impl Answer {
+impl EncodedAnswer {
     /// Encodes a message. What `held` has beyond its size is returned to the budget at once, the
     /// rest when its bytes are written.
     pub fn new(message: &impl Message, mut held: Held) -> Self {
@@ -122,7 +122,7 @@ struct Replacement(Arc<Mutex<Option<Body>>>);
 /// Builds a response whose body is a stream of answers. tonic's own body is discarded.
 pub fn stream<T>(
     placeholder: T,
-    answers: impl Stream<Item = Result<Answer, Status>> + Send + 'static,
+    answers: impl Stream<Item = Result<EncodedAnswer, Status>> + Send + 'static,
 ) -> Response<T> {
     let frames = answers.flat_map(|answer| match answer {
         Ok(answer) => answer.into_frames().map(Ok).left_stream(),
@@ -149,7 +149,7 @@ pub fn stream<T>(
 }
 
 /// Builds a response with one answer.
-pub fn once<T>(placeholder: T, answer: Answer) -> Response<T> {
+pub fn once<T>(placeholder: T, answer: EncodedAnswer) -> Response<T> {
     stream(placeholder, futures::stream::iter([Ok(answer)]))
 }
 
@@ -213,11 +213,11 @@ mod tests {
     use weir_engine::budget::{ANSWER_BYTES_MAX, PART_BYTES_MAX};
     use weir_proto::v1;
 
-    fn answer(bytes: usize, budget: &Budget, handed: &Arc<AtomicUsize>) -> Answer {
+    fn answer(bytes: usize, budget: &Budget, handed: &Arc<AtomicUsize>) -> EncodedAnswer {
         let message = v1::Message { value: Some(vec![7; bytes].into()), ..Default::default() };
         let held = budget.answers(Default::default()).try_take(wire_bytes(&message)).unwrap();
         let handed = handed.clone();
-        Answer::new(&message, held).on_end(move |all| {
+        EncodedAnswer::new(&message, held).on_end(move |all| {
             handed.fetch_add(if all { 1 } else { 100 }, Ordering::SeqCst);
         })
     }
@@ -266,8 +266,9 @@ mod tests {
     fn an_answer_that_is_not_read_holds_only_its_size() {
         let budget = Budget::default();
         let reserve = || budget.metadata(Default::default()).try_take(ANSWER_BYTES_MAX);
-        let answer = |_| Answer::new(&v1::Message::default(), reserve().expect("memory is free"));
-        let unread: Vec<Answer> = (0..1_000).map(answer).collect();
+        let answer =
+            |_| EncodedAnswer::new(&v1::Message::default(), reserve().expect("memory is free"));
+        let unread: Vec<EncodedAnswer> = (0..1_000).map(answer).collect();
         drop(unread);
     }
 

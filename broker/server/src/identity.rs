@@ -18,14 +18,14 @@ pub(crate) fn open(
     expected: String,
     store: Arc<RocksStore>,
 ) -> Result<Formation, StoreError> {
-    let found = store.meta(IDENTITY)?;
+    let found = store.own(IDENTITY)?;
     let identity = found.map(|bytes| Identity::decode(&*bytes)).transpose();
     let identity = identity.map_err(|e| {
         let what = format!("the broker's identity is damaged: {e}");
         store.note_damage(&what);
         StoreError::Corrupt(what)
     })?;
-    let save = move |identity: &Identity| store.put_meta(IDENTITY, &identity.encode_to_vec());
+    let save = move |identity: &Identity| store.put_own(IDENTITY, &identity.encode_to_vec());
     Ok(Formation::new(me, peers, expected, identity.unwrap_or_default(), Box::new(save)))
 }
 

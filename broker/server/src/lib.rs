@@ -36,7 +36,7 @@ use weir_engine::metrics::Metrics;
 use weir_engine::readiness::why_not_ready;
 use weir_engine::view::BrokerView;
 use weir_engine::{Engine, catch_up, vital};
-use weir_grpc::Context;
+use weir_grpc::GrpcContext;
 use weir_peer::formation::Identity;
 use weir_peer::introductions::Introductions;
 use weir_peer::peers::Peers;
@@ -60,7 +60,7 @@ pub struct Running {
     /// State that the core publishes.
     pub view: Arc<BrokerView>,
     driver: Driver,
-    context: Context,
+    context: GrpcContext,
     store: Weak<RocksStore>,
     _registration: Option<weir_proto::inproc::Registration>,
 }
@@ -120,8 +120,8 @@ pub async fn start_with(
     let (view, driver) = start_core(&config, &identity, store, &introductions, metrics.clone())?;
     let engine = Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), authorizer);
     let api = weir_engine::Broker::new(engine.clone());
-    let context = Context::new(api.clone(), logging::set_filter);
-    let _ = for_peers.set(service::Context {
+    let context = GrpcContext::new(api.clone(), logging::set_filter);
+    let _ = for_peers.set(service::PeerContext {
         filters: api.subscriptions.filters.clone(),
         inboxes: api.inboxes.clone(),
         engine: engine.clone(),
@@ -217,7 +217,7 @@ fn start_core(
     let report_damage = Arc::new(move |group, error| to_driver.report_damage(group, error));
     let view = Arc::new(BrokerView::new(broker, store.clone(), report_damage, clock, not_opened));
     view.set_standing(Some(core.standing()), None);
-    if core.meta().brokers.len() == 1 {
+    if core.metadata().brokers.len() == 1 {
         tracing::info!(
             "a cluster of one broker cannot detect that its volume was rolled back to an older copy"
         );
@@ -286,7 +286,7 @@ fn open_core(
         && !identity.state.is_empty()
     {
         let state = MetadataState::decode(identity.state.clone())?;
-        core.create_meta(ReplicaId(id), Some(&state));
+        core.create_metadata_replica(ReplicaId(id), Some(&state));
     }
     clock.warn_of_later_records(&core);
     Ok(core)
@@ -295,7 +295,7 @@ fn open_core(
 /// Updates this broker's addresses, rack and version in the metadata whenever they differ.
 async fn keep_addresses(engine: Engine, me: Broker) {
     loop {
-        let meta = engine.view.meta();
+        let meta = engine.view.metadata();
         let update = meta.broker(BrokerId(me.id)).and_then(|known| update_of(known, &me));
         let wait_ms = if update.is_some() { 200 } else { 1_000 };
         if let Some(update) = update

@@ -14,7 +14,7 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use weir_engine::metrics::Metrics;
 use weir_engine::{Broker, vital};
-use weir_grpc::Context;
+use weir_grpc::GrpcContext;
 use weir_net::{Brief, Deadlines};
 use weir_peer::service::PeerService;
 use weir_proto::inproc::{self, Registration};
@@ -93,7 +93,7 @@ pub(crate) fn register(config: &Config, services: &Routes) -> anyhow::Result<Opt
 
 /// Serves clients and administrators.
 pub(crate) fn serve_clients(
-    context: &Context,
+    context: &GrpcContext,
     services: Routes,
     (clients, socket): (TcpListener, Option<UnixListener>),
     admins: TcpListener,

@@ -25,19 +25,19 @@ static MEMORY: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 )]
 struct Program {
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<Tool>,
     #[command(flatten)]
     config: Option<Config>,
 }
 
 #[derive(Subcommand)]
-enum Command {
+enum Tool {
     Verify(Verify),
 }
 
 fn main() -> ExitCode {
     let program = Program::parse();
-    if let Some(Command::Verify(what)) = program.command {
+    if let Some(Tool::Verify(what)) = program.command {
         return match verify::run(&what) {
             Ok(true) => ExitCode::SUCCESS,
             Ok(false) => ExitCode::FAILURE,

@@ -87,7 +87,7 @@ pub enum Remedy {
 
 /// A partition's replica.
 #[derive(Clone, Debug, Serialize)]
-pub struct Partition {
+pub struct ReplicaReport {
     /// Raft group.
     pub group: u64,
     /// `namespace/topic/partition`, as far as the metadata can be read.
@@ -114,7 +114,7 @@ pub struct Partition {
     pub remedy: Remedy,
 }
 
-impl Partition {
+impl ReplicaReport {
     fn add(&mut self, what: impl ToString, helps: Remedy) {
         list(&mut self.errors, what);
         self.remedy = self.remedy.max(helps);
@@ -141,7 +141,7 @@ pub struct Report {
     /// Bytes at the end of the write-ahead log that were never synced.
     pub torn_bytes: u64,
     /// The partitions that can be found.
-    pub partitions: Vec<Partition>,
+    pub partitions: Vec<ReplicaReport>,
     /// Remedy for the whole folder.
     pub remedy: Remedy,
 }
@@ -261,7 +261,7 @@ fn read(store: &RocksStore, report: &mut Report) {
 /// and with the broker that the replica of the metadata belongs to.
 fn read_own(store: &RocksStore, cluster_id: &str, broker: Option<BrokerId>, report: &mut Report) {
     let (mut identity, mut known) = (Identity::default(), BTreeSet::new());
-    for row in store.metas() {
+    for row in store.own_rows() {
         let (key, value) = match row {
             Ok(row) => row,
             Err(error) => return report.fail(&error),
@@ -322,7 +322,7 @@ fn partition(
     stored: &StoredGroup,
     meta: &MetadataState,
     names: &BTreeMap<u64, String>,
-) -> Partition {
+) -> ReplicaReport {
     let id = stored.group;
     let others = match meta.assignment(id) {
         Some(assignment) => {
@@ -337,7 +337,7 @@ fn partition(
     let oldest = stored.checkpoints.first();
     let first = oldest.map_or(1, |c| c.index + 1);
     let start_offset = oldest.map_or(0, |c| c.next_offset);
-    let mut found = Partition {
+    let mut found = ReplicaReport {
         group: id.0,
         name: if id == METADATA_GROUP {
             Some("metadata".to_owned())
@@ -360,7 +360,7 @@ fn partition(
 }
 
 /// Reads every entry of a log, and compares the index of offsets with it.
-fn read_log(store: &RocksStore, id: RaftGroupId, first: u64, last: u64, found: &mut Partition) {
+fn read_log(store: &RocksStore, id: RaftGroupId, first: u64, last: u64, found: &mut ReplicaReport) {
     let (mut next, mut failed) = (first, 0);
     let mut offsets = Offsets::of(store, id);
     while next <= last {
@@ -428,7 +428,9 @@ impl Report {
                     "damaged, and there is no other replica: put the damaged file back from a copy"
                 }
             };
-            let Partition { start_offset, end_offset, entries, unreadable, other_replicas, .. } = p;
+            let ReplicaReport {
+                start_offset, end_offset, entries, unreadable, other_replicas, ..
+            } = p;
             let wrong = p.wrong_offsets;
             let _ = writeln!(
                 out,

@@ -9,7 +9,7 @@ use weir_core::features::LEVEL_MAX;
 use weir_core::hash::mix;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use weir_core::machine::metadata::command::{CommandKind, SetPhase};
-use weir_core::machine::metadata::plan::renew;
+use weir_core::machine::metadata::plan::replace_replica;
 use weir_core::machine::metadata::state::{Broker, Phase};
 use weir_core::storage::{Store as _, StoreError, StoredGroup};
 use weir_store::mem::MemStore;
@@ -272,12 +272,13 @@ impl World {
 
     /// Replaces a broker's replica of the metadata group that was reported as damaged, but can be
     /// read again.
-    pub fn renew_metadata(&mut self, at: BrokerId) {
+    pub fn replace_metadata_replica(&mut self, at: BrokerId) {
         let Some(controller) = self.controller() else { return };
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").meta().clone();
+        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
         let assignment = meta.assignment(METADATA_GROUP).expect("there is one");
         let replica = assignment.replica_on(at).map(|r| ReplicaId(r.id));
-        let Some(change) = replica.and_then(|r| renew(METADATA_GROUP, assignment, r)) else {
+        let Some(change) = replica.and_then(|r| replace_replica(METADATA_GROUP, assignment, r))
+        else {
             return;
         };
         self.injured = true;
@@ -421,7 +422,7 @@ impl World {
             return;
         }
         let Some(controller) = self.controller() else { return };
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").meta().clone();
+        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
         if let Some(drained) = self.draining {
             let phase = meta.broker(drained).map(|b| b.phase());
             if phase.is_none() && self.hosts.contains_key(&drained) {

@@ -54,7 +54,7 @@ impl World {
     /// Returns true if the first partition of a topic has a leader that serves readers.
     pub fn is_led(&self, topic: &str) -> bool {
         let nodes = || self.hosts.values().filter_map(|h| h.node.as_ref());
-        let group = nodes().find_map(|n| n.meta().group_of(topic, 0));
+        let group = nodes().find_map(|n| n.metadata().group_of(topic, 0));
         group.is_some_and(|g| nodes().any(|n| n.group(g).is_some_and(Replica::serves)))
     }
 

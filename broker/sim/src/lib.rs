@@ -235,7 +235,10 @@ impl World {
             let host = Host::new(format!("b-{}", id.0), drift);
             world.hosts.insert(id, Host { supports: meta.feature_level(), ..host });
             world.start(id);
-            world.node(id).expect("just started").create_meta(ReplicaId(id.0), Some(&meta));
+            world
+                .node(id)
+                .expect("just started")
+                .create_metadata_replica(ReplicaId(id.0), Some(&meta));
             world.pump(id);
         }
         world
@@ -421,7 +424,7 @@ impl World {
     /// An administrator creates a topic that is replicated to all brokers.
     pub fn make_topic(&mut self, name: &str, partitions: u32) {
         let controller = self.controller().expect("somebody leads the metadata");
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").meta().clone();
+        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
         let replicas = meta.brokers.len() as u32;
         let placed = placement::place(placement::candidates(&meta), partitions, replicas)
             .expect("enough brokers");

@@ -18,7 +18,7 @@ impl World {
     /// the whole log and takes part.
     pub(crate) fn is_whole(&self) -> bool {
         let Some(controller) = self.controller() else { return false };
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").meta().clone();
+        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
         let groups = self.groups.iter().copied().chain([METADATA_GROUP]);
         groups.into_iter().all(|id| {
             let Some(assignment) = meta.assignment(id).filter(|a| a.is_settled()) else {
@@ -109,7 +109,7 @@ impl World {
         };
         let hosts: Vec<String> = self.hosts.iter().map(host).collect();
         let meta =
-            self.controller().and_then(|c| Some(self.hosts[&c].node.as_ref()?.meta().clone()));
+            self.controller().and_then(|c| Some(self.hosts[&c].node.as_ref()?.metadata().clone()));
         let groups: Vec<String> = meta
             .iter()
             .flat_map(|m| m.groups.iter().map(|(id, a)| format!("{id}: {a:?}")))

@@ -66,7 +66,7 @@ fn retain(meta: &MetadataState, spec: &TopicSpec) {
     let at = |tick: u64| Now { mono_ms: tick * 50, log_ms: BEGIN_MS + tick * 50 };
     let mut node =
         Node::open(BrokerId(1), store.clone(), limits, 1, at(0)).expect("an empty store opens");
-    node.create_meta(ReplicaId(1), Some(meta));
+    node.create_metadata_replica(ReplicaId(1), Some(meta));
     for tick in 1..TICKS {
         node.tick(at(tick));
         if let Some(group) = meta.group_of("default/t", 0) {

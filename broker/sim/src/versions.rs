@@ -35,7 +35,7 @@ impl World {
     }
 
     fn is_raised(&self) -> bool {
-        let level = |host: &crate::host::Host| Some(host.node.as_ref()?.meta().feature_level());
+        let level = |host: &crate::host::Host| Some(host.node.as_ref()?.metadata().feature_level());
         self.hosts.values().filter_map(level).any(|level| level > LEVEL_BASE)
     }
 
@@ -91,7 +91,7 @@ impl World {
             return;
         }
         let Some(controller) = self.controller() else { return };
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").meta().clone();
+        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
         let stale = |(id, host): (&BrokerId, &crate::host::Host)| {
             let known = meta.broker(*id).filter(|_| host.node.is_some())?;
             let feature_level_max = host.supports.stored();

@@ -32,8 +32,8 @@ fn settle(node: &mut Node, store: &MemStore) -> Vec<(Ticket, Reply)> {
 
 /// As [`settle`]; also returns the messages to other replicas.
 fn settle_with_messages(node: &mut Node, store: &MemStore) -> (Vec<(Ticket, Reply)>, Vec<Message>) {
-    let (replies, said, _) = settle_all(node, store);
-    (replies, said)
+    let (replies, sent, _) = settle_all(node, store);
+    (replies, sent)
 }
 
 /// As [`settle`]; also returns the messages to other replicas, and the alarms.
@@ -41,13 +41,13 @@ fn settle_all(
     node: &mut Node,
     store: &MemStore,
 ) -> (Vec<(Ticket, Reply)>, Vec<Message>, Vec<Alarm>) {
-    let (mut replies, mut said, mut alarms) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut replies, mut sent, mut alarms) = (Vec::new(), Vec::new(), Vec::new());
     loop {
         let effects = node.take_effects();
         replies.extend(effects.replies);
         alarms.extend(effects.alarms);
-        said.extend(effects.messages.into_iter().map(|(_, envelope)| envelope.message));
-        let Some(round) = effects.round else { return (replies, said, alarms) };
+        sent.extend(effects.messages.into_iter().map(|(_, envelope)| envelope.message));
+        let Some(round) = effects.round else { return (replies, sent, alarms) };
         store.write(&round.ops).unwrap();
         node.written(round.id);
         store.sync().unwrap();
@@ -71,9 +71,9 @@ fn start(broker: u64, meta: &MetadataState, limits: Limits) -> (Node, Arc<MemSto
     let store = Arc::new(MemStore::default());
     let now = Now { mono_ms: 1, log_ms: 1 };
     let mut node = Node::open(BrokerId(broker), store.clone(), limits, 1, now).unwrap();
-    node.create_meta(ReplicaId(broker), Some(meta));
+    node.create_metadata_replica(ReplicaId(broker), Some(meta));
     settle(&mut node, &store);
-    let group = node.meta().group_of("default/t", 0).unwrap();
+    let group = node.metadata().group_of("default/t", 0).unwrap();
     (node, store, group)
 }
 
@@ -242,7 +242,7 @@ fn a_replaced_replica_of_the_metadata_is_removed_even_if_it_is_readable() {
         world.run(2_000, Faults::None);
         for broker in world.brokers() {
             let before = world.metadata_replica(broker);
-            world.renew_metadata(broker);
+            world.replace_metadata_replica(broker);
             world.run(10_000, Faults::None);
             let after = world.metadata_replica(broker);
             assert!(after > before, "seed {seed}: {broker} has {after:?}, and had {before:?}");
@@ -293,14 +293,14 @@ fn a_subscription_misses_nothing_of_a_partition_that_is_added_later() {
     let placements = vec![Placement { brokers: vec![1] }];
     let topic = ApplyTopic { name: "default/t".into(), spec, placements, ..Default::default() };
     ask(&mut node, CommandKind::ApplyTopic(topic));
-    let second = node.meta().group_of("default/t", 1).unwrap();
+    let second = node.metadata().group_of("default/t", 1).unwrap();
     publish(&mut node, 8, second, 3, b"value");
     settle(&mut node, &store);
     for at in 1..40 {
         node.tick(Now { mono_ms: at * 50, log_ms: at * 50 });
         settle(&mut node, &store);
     }
-    let subscription = node.meta().subscriptions["default/s"].id;
+    let subscription = node.metadata().subscriptions["default/s"].id;
     let position = |group| {
         let state = node.group(group)?.machine().partition()?;
         state.cursors.get(subscription).map(|c| c.position())
@@ -844,7 +844,7 @@ fn nothing_replaces_the_only_replica_of_a_partition() {
         node.tick(Now { mono_ms: 2_000 + at * 50, log_ms: 2_000 });
         settle(&mut node, &store);
     }
-    let wanted = node.meta().assignment(group).unwrap().replica_on(BrokerId(1)).unwrap().id;
+    let wanted = node.metadata().assignment(group).unwrap().replica_on(BrokerId(1)).unwrap().id;
     assert_eq!(wanted, replica.0);
 }
 
@@ -853,12 +853,12 @@ fn a_replica_is_kept_until_the_partitions_leader_calls_its_successor() {
     let (mut node, store, group, ids) = third(false);
     settle(&mut node, &store);
     // The cluster has decided to replace it while it could not be read. Now it is open again.
-    let mut meta = (**node.meta()).clone();
+    let mut meta = (**node.metadata()).clone();
     let change = Reassign {
         group: group.0,
         expected_epoch: meta.assignment(group).unwrap().epoch,
         brokers: vec![1, 2, 3],
-        renew: ids[2],
+        replaced: ids[2],
         ..Default::default()
     };
     meta.apply(&CommandKind::Reassign(change).into()).unwrap();
@@ -876,7 +876,7 @@ fn a_replica_is_kept_until_the_partitions_leader_calls_its_successor() {
     node.peer(BrokerId(1), PeerMessage::Raft(Envelope { group: METADATA_GROUP, message }));
     settle(&mut node, &store);
     assert_eq!(
-        node.meta().assignment(group).unwrap().replica_on(BrokerId(3)).unwrap().id,
+        node.metadata().assignment(group).unwrap().replica_on(BrokerId(3)).unwrap().id,
         successor
     );
     assert_eq!(
@@ -975,9 +975,9 @@ impl First {
         index: u64,
     ) -> (Vec<(Ticket, Reply)>, Vec<Message>) {
         self.receive(from, kind, index);
-        let (replies, said, alarms) = settle_all(&mut self.node, &self.store);
+        let (replies, sent, alarms) = settle_all(&mut self.node, &self.store);
         self.alarms.extend(alarms);
-        (replies, said)
+        (replies, sent)
     }
 }
 
@@ -988,13 +988,13 @@ fn a_publish_is_one_message_to_each_follower_and_the_next_one_contains_its_commi
     let begun = first.replica().last_index();
     let mut publish_next = |ticket| {
         publish(&mut first.node, ticket, first.group, 1, b"value");
-        let said = settle_with_messages(&mut first.node, &first.store).1;
+        let sent = settle_with_messages(&mut first.node, &first.store).1;
         let index = first.replica().last_index();
         let (replies, after) = first.react_to(1, MessageType::MsgAppendResponse, index);
         assert!(matches!(replies[..], [(_, Reply::Published { .. })]), "{replies:?}");
         let (_, after_both) = first.react_to(2, MessageType::MsgAppendResponse, index);
         assert_eq!([after, after_both], [vec![], vec![]]);
-        said.into_iter().map(|m| (m.msg_type, m.entries.len(), m.commit)).collect::<Vec<_>>()
+        sent.into_iter().map(|m| (m.msg_type, m.entries.len(), m.commit)).collect::<Vec<_>>()
     };
     let append = |commit| (MessageType::MsgAppend, 1, commit);
     assert_eq!(publish_next(1), [append(begun); 2]);
@@ -1660,13 +1660,13 @@ fn the_partitions_of_a_large_topic_start_their_elections_one_part_after_the_othe
     meta.apply(&Command::from(CommandKind::ApplyTopic(topic))).unwrap();
     let (store, now) = (Arc::new(MemStore::default()), |ms| Now { mono_ms: ms, log_ms: ms });
     let mut node = Node::open(BrokerId(1), store.clone(), Limits::default(), 1, now(1)).unwrap();
-    node.create_meta(ReplicaId(1), Some(&meta));
+    node.create_metadata_replica(ReplicaId(1), Some(&meta));
     let mut started = std::collections::BTreeSet::new();
     let mut parts = Vec::new();
     while started.len() < 301 {
         let before = started.len();
-        let said = settle_with_messages(&mut node, &store).1;
-        let requests = said.iter().filter(|m| m.msg_type == MessageType::MsgRequestPreVote);
+        let sent = settle_with_messages(&mut node, &store).1;
+        let requests = sent.iter().filter(|m| m.msg_type == MessageType::MsgRequestPreVote);
         started.extend(requests.map(|m| m.from));
         parts.push(started.len() - before);
         assert!(parts.len() < 8, "{parts:?}"); // an election timeout is longer
@@ -1777,9 +1777,9 @@ fn a_request_for_votes_of_a_group_that_is_being_created_is_answered() {
         Message { from: ids[0], to: ids[1], term: 2, index: 1, log_term: 1, ..Default::default() };
     request.set_msg_type(MessageType::MsgRequestPreVote);
     node.peer(BrokerId(1), PeerMessage::Raft(Envelope { group, message: request }));
-    let said = settle_with_messages(&mut node, &store).1;
+    let sent = settle_with_messages(&mut node, &store).1;
     let granted = |m: &Message| m.msg_type == MessageType::MsgRequestPreVoteResponse && !m.reject;
-    assert!(said.iter().any(granted), "{said:?}");
+    assert!(sent.iter().any(granted), "{sent:?}");
 }
 
 #[test]
@@ -1848,7 +1848,7 @@ fn the_log_of_the_metadata_is_truncated_if_every_follower_can_receive_the_state_
         assert_eq!(first, Some(start_index + 1), "{level:?}, {truncation_state_bytes_max}");
         let mut node = open_again(1, &store);
         settle(&mut node, &store);
-        assert_eq!(node.meta().next_producer_id, 101);
+        assert_eq!(node.metadata().next_producer_id, 101);
     }
 }
 
@@ -1877,7 +1877,7 @@ fn a_partition_that_was_reassigned_before_its_broker_knew_it_gets_a_leader() {
 #[test]
 fn a_leader_with_outdated_metadata_keeps_the_positions_of_newer_subscriptions() {
     let (mut node, store, group) = alone(false);
-    let (deleted, newer) = (node.meta().last_id, node.meta().last_id + 1);
+    let (deleted, newer) = (node.metadata().last_id, node.metadata().last_id + 1);
     let update = |subscription| CursorUpdate { subscription, seek: Some(0), ..Default::default() };
     let cursors = vec![update(deleted), update(newer)];
     node.control(Ticket(1), group, &Control { cursors, ..Default::default() });
@@ -1919,7 +1919,11 @@ fn a_former_retention_removes_nothing_while_the_replica_of_the_metadata_is_rebui
         message.set_msg_type(MessageType::MsgHeartbeat);
         node.peer(BrokerId(2), PeerMessage::Raft(Envelope { group: METADATA_GROUP, message }));
         rebuild_metadata_from(&mut node, &store, &old, meta.last_id + 1);
-        assert_eq!(node.meta().version, meta.version, "a running broker keeps the newer metadata");
+        assert_eq!(
+            node.metadata().version,
+            meta.version,
+            "a running broker keeps the newer metadata"
+        );
         if restarts {
             node = open_again(1, &store);
         }

@@ -10,7 +10,7 @@ use weir_core::node::incarnation::Incarnation;
 use weir_core::storage::{Checkpoint, HardState, Store, StoreError, StoredGroup, WriteOp};
 
 #[derive(Clone, Debug, Default)]
-struct Held {
+struct MemGroup {
     replica: ReplicaId,
     quarantined: bool,
     destroyed: bool,
@@ -19,14 +19,14 @@ struct Held {
     entries: BTreeMap<u64, Entry>,
 }
 
-impl Held {
+impl MemGroup {
     fn batches(&self) -> impl Iterator<Item = (u64, EntryContext)> + '_ {
         let context = |(index, entry): (&u64, &Entry)| Some((*index, EntryContext::of(entry)?));
         self.entries.iter().filter_map(context).filter(|(_, c)| c.kind == EntryKind::Batch)
     }
 }
 
-type Groups = BTreeMap<RaftGroupId, Held>;
+type Groups = BTreeMap<RaftGroupId, MemGroup>;
 
 #[derive(Default)]
 struct Inner {
@@ -109,11 +109,14 @@ fn apply(groups: &mut Groups, op: &WriteOp) {
     match op {
         WriteOp::Create { group, replica, checkpoint } => {
             let checkpoints = checkpoint.iter().map(|c| (c.index, c.clone())).collect();
-            groups.insert(*group, Held { replica: *replica, checkpoints, ..Default::default() });
+            groups
+                .insert(*group, MemGroup { replica: *replica, checkpoints, ..Default::default() });
         }
         WriteOp::Destroy { group, replica } => {
-            groups
-                .insert(*group, Held { replica: *replica, destroyed: true, ..Default::default() });
+            groups.insert(
+                *group,
+                MemGroup { replica: *replica, destroyed: true, ..Default::default() },
+            );
         }
         WriteOp::Incarnation { .. } => {}
         WriteOp::Append { group, .. }
@@ -130,7 +133,7 @@ fn apply(groups: &mut Groups, op: &WriteOp) {
     }
 }
 
-fn apply_to(held: &mut Held, op: &WriteOp) {
+fn apply_to(held: &mut MemGroup, op: &WriteOp) {
     match op {
         WriteOp::Append { entries, replace_from, .. } => {
             if let Some((index, _)) = replace_from {
@@ -160,7 +163,7 @@ fn apply_to(held: &mut Held, op: &WriteOp) {
 
 impl Store for MemStore {
     fn load(&self) -> Result<Vec<StoredGroup>, StoreError> {
-        let stored = |(group, held): (&RaftGroupId, &Held)| StoredGroup {
+        let stored = |(group, held): (&RaftGroupId, &MemGroup)| StoredGroup {
             group: *group,
             replica: held.replica,
             quarantined: held.quarantined,

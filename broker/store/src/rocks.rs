@@ -20,7 +20,7 @@ mod options;
 mod rows;
 
 use crate::direct;
-use crate::keys::offsets::Place;
+use crate::keys::offsets::OffsetRow;
 use crate::keys::{self, incarnations, log, offsets, state};
 use crate::removal::Removal;
 use crate::room::Sizes;
@@ -218,26 +218,29 @@ impl RocksStore {
     }
 
     /// Returns a value that belongs to the broker and not to a group, such as its identity.
-    pub fn meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+    pub fn own(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.db.get_cf(self.family(META), key).map_err(|e| self.failed(e))
     }
 
     /// Writes and syncs a value that belongs to the broker.
-    pub fn put_meta(&self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+    pub fn put_own(&self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         let mut options = WriteOptions::default();
         options.set_sync(true);
         self.db.put_cf_opt(self.family(META), key, value, &options).map_err(|e| self.failed(e))
     }
 
     /// Returns all values that belong to the broker, with their keys.
-    pub fn metas(&self) -> impl Iterator<Item = Result<Row, StoreError>> {
+    pub fn own_rows(&self) -> impl Iterator<Item = Result<Row, StoreError>> {
         self.db
             .iterator_cf(self.family(META), IteratorMode::Start)
             .map(|row| row.map_err(|e| self.failed(e)))
     }
 
     /// Returns the offset index of these groups, row by row, without filling the cache.
-    pub fn places(&self, groups: Range<u64>) -> impl Iterator<Item = Result<Place, StoreError>> {
+    pub fn offset_rows(
+        &self,
+        groups: Range<u64>,
+    ) -> impl Iterator<Item = Result<OffsetRow, StoreError>> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         options.set_iterate_upper_bound(keys::group_prefix(groups.end).to_vec());
@@ -247,7 +250,7 @@ impl RocksStore {
             let (key, value) = row.map_err(|e| self.failed(e))?;
             let malformed =
                 || StoreError::Corrupt("a malformed row of the index of offsets".into());
-            Place::decode(&key, &value).ok_or_else(malformed)
+            OffsetRow::decode(&key, &value).ok_or_else(malformed)
         })
     }
 

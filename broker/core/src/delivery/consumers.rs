@@ -13,7 +13,7 @@ pub type ConsumerId = u64;
 /// Refusal of a consumer, because an exclusive subscription has another one.
 #[derive(Debug, Error, Clone, PartialEq, Eq)]
 #[error("the subscription is exclusive and held by {holder}")]
-pub struct Held {
+pub struct ExclusiveConflict {
     /// Name of the attached consumer.
     pub holder: String,
 }
@@ -92,9 +92,9 @@ impl Consumers {
     }
 
     /// Returns the refusal of `name` if a consumer with another name is attached.
-    pub(super) fn held_against(&self, name: &str) -> Option<Held> {
+    pub(super) fn held_against(&self, name: &str) -> Option<ExclusiveConflict> {
         let other = self.by_id.values().find(|consumer| consumer.name != name)?;
-        Some(Held { holder: other.name.clone() })
+        Some(ExclusiveConflict { holder: other.name.clone() })
     }
 
     /// Number of messages that can be leased now, all consumers together.

@@ -17,7 +17,7 @@ mod policy;
 mod pool;
 mod window;
 
-pub use consumers::{ConsumerId, Held};
+pub use consumers::{ConsumerId, ExclusiveConflict};
 pub use policy::{
     EXHAUSTED_MAX, Mode, OLDEST_EVERY, PRIORITY_AHEAD, PRIORITY_MAX, Policy, WAIT_MS_MAX,
 };
@@ -155,7 +155,7 @@ impl Delivery {
     ///
     /// # Errors
     /// Fails if the mode is exclusive and a consumer with another name is attached.
-    pub fn attach(&mut self, id: ConsumerId, name: &str) -> Result<(), Held> {
+    pub fn attach(&mut self, id: ConsumerId, name: &str) -> Result<(), ExclusiveConflict> {
         if self.policy.mode == Mode::Exclusive {
             if let Some(held) = self.consumers.held_against(name) {
                 return Err(held);

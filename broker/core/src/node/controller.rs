@@ -49,7 +49,7 @@ impl Controller {
             .map(|(group, epoch)| Settled { group: group.0, epoch: *epoch })
             .map(|settled| CommandKind::Settled(settled).into());
         let replacements = self.damaged.iter().filter_map(|(group, replica)| {
-            plan::renew(*group, meta.assignment(*group)?, *replica).map(Command::from)
+            plan::replace_replica(*group, meta.assignment(*group)?, *replica).map(Command::from)
         });
         let reported: Vec<Command> = settled.chain(starts).chain(replacements).collect();
         let is_planned = self.planned.as_ref().is_some_and(|of| Arc::ptr_eq(of, meta));

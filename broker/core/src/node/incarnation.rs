@@ -17,7 +17,7 @@
 //! healthy broker never appears to be rolled back.
 
 use crate::effects::{Alarm, Effects, Round};
-pub use crate::effects::{IncarnationAnswer as Answer, IncarnationQuery as Query, Standing};
+pub use crate::effects::{IncarnationAnswer, IncarnationQuery, Standing};
 use crate::hash::mix;
 use crate::ids::BrokerId;
 pub use crate::ids::Incarnation;
@@ -49,7 +49,7 @@ fn judge(
     own: Incarnation,
     version: u64,
     members: &[BrokerId],
-    answers: &BTreeMap<BrokerId, Answer>,
+    answers: &BTreeMap<BrokerId, IncarnationAnswer>,
     waited: bool,
 ) -> Judgement {
     let newest = answers.iter().max_by_key(|(_, a)| a.newest).filter(|(_, a)| a.newest > own);
@@ -61,7 +61,7 @@ fn judge(
     let members = newer.map_or(members, |a| &a.members[..]);
     let others: BTreeSet<BrokerId> = members.iter().copied().filter(|b| *b != me).collect();
     let majority = others.len().div_ceil(2);
-    let from = |counts: fn(&Answer) -> bool| {
+    let from = |counts: fn(&IncarnationAnswer) -> bool| {
         others.iter().filter(|b| answers.get(b).is_some_and(counts)).count()
     };
     let (all, running) = (from(|_| true), from(|a| a.takes_part));
@@ -93,7 +93,7 @@ pub(super) struct Guard {
     marked_ms: u64,
     /// Identifies this process in queries.
     nonce: u64,
-    answers: BTreeMap<BrokerId, Answer>,
+    answers: BTreeMap<BrokerId, IncarnationAnswer>,
     /// The newest known incarnations of the other brokers.
     newest: BTreeMap<BrokerId, Incarnation>,
     /// Brokers whose newest incarnation is not on this disk yet.
@@ -145,17 +145,22 @@ impl Guard {
     }
 
     /// The query about this broker's data; `None` if the broker takes part, or is about to.
-    pub(super) fn query(&self) -> Option<Query> {
-        self.is_asking().then_some(Query { incarnation: self.own, nonce: self.nonce })
+    pub(super) fn query(&self) -> Option<IncarnationQuery> {
+        self.is_asking().then_some(IncarnationQuery { incarnation: self.own, nonce: self.nonce })
     }
 
     /// Returns true for an answer to a query of this process that is still of use.
-    pub(super) fn awaits(&self, answer: &Answer) -> bool {
+    pub(super) fn awaits(&self, answer: &IncarnationAnswer) -> bool {
         self.is_asking() && answer.nonce == self.nonce
     }
 
     /// Adds an answer. [`Self::decide`] considers it.
-    pub(super) fn add_answer(&mut self, from: BrokerId, answer: Answer, out: &mut Effects) {
+    pub(super) fn add_answer(
+        &mut self,
+        from: BrokerId,
+        answer: IncarnationAnswer,
+        out: &mut Effects,
+    ) {
         let me = self.me;
         self.add_rolled_back(answer.rolled_back.iter().copied().filter(|b| *b != me), out);
         self.answers.insert(from, answer);
@@ -271,10 +276,10 @@ impl Guard {
     pub(super) fn answer(
         &mut self,
         from: BrokerId,
-        query: Query,
+        query: IncarnationQuery,
         meta: &MetadataState,
         out: &mut Effects,
-    ) -> Answer {
+    ) -> IncarnationAnswer {
         let recorded = Incarnation(meta.broker(from).map_or(0, |b| b.incarnation));
         let newest = self.newest.get(&from).copied().unwrap_or_default().max(recorded);
         if newest > query.incarnation && !self.rolled_back.contains(&from) {
@@ -282,14 +287,14 @@ impl Guard {
             out.alarms.push(Alarm::RolledBack { broker: from, data, newest });
             self.add_rolled_back([from], out);
         }
-        Answer {
+        IncarnationAnswer {
             nonce: query.nonce,
             newest,
             takes_part: self.takes_part(),
             version: meta.version,
             members: members(meta).collect(),
             rolled_back: self.rolled_back.iter().copied().collect(),
-            ..Answer::default()
+            ..IncarnationAnswer::default()
         }
     }
 
@@ -348,11 +353,16 @@ mod tests {
 
     const ME: BrokerId = BrokerId(1);
 
-    fn answer(newest: u64, takes_part: bool) -> Answer {
-        Answer { newest: Incarnation(newest), takes_part, ..Default::default() }
+    fn answer(newest: u64, takes_part: bool) -> IncarnationAnswer {
+        IncarnationAnswer { newest: Incarnation(newest), takes_part, ..Default::default() }
     }
 
-    fn judged(own: u64, members: u64, answers: &[(u64, Answer)], waited: bool) -> Judgement {
+    fn judged(
+        own: u64,
+        members: u64,
+        answers: &[(u64, IncarnationAnswer)],
+        waited: bool,
+    ) -> Judgement {
         let members: Vec<BrokerId> = (1..=members).map(BrokerId).collect();
         let answers = answers.iter().map(|(b, a)| (BrokerId(*b), a.clone())).collect();
         judge(ME, Incarnation(own), 7, &members, &answers, waited)
@@ -394,8 +404,11 @@ mod tests {
 
     #[test]
     fn members_that_were_replaced_while_this_broker_was_away_are_not_waited_for() {
-        let newer =
-            Answer { version: 8, members: [1, 4, 5].map(BrokerId).to_vec(), ..answer(5, true) };
+        let newer = IncarnationAnswer {
+            version: 8,
+            members: [1, 4, 5].map(BrokerId).to_vec(),
+            ..answer(5, true)
+        };
         assert_eq!(judged(5, 3, &[(4, newer)], false), Judgement::Newest);
     }
 

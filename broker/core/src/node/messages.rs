@@ -4,7 +4,7 @@ use crate::effects::{Alarm, DamagedReplica, Envelope, LeaderAnnouncement, PeerMe
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::node::Node;
 use crate::node::controller::is_complete_without;
-use crate::node::incarnation::{Answer, Incarnation, Query, Standing};
+use crate::node::incarnation::{Incarnation, IncarnationAnswer, IncarnationQuery, Standing};
 use crate::replica::Replica;
 use raft::eraftpb::{Message, MessageType};
 
@@ -64,10 +64,10 @@ impl Node {
         self.find_skew();
     }
 
-    fn answer_query(&mut self, from: BrokerId, query: Query) {
+    fn answer_query(&mut self, from: BrokerId, query: IncarnationQuery) {
         let (rebuild, log_ms) = (self.may_rebuild(from), self.now.log_ms);
         let answer = self.guard.answer(from, query, &self.meta, &mut self.out);
-        let answer = Answer { rebuild, log_ms, ..answer };
+        let answer = IncarnationAnswer { rebuild, log_ms, ..answer };
         self.out.direct.push((from, PeerMessage::IncarnationAnswer(answer)));
     }
 
@@ -82,7 +82,7 @@ impl Node {
         })
     }
 
-    fn take_answer(&mut self, from: BrokerId, answer: Answer) {
+    fn take_answer(&mut self, from: BrokerId, answer: IncarnationAnswer) {
         if !self.guard.awaits(&answer) {
             return;
         }
@@ -173,7 +173,7 @@ impl Node {
         let is_new = !self.groups.contains_key(&id) && held.is_none_or(|held| held < called);
         if id == METADATA_GROUP && (is_new || is_successor) {
             self.destroy(id);
-            self.create_meta(called, None);
+            self.create_metadata_replica(called, None);
         } else if is_successor && held != Some(ReplicaId(0)) {
             // The leader has settled with a majority that this replica is replaced.
             self.destroy(id);

@@ -140,7 +140,7 @@ impl Node {
         if let Some(Machine::Metadata(meta)) =
             node.groups.get(&METADATA_GROUP).map(Replica::machine)
         {
-            node.set_meta(meta.clone());
+            node.set_metadata(meta.clone());
         }
         if node.takes_part() {
             node.guard.record_start(&mut node.ops);
@@ -371,10 +371,10 @@ impl Node {
                 }
                 Err(error) => self.quarantine(id, replica, error),
             }
-            if let Some(meta) = self.out.meta.clone()
+            if let Some(meta) = self.out.metadata.clone()
                 && !Arc::ptr_eq(&meta, self.meta.state())
             {
-                self.set_meta(meta);
+                self.set_metadata(meta);
             }
         }
         parts

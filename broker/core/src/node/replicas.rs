@@ -13,14 +13,14 @@ use std::sync::Arc;
 impl Node {
     /// Creates the replica of the metadata group on an empty disk. `formed` is the initial state of
     /// a new cluster. A broker that joins a cluster has none, and waits for its first checkpoint.
-    pub fn create_meta(&mut self, replica: ReplicaId, formed: Option<&MetadataState>) {
+    pub fn create_metadata_replica(&mut self, replica: ReplicaId, formed: Option<&MetadataState>) {
         let checkpoint = formed.map(|state| {
             let assignment = state.assignment(METADATA_GROUP).expect("formed with one");
             initial_checkpoint(assignment, state.encode_to_vec().into())
         });
         self.create_group(METADATA_GROUP, replica, checkpoint);
         if let Some(state) = formed {
-            self.set_meta(Arc::new(state.clone()));
+            self.set_metadata(Arc::new(state.clone()));
         }
     }
 
@@ -132,16 +132,16 @@ impl Node {
     }
 
     /// Applies new metadata: creates, replaces and removes replicas.
-    pub(super) fn set_meta(&mut self, meta: Arc<MetadataState>) {
+    pub(super) fn set_metadata(&mut self, meta: Arc<MetadataState>) {
         if meta.version < self.meta.version {
             // A replica that is being rebuilt begins with an old checkpoint.
-            self.out.meta = Some(self.meta.state().clone());
+            self.out.metadata = Some(self.meta.state().clone());
             return;
         }
         let after = Arc::new(self.meta.after(meta.clone()));
         let before = std::mem::replace(&mut self.meta, after);
         self.guard.forget_removed(&meta, &mut self.out);
-        self.out.meta = Some(meta.clone());
+        self.out.metadata = Some(meta.clone());
         self.controller.forget_recorded(&meta);
         let changed = meta.changed_groups(&before);
         // Most commands only allocate producer ids, which concerns no leader.
@@ -195,7 +195,7 @@ impl Node {
             Some(newest) if newest >= replica => return,
             // Damaged or not, it may be the only copy until the group's leader calls its successor.
             _ if self.held_replica(id).is_some() => return,
-            None if id == METADATA_GROUP => return, // see `create_meta`
+            None if id == METADATA_GROUP => return, // see `create_metadata_replica`
             _ => {}
         }
         let first = assignment.initial_replicas().iter().any(|r| r.id == replica.0);

@@ -73,7 +73,7 @@ impl Node {
     }
 
     /// The metadata that is applied here.
-    pub fn meta(&self) -> &Arc<Metadata> {
+    pub fn metadata(&self) -> &Arc<Metadata> {
         &self.meta
     }
 
@@ -155,7 +155,7 @@ impl Node {
     /// once it has applied these entries.
     pub fn committed_for(&self, broker: BrokerId) -> Vec<(RaftGroupId, u64)> {
         let of = |group: &Replica| {
-            let replica = self.meta().assignment(group.id())?.replica_on(broker)?;
+            let replica = self.metadata().assignment(group.id())?.replica_on(broker)?;
             let members =
                 if replica.learner { &group.conf().learners } else { &group.conf().voters };
             (group.serves() && members.contains(&replica.id)).then(|| (group.id(), group.applied()))

@@ -108,7 +108,7 @@ impl Replica {
         self.installed = Some(checkpoint.index);
         out.advanced.push((self.id, checkpoint.next_offset));
         if let Machine::Metadata(state) = self.machine() {
-            out.meta = Some(state.clone());
+            out.metadata = Some(state.clone());
         }
         self.raft.mut_store().install(checkpoint);
         self.log().tail().raise_start_offset(self.machine().start_offset());

@@ -463,7 +463,7 @@ impl Replica {
         // Not after each command: the next one would copy a state that is shared.
         let metadata = self.machine().metadata();
         if let Some(state) = metadata.filter(|state| Some(state.version) != version) {
-            out.meta = Some(state.clone());
+            out.metadata = Some(state.clone());
         }
         Ok(())
     }

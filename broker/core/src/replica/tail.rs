@@ -45,7 +45,7 @@ impl LogBatch {
 }
 
 #[derive(Clone)]
-struct Held {
+struct TailEntry {
     entry: Entry,
     /// Next offset before this entry.
     base_offset: u64,
@@ -59,7 +59,7 @@ struct Inner {
     first: u64,
     /// Term of the entry before the first one, if that was evicted. Raft reads it at each append.
     term_before: Option<u64>,
-    held: VecDeque<Held>,
+    held: VecDeque<TailEntry>,
     end_offset: u64,
     bytes: u64,
 }
@@ -142,7 +142,7 @@ impl Tail {
             }
             inner.bytes += entry_bytes(entry);
             let end_offset = inner.end_offset;
-            inner.held.push_back(Held { entry: entry.clone(), base_offset, end_offset });
+            inner.held.push_back(TailEntry { entry: entry.clone(), base_offset, end_offset });
         }
         replaced
     }

@@ -253,8 +253,8 @@ impl CoreLoop {
             tracing::debug!(%group, ?leader, ?serving, "leader");
             self.view.set_leader(group, leader, serving);
         }
-        if effects.meta.take().is_some() {
-            self.view.meta.send_replace(self.node.meta().clone());
+        if effects.metadata.take().is_some() {
+            self.view.metadata.send_replace(self.node.metadata().clone());
         }
         self.peers.send(&mut effects);
         for (ticket, reply) in effects.replies {
@@ -285,7 +285,7 @@ impl CoreLoop {
                         Answer::Done => 0,
                         Answer::Broker(id) | Answer::Producers(id) => id,
                     };
-                    Ok(Applied { number, version: self.view.meta().version })
+                    Ok(Applied { number, version: self.view.metadata().version })
                 }
                 Reply::Metadata(Err(error)) => Err(error.into()),
                 other => Err(self.refusal(None, other)),

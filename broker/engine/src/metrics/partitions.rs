@@ -98,7 +98,7 @@ impl PartitionGauges {
         self.backlog.reset();
         self.backlog_bytes.reset();
         self.oldest_seconds.reset();
-        let BrokerStatus { broker: here, meta, partitions, .. } = status;
+        let BrokerStatus { broker: here, metadata, partitions, .. } = status;
         let now_ms =
             std::time::SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_millis() as u64);
         let mut under_replicated = 0;
@@ -106,7 +106,7 @@ impl PartitionGauges {
         for (PartitionStatus { topic, partition, group }, backlogs) in topics() {
             let partition = partition.to_string();
             let labels = [topic.as_str(), &partition];
-            let wanted = meta.assignment(group.group).map_or(0, |a| a.replicas.len()) as i64;
+            let wanted = metadata.assignment(group.group).map_or(0, |a| a.replicas.len()) as i64;
             let in_sync = group.replicas.iter().filter(|r| r.in_sync && r.voter).count() as i64;
             under_replicated += i64::from(in_sync < wanted);
             self.slowed.with_label_values(&labels).set(group.slowed_percent as i64);
@@ -128,8 +128,8 @@ impl PartitionGauges {
             }
         }
         let joined = |b: &&Broker| matches!(b.phase(), Phase::Active | Phase::Draining);
-        self.feature_level.set(i64::from(meta.feature_level().number()));
-        self.brokers.set(meta.brokers.values().filter(joined).count() as i64);
+        self.feature_level.set(i64::from(metadata.feature_level().number()));
+        self.brokers.set(metadata.brokers.values().filter(joined).count() as i64);
         self.led.set(topics().count() as i64);
         self.leaderless.set(status.leaderless as i64);
         self.under_replicated.set(under_replicated);

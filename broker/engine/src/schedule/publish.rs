@@ -12,7 +12,7 @@ use crate::view::PartitionReader;
 use std::collections::VecDeque;
 use tokio::sync::OwnedSemaphorePermit;
 use weir_core::machine::metadata::names;
-use weir_core::machine::partition::cursor::{OffsetRange, Plan};
+use weir_core::machine::partition::cursor::{OffsetRange, PublishIntent};
 use weir_core::machine::partition::producer::sequence_add;
 use weir_records::{self as records, Compression, Stamp};
 
@@ -38,8 +38,8 @@ fn ranges(mut offsets: Vec<u64>) -> Vec<OffsetRange> {
     out
 }
 
-/// Outcome of publishing a batch.
-enum Outcome {
+/// PublishOutcome of publishing a batch.
+enum PublishOutcome {
     Published,
     /// The topic does not accept the batch; nothing was stored.
     Refused(Error),
@@ -51,7 +51,7 @@ impl Scheduler {
     /// Continues with the last plan of the log unless its messages are published.
     pub(super) fn resume(&mut self) {
         let Some(plan) = self.cursor.plan().cloned() else { return };
-        let Plan { producer, sequence, offsets, renews } = plan;
+        let PublishIntent { producer, sequence, offsets, renews } = plan;
         (self.producer, self.sequence) = (producer, sequence);
         if offsets.iter().all(|offset| self.cursor.is_acked(*offset)) {
             self.sequence = sequence_add(sequence, offsets.len() as u32);
@@ -91,14 +91,14 @@ impl Scheduler {
                 self.write(ranges(std::mem::take(&mut done)), Some(self.plan(&batch))).await?;
             }
             match self.publish_batch(&mut batch).await? {
-                Outcome::Published => done.extend(batch.offsets),
-                Outcome::Refused(_) if batch.offsets.len() > 1 => {
+                PublishOutcome::Published => done.extend(batch.offsets),
+                PublishOutcome::Refused(_) if batch.offsets.len() > 1 => {
                     let (first, second) = batch.split();
                     batches.push_front(second);
                     batches.push_front(first);
                 }
-                Outcome::Refused(failure) => self.keep_refused(batch.offsets[0], &failure),
-                Outcome::Unavailable => {
+                PublishOutcome::Refused(failure) => self.keep_refused(batch.offsets[0], &failure),
+                PublishOutcome::Unavailable => {
                     self.work.planned = batch.offsets.len();
                     batches.push_front(batch);
                     break;
@@ -188,8 +188,8 @@ impl Scheduler {
         }
     }
 
-    fn plan(&self, batch: &Batch) -> Plan {
-        Plan {
+    fn plan(&self, batch: &Batch) -> PublishIntent {
+        PublishIntent {
             producer: self.producer,
             sequence: self.sequence,
             offsets: batch.offsets.clone(),
@@ -216,7 +216,7 @@ impl Scheduler {
     }
 
     /// Publishes the batch of a written plan.
-    async fn publish_batch(&mut self, batch: &mut Batch) -> Result<Outcome, Error> {
+    async fn publish_batch(&mut self, batch: &mut Batch) -> Result<PublishOutcome, Error> {
         let topic =
             if self.work.renews { names::scheduled(self.target_id) } else { self.target.clone() };
         let bytes = records::batch_bytes_max(&batch.records);
@@ -229,7 +229,7 @@ impl Scheduler {
             let encoded = match encoded {
                 Ok(encoded) => encoded,
                 Err(why) => {
-                    return Ok(Outcome::Refused(Error::new(ErrorKind::InvalidRecords, why)));
+                    return Ok(PublishOutcome::Refused(Error::new(ErrorKind::InvalidRecords, why)));
                 }
             };
             // accepted messages are published even if the topic's limit was reduced later
@@ -238,7 +238,7 @@ impl Scheduler {
             match sent.await {
                 Ok(_) => {
                     self.sequence = sequence_add(self.sequence, batch.offsets.len() as u32);
-                    return Ok(Outcome::Published);
+                    return Ok(PublishOutcome::Published);
                 }
                 // the partition no longer remembers this producer: continue with another one
                 Err(failure) if failure.kind.is_sequence() => {
@@ -248,10 +248,10 @@ impl Scheduler {
                 }
                 Err(failure) => match failure.kind {
                     ErrorKind::TooLarge | ErrorKind::InvalidBatch => {
-                        return Ok(Outcome::Refused(failure));
+                        return Ok(PublishOutcome::Refused(failure));
                     }
                     ErrorKind::UnknownTopic | ErrorKind::UnknownPartition => return Err(failure),
-                    _ => return Ok(Outcome::Unavailable),
+                    _ => return Ok(PublishOutcome::Unavailable),
                 },
             }
         }

@@ -48,7 +48,7 @@ impl Schedules {
     /// name.
     async fn prepare_schedule(&self, topic: &str, topic_id: u64) -> Result<String, Error> {
         let name = names::scheduled(topic_id);
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         let target = meta.topics.get(topic).ok_or_else(|| missing_topic(topic))?;
         let there = meta.topics.get(&name);
         if there.is_some_and(|t| t.spec == schedule_spec(target, there)) {
@@ -131,7 +131,7 @@ impl Schedules {
         let target = self.engine.resolve_partition(session, Action::Publish, topic, partition)?;
         let target = target.of_topic(topic_id)?;
         let schedule = names::scheduled(target.topic_id);
-        if !self.engine.view.meta().topics.contains_key(&schedule) {
+        if !self.engine.view.metadata().topics.contains_key(&schedule) {
             let Error { kind, message, .. } = never_scheduled(&target.topic, partition, offset, 0);
             return Err(self.engine.not_found(kind, message));
         }

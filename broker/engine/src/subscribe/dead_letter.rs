@@ -142,7 +142,7 @@ pub async fn give_back(
         return Err(Error::new(ErrorKind::NotADeadLetter, text));
     };
     engine.authorize(session, Action::Publish, Resource::Topic(&topic))?;
-    let meta = engine.view.meta();
+    let meta = engine.view.metadata();
     let is_its = |s: &Subscription| {
         // a former dead-letter topic has the position of its redrives
         let takes = meta.topic_of(origin.group).is_some_and(|here| {

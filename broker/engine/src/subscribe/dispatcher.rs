@@ -264,7 +264,7 @@ impl Dispatcher {
 
     async fn serve(&mut self, commands: &mut mpsc::Receiver<ConsumerCommand>) -> Result<(), Error> {
         let mut partition = self.engine.led_partition(self.group).await?;
-        self.throttle.adjust(&self.spec, &self.engine.view.meta(), &self.engine.view);
+        self.throttle.adjust(&self.spec, &self.engine.view.metadata(), &self.engine.view);
         let mut tick = ticks();
         loop {
             let (more, outgoing) = self.read_and_dispatch(&partition).await?;
@@ -424,7 +424,7 @@ impl Dispatcher {
         if partition.serving() != Some(self.term) {
             return Err(self.engine.view.not_leader(self.group));
         }
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         let Some(found) = meta.subscription_by_id(self.subscription) else {
             return Err(Error::new(ErrorKind::UnknownSubscription, "the subscription was deleted"));
         };
@@ -469,7 +469,7 @@ impl Dispatcher {
 
     /// Origin of the dead letters of this dispatcher.
     fn source(&self) -> Source {
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         Source {
             subscription: self.subscription,
             subscription_name: self.name_text(),

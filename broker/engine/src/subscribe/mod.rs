@@ -134,7 +134,7 @@ impl Subscriptions {
     pub(crate) fn resolve(&self, Permitted(place): &Permitted) -> Result<Resolved, Error> {
         let SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id } =
             place;
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         let found = self.find(&meta, subscription)?;
         let name = found.name.clone();
         let rule = "the new one has its own position and redelivers messages of the earlier one";
@@ -189,7 +189,7 @@ impl Subscriptions {
     /// not exist.
     pub fn topic_id(&self, Permitted(place): &Permitted) -> Result<u64, Error> {
         let SubscriptionPartition { subscription, topic, .. } = place;
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         let name = if topic.is_empty() {
             &self.find(&meta, subscription)?.spec.topic
         } else {
@@ -205,7 +205,7 @@ impl Subscriptions {
         &self,
         Permitted(place): &Permitted,
     ) -> Result<Vec<(String, u32, u64)>, Error> {
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         let found = self.find(&meta, &place.subscription)?;
         let named = Some(&place.topic).filter(|topic| !topic.is_empty());
         if let Some(topic) = named {

@@ -60,7 +60,7 @@ impl Subscriptions {
         subscription: &str,
         snapshot: &str,
     ) -> Result<(), Error> {
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         let missing = || {
             let text = format!(
                 "{subscription} has no snapshot {snapshot}; see `weir subscription snapshots`"

@@ -1,6 +1,6 @@
 //! Administration of topics, subscriptions and brokers. Every call can be repeated.
 
-use crate::Context;
+use crate::GrpcContext;
 use tonic::{Request, Response, Status};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{ApplySubscription, ApplyTopic, Delete, TakeSnapshot};
@@ -31,7 +31,7 @@ fn snapshot(request: v1::SnapshotRequest) -> Result<TakeSnapshot, Error> {
     Ok(TakeSnapshot { subscription, name: request.name })
 }
 
-impl Context {
+impl GrpcContext {
     /// The session of a request.
     fn session<T>(&self, request: &Request<T>) -> Session {
         self.connection(request).session.clone()
@@ -44,7 +44,7 @@ fn applied(version: Result<u64, Error>) -> Result<Response<v1::ApplyResponse>, S
 }
 
 #[tonic::async_trait]
-impl Admin for Context {
+impl Admin for GrpcContext {
     async fn apply_topic(
         &self,
         request: Request<v1::ApplyTopicRequest>,

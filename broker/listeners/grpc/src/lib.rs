@@ -20,7 +20,7 @@ pub type SetLogFilter = fn(&str) -> Result<(), String>;
 
 /// Shared state of all services.
 #[derive(Clone)]
-pub struct Context {
+pub struct GrpcContext {
     broker: Broker,
     set_log_filter: SetLogFilter,
     /// Budget of requests without a connection.
@@ -29,7 +29,7 @@ pub struct Context {
     pull_rotation: Arc<AtomicUsize>,
 }
 
-impl Deref for Context {
+impl Deref for GrpcContext {
     type Target = Broker;
 
     fn deref(&self) -> &Broker {
@@ -37,7 +37,7 @@ impl Deref for Context {
     }
 }
 
-impl Context {
+impl GrpcContext {
     /// Adds the state of the services to a running broker.
     pub fn new(broker: Broker, set_log_filter: SetLogFilter) -> Self {
         let (local, pull_rotation) = Default::default();

@@ -1,6 +1,6 @@
 //! Reads the log of a partition by offset.
 
-use crate::Context;
+use crate::GrpcContext;
 use futures::Stream;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use weir_engine::fetch::{Fetched, Position};
 use weir_engine::model::LogBatch;
 use weir_proto::v1;
 use weir_proto::v1::log_server::Log;
-use weir_rpc::answer::{self, Answer};
+use weir_rpc::answer::{self, EncodedAnswer};
 use weir_rpc::bounds;
 use weir_rpc::names::any_topic_name;
 use weir_rpc::status::{self, OrStatus as _};
@@ -52,7 +52,7 @@ fn position(request: &v1::FetchRequest) -> Result<Position, Error> {
 /// State of a stream of fetches. Each is read when the connection requests it; nothing is read
 /// ahead.
 struct Follow {
-    context: Context,
+    context: GrpcContext,
     connection: Arc<Connection>,
     answers: Answers,
     from: Position,
@@ -60,15 +60,15 @@ struct Follow {
 }
 
 impl Follow {
-    async fn fetch(&mut self) -> Result<Answer, Error> {
+    async fn fetch(&mut self) -> Result<EncodedAnswer, Error> {
         let Self { context, connection, answers, from, limits } = self;
         let fetched = context.broker.fetch(&connection.session, from, *limits, answers).await;
         let (fetched, held) = fetched?;
         from.offset = fetched.batches.last().map_or(from.offset, LogBatch::end_offset);
-        Ok(Answer::new(&response(fetched), held))
+        Ok(EncodedAnswer::new(&response(fetched), held))
     }
 
-    async fn next(mut self) -> Option<(Result<Answer, Status>, Option<Self>)> {
+    async fn next(mut self) -> Option<(Result<EncodedAnswer, Status>, Option<Self>)> {
         match self.fetch().await {
             Ok(answer) => Some((Ok(answer), Some(self))),
             Err(error) => Some((Err(status::of(error)), None)),
@@ -76,7 +76,7 @@ impl Follow {
     }
 }
 
-impl Context {
+impl GrpcContext {
     fn follow(
         &self,
         request: Request<v1::FetchRequest>,
@@ -92,7 +92,7 @@ impl Context {
 }
 
 #[tonic::async_trait]
-impl Log for Context {
+impl Log for GrpcContext {
     async fn fetch(
         &self,
         request: Request<v1::FetchRequest>,

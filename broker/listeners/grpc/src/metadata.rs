@@ -1,6 +1,6 @@
 //! Cluster metadata and the status of partitions.
 
-use crate::Context;
+use crate::GrpcContext;
 use crate::pages::{self, Behind, PageSpace, StatusPosition};
 use std::collections::HashSet;
 use tonic::{Request, Response, Status};
@@ -11,7 +11,7 @@ use weir_engine::names;
 use weir_engine::status::PartitionStatus;
 use weir_proto::v1;
 use weir_proto::v1::metadata_server::Metadata;
-use weir_rpc::answer::{self, Answer};
+use weir_rpc::answer::{self, EncodedAnswer};
 use weir_rpc::bounds;
 use weir_rpc::declare;
 use weir_rpc::status::OrStatus as _;
@@ -142,7 +142,7 @@ async fn describe_page(
 }
 
 #[tonic::async_trait]
-impl Metadata for Context {
+impl Metadata for GrpcContext {
     async fn get(
         &self,
         request: Request<v1::GetMetadataRequest>,
@@ -169,7 +169,7 @@ impl Metadata for Context {
         let topics = |from| cluster.topics(from).filter(is_wanted).map(|t| topic(cluster, t));
         let subscriptions = |from| cluster.subscriptions(from).map(|s| subscription(cluster, s));
         let page = pages::fill(head, behind, topics, subscriptions);
-        Ok(answer::once(Default::default(), Answer::new(&page, held)))
+        Ok(answer::once(Default::default(), EncodedAnswer::new(&page, held)))
     }
 
     async fn describe(
@@ -187,6 +187,6 @@ impl Metadata for Context {
         let next_page_token = next.map_or(String::new(), StatusPosition::token);
         let page =
             v1::DescribeResponse { broker: cluster.this_broker().0, partitions, next_page_token };
-        Ok(answer::once(Default::default(), Answer::new(&page, held)))
+        Ok(answer::once(Default::default(), EncodedAnswer::new(&page, held)))
     }
 }

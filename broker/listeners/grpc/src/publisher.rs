@@ -1,6 +1,6 @@
 //! Publishing with single calls of plain messages and with streams of batches.
 
-use crate::Context;
+use crate::GrpcContext;
 use futures::{Stream, StreamExt as _};
 use std::pin::Pin;
 use tonic::{Request, Response, Status, Streaming};
@@ -27,7 +27,7 @@ pub(crate) fn record(m: v1::Message) -> Record {
 type AckStream = Pin<Box<dyn Stream<Item = Result<v1::PublishAck, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl Publisher for Context {
+impl Publisher for GrpcContext {
     async fn publish(
         &self,
         request: Request<v1::PublishRequest>,

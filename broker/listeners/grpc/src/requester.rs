@@ -1,6 +1,6 @@
 //! Request and reply: the stream of an [inbox](weir_engine::inbox), and replies to it.
 
-use crate::Context;
+use crate::GrpcContext;
 use crate::publisher::record;
 use std::pin::Pin;
 use tokio::sync::mpsc;
@@ -11,7 +11,7 @@ use weir_engine::inbox;
 use weir_proto::v1;
 use weir_proto::v1::requester_server::Requester;
 use weir_records::Record;
-use weir_rpc::answer::{self, Answer};
+use weir_rpc::answer::{self, EncodedAnswer};
 use weir_rpc::status::OrStatus as _;
 
 /// Limit of unread replies in an inbox; further ones are refused.
@@ -20,7 +20,7 @@ const UNREAD_MAX: usize = 128;
 const MESSAGE_BYTES_MAX: usize = (1 << 20) + (64 << 10);
 
 #[tonic::async_trait]
-impl Requester for Context {
+impl Requester for GrpcContext {
     type InboxStream =
         Pin<Box<dyn futures::Stream<Item = Result<v1::InboxMessage, Status>> + Send>>;
 
@@ -35,7 +35,7 @@ impl Requester for Context {
         let inbox = self.inboxes.open(&connection.session, receive).or_status()?;
         let first = v1::InboxMessage { address: inbox.address(), message: None };
         let held = budget.take(answer::wire_bytes(&first)).await;
-        let _ = sender.try_send(Answer::new(&first, held));
+        let _ = sender.try_send(EncodedAnswer::new(&first, held));
         let answers = futures::stream::poll_fn(move |cx| {
             let _open = &inbox; // until the stream is dropped
             answers.poll_recv(cx).map(|answer| answer.map(Ok))
@@ -71,12 +71,12 @@ fn check_size(message: &v1::Message) -> Result<(), Error> {
 }
 
 /// Encodes a reply for the stream of an inbox, within the budget of its connection.
-fn enqueue(to: &mpsc::Sender<Answer>, budget: &Answers, reply: Record) -> Result<(), Error> {
+fn enqueue(to: &mpsc::Sender<EncodedAnswer>, budget: &Answers, reply: Record) -> Result<(), Error> {
     let message = reply.into();
     check_size(&message)?;
     let message = v1::InboxMessage { address: String::new(), message: Some(message) };
     let held = budget.try_take(answer::wire_bytes(&message));
-    match held.map(|held| to.try_send(Answer::new(&message, held))) {
+    match held.map(|held| to.try_send(EncodedAnswer::new(&message, held))) {
         Some(Ok(())) => Ok(()),
         Some(Err(mpsc::error::TrySendError::Closed(_))) => Err(inbox::closed()),
         None | Some(Err(mpsc::error::TrySendError::Full(_))) => {

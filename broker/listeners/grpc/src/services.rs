@@ -1,6 +1,6 @@
 //! The services of each listener, with health and reflection.
 
-use crate::Context;
+use crate::GrpcContext;
 use tonic::service::Routes;
 use tonic_reflection::server::Error;
 use weir_proto::v1;
@@ -28,7 +28,7 @@ macro_rules! reflection {
     };
 }
 
-impl Context {
+impl GrpcContext {
     /// Builds the services of the client listener.
     pub fn client_services(&self) -> Result<Routes, Error> {
         let context = self;

@@ -1,7 +1,7 @@
 //! Streams and calls of consumers. Their requests are passed to the
 //! [dispatcher](weir_engine::subscribe::dispatcher) of the subscription and partition.
 
-use crate::{Context, log};
+use crate::{GrpcContext, log};
 use futures::{Stream, StreamExt as _};
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -19,7 +19,7 @@ use weir_engine::subscribe::seek::Target;
 use weir_engine::subscribe::{Permitted, Receives, SubscriptionPartition};
 use weir_proto::v1;
 use weir_proto::v1::subscriber_server::Subscriber;
-use weir_rpc::answer::{self, Answer};
+use weir_rpc::answer::{self, EncodedAnswer};
 use weir_rpc::bounds;
 use weir_rpc::declare;
 use weir_rpc::names::{any_name, any_topic_name, topic_name};
@@ -102,7 +102,9 @@ fn response(response: engine::Response) -> v1::PullResponse {
 }
 
 /// Encodes the responses of a dispatcher.
-fn into_answers(inlet: Inlet) -> impl Stream<Item = Result<Answer, Status>> + Send + 'static {
+fn into_answers(
+    inlet: Inlet,
+) -> impl Stream<Item = Result<EncodedAnswer, Status>> + Send + 'static {
     inlet.into_stream().map(|sent| {
         let (sent, held, receipt) = sent.or_status()?;
         let pieces = receipt.pieces();
@@ -111,7 +113,7 @@ fn into_answers(inlet: Inlet) -> impl Stream<Item = Result<Answer, Status>> + Se
                 receipt.complete();
             }
         };
-        Ok(Answer::new(&response(sent), held).on_end(took).counted(pieces))
+        Ok(EncodedAnswer::new(&response(sent), held).on_end(took).counted(pieces))
     })
 }
 
@@ -127,7 +129,7 @@ fn place(
     Ok(SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id })
 }
 
-impl Context {
+impl GrpcContext {
     /// Decides whether the caller may consume a subscription. The syntax of names is checked first.
     fn permit(
         &self,
@@ -141,7 +143,7 @@ impl Context {
 }
 
 #[tonic::async_trait]
-impl Subscriber for Context {
+impl Subscriber for GrpcContext {
     type StreamingPullStream = Pin<Box<dyn Stream<Item = Result<v1::PullResponse, Status>> + Send>>;
 
     async fn streaming_pull(
@@ -241,7 +243,7 @@ impl Subscriber for Context {
                 let (messages, reserved) = pulled.or_status()?;
                 if let Some((held, release)) = reserved {
                     let messages = messages.into_iter().map(|m| message(m, *topic_id)).collect();
-                    let answer = Answer::new(&v1::PullMessagesResponse { messages }, held);
+                    let answer = EncodedAnswer::new(&v1::PullMessagesResponse { messages }, held);
                     let answer = answer.on_end(move |handed_out| {
                         if handed_out {
                             release.cancel();

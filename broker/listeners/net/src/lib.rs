@@ -82,11 +82,11 @@ struct Places {
     /// number of connections accepted so far
     accepted: u64,
     /// by the number of the connection
-    open: BTreeMap<u64, Place>,
+    open: BTreeMap<u64, ConnectionSlot>,
     each: HashMap<IpAddr, usize>,
 }
 
-struct Place {
+struct ConnectionSlot {
     address: IpAddr,
     connection: Arc<Connection>,
     closing: Arc<Closing>,
@@ -176,7 +176,8 @@ impl Guard {
         let mut places = self.places();
         places.accepted += 1;
         let number = places.accepted;
-        let place = Place { address, connection: connection.clone(), closing: closing.clone() };
+        let place =
+            ConnectionSlot { address, connection: connection.clone(), closing: closing.clone() };
         places.open.insert(number, place);
         *places.each.entry(address).or_default() += 1;
         drop(places);
@@ -191,7 +192,7 @@ impl Guard {
     }
 }
 
-/// Place of a connection; dropping it frees the place.
+/// ConnectionSlot of a connection; dropping it frees the place.
 struct ConnectionPermit {
     guard: Guard,
     address: IpAddr,

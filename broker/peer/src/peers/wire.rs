@@ -15,7 +15,7 @@ pub(super) fn pulse_from_wire(pulse: v1::BrokerPulse) -> Pulse {
 pub(super) fn direct_to_wire(message: PeerMessage) -> v1::PeerFrame {
     let mut frame = v1::PeerFrame::default();
     match message {
-        PeerMessage::IncarnationQuery(Query { incarnation, nonce }) => {
+        PeerMessage::IncarnationQuery(IncarnationQuery { incarnation, nonce }) => {
             frame.incarnation_query =
                 Some(v1::IncarnationQuery { incarnation: incarnation.0, nonce });
         }
@@ -37,13 +37,13 @@ pub(super) fn direct_to_wire(message: PeerMessage) -> v1::PeerFrame {
     frame
 }
 
-pub(super) fn query_from_wire(query: v1::IncarnationQuery) -> Query {
-    Query { incarnation: Incarnation(query.incarnation), nonce: query.nonce }
+pub(super) fn query_from_wire(query: v1::IncarnationQuery) -> IncarnationQuery {
+    IncarnationQuery { incarnation: Incarnation(query.incarnation), nonce: query.nonce }
 }
 
-pub(super) fn answer_from_wire(a: v1::IncarnationAnswer) -> Answer {
+pub(super) fn answer_from_wire(a: v1::IncarnationAnswer) -> IncarnationAnswer {
     let brokers = |list: Vec<u64>| list.into_iter().map(BrokerId).collect();
-    Answer {
+    IncarnationAnswer {
         nonce: a.nonce,
         newest: Incarnation(a.newest),
         takes_part: a.takes_part,

@@ -191,7 +191,7 @@ fn damaged(
     let store = RocksStore::open(&folder.path().join("db")).unwrap();
     let identity =
         Identity { cluster_id: "c".into(), broker_id: 1, active: true, ..Default::default() };
-    store.put_meta(IDENTITY, &identity.encode_to_vec()).unwrap();
+    store.put_own(IDENTITY, &identity.encode_to_vec()).unwrap();
     let first = Some(checkpoint(1, 0, meta.encode_to_vec()));
     let create = [
         WriteOp::Incarnation { broker: BrokerId(1), incarnation: Incarnation(1 << 32) },
@@ -300,7 +300,7 @@ fn the_identity_of_a_broker_is_readable_and_agrees_with_its_metadata() {
         (b"incarnation".as_slice(), vec![0; 12], "the value 'incarnation' is damaged"),
     ] {
         for (brokers, helps) in [(3, Remedy::Mark), (1, Remedy::Restore)] {
-            let put = |store: &RocksStore, _| store.put_meta(key, &value).unwrap();
+            let put = |store: &RocksStore, _| store.put_own(key, &value).unwrap();
             let (wrong_offsets, found, remedy) = findings(brokers, put);
             assert!(found.starts_with(what) && found.is_empty() == what.is_empty(), "{found}");
             assert_eq!(remedy, if what.is_empty() { Remedy::None } else { helps }, "{what}");

@@ -48,8 +48,8 @@ pub fn decode(key: &[u8], value: Bytes) -> Result<Entry, &'static str> {
     if value.len() < PREFIX_BYTES {
         return Err("shorter than its fixed fields");
     }
-    let said = u32::from_be_bytes(value[..4].try_into().expect("four bytes"));
-    if crc32c::crc32c_append(crc32c::crc32c(key), &value[4..]) != said {
+    let declared = u32::from_be_bytes(value[..4].try_into().expect("four bytes"));
+    if crc32c::crc32c_append(crc32c::crc32c(key), &value[4..]) != declared {
         return Err("its checksum differs");
     }
     let context_end = PREFIX_BYTES + value[13] as usize;

@@ -22,7 +22,7 @@ pub fn decode(value: &[u8]) -> Option<(u64, u64)> {
 
 /// A row of the index: position of a batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct OffsetRow {
     /// Raft group.
     pub group: u64,
     /// Offset of the batch's last record.
@@ -33,7 +33,7 @@ pub struct Place {
     pub append_time_ms: u64,
 }
 
-impl Place {
+impl OffsetRow {
     /// Decodes a row; `None` if it is malformed.
     pub fn decode(key: &[u8], value: &[u8]) -> Option<Self> {
         let (index, append_time_ms) =

@@ -53,8 +53,8 @@ pub(super) fn seal(key: &[u8], body: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn unseal<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
-    let said = u32::from_be_bytes(value.get(..4)?.try_into().ok()?);
-    (crc32c::crc32c_append(crc32c::crc32c(key), &value[4..]) == said).then_some(&value[4..])
+    let declared = u32::from_be_bytes(value.get(..4)?.try_into().ok()?);
+    (crc32c::crc32c_append(crc32c::crc32c(key), &value[4..]) == declared).then_some(&value[4..])
 }
 
 /// Value of a hard state.

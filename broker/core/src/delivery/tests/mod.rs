@@ -33,7 +33,7 @@ fn offsets(grants: &[Grant], consumer: ConsumerId) -> Vec<u64> {
 fn exclusive_mode_refuses_a_second_consumer_and_replaces_one_that_attaches_again() {
     let mut d = begin(Mode::Exclusive);
     d.attach(1, "a").unwrap();
-    assert_eq!(d.attach(2, "b"), Err(Held { holder: "a".into() }));
+    assert_eq!(d.attach(2, "b"), Err(ExclusiveConflict { holder: "a".into() }));
     d.credit(1, 10);
     (0..3).for_each(|_| d.feed(0, 0));
     assert_eq!(offsets(&d.grants(0, 100), 1), [0, 1, 2]);

@@ -107,7 +107,7 @@ pub struct Reassign {
     pub voters_max: u32,
     /// A damaged replica, which is replaced by a new one on the same broker; 0 for none.
     #[prost(uint64, tag = "5")]
-    pub renew: u64,
+    pub replaced: u64,
 }
 
 /// Records that a group has the membership of an assignment's epoch.

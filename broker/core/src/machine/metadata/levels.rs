@@ -35,7 +35,7 @@ impl CommandKind {
                 expected_epoch: _,
                 brokers: _,
                 voters_max: _,
-                renew: _,
+                replaced: _,
             }) => LEVEL_BASE,
         }
     }
@@ -86,7 +86,7 @@ fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
         messages_per_second: _,
         bytes_per_second: _,
         burst_messages: _,
-        in_flight_member_max: _,
+        in_flight_consumer_max: _,
         priorities: _,
         routing_keys: _,
         push: None | Some(Push { endpoint: _, concurrency: _, timeout_ms: _ }),

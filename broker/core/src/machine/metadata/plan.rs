@@ -8,13 +8,13 @@ use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use std::collections::BTreeMap;
 
 /// Limit of the voters of the metadata group. The other brokers are learners.
-pub const META_VOTERS_MAX: usize = 5;
+pub const METADATA_VOTERS_MAX: usize = 5;
 /// Limit of the groups that change their replicas at one time, which protects live traffic.
 pub const MOVES_MAX: usize = 4;
 
 /// Replaces a damaged replica by a new one on the same broker. Returns `None` if the replica is not
 /// assigned to the group any more, or is its only one.
-pub fn renew(
+pub fn replace_replica(
     group: RaftGroupId,
     assignment: &Assignment,
     damaged: ReplicaId,
@@ -27,13 +27,14 @@ pub fn renew(
         .filter(|_| assignment.replicas.len() > 1)?;
     let brokers = assignment.replicas.iter().map(|r| r.broker).collect();
     let learners = assignment.replicas.iter().any(|r| r.learner);
-    let voters_max = if group == METADATA_GROUP || learners { META_VOTERS_MAX as u32 } else { 0 };
+    let voters_max =
+        if group == METADATA_GROUP || learners { METADATA_VOTERS_MAX as u32 } else { 0 };
     let change = Reassign {
         group: group.0,
         expected_epoch: assignment.epoch,
         brokers,
         voters_max,
-        renew: damaged.0,
+        replaced: damaged.0,
     };
     Some(CommandKind::Reassign(change))
 }
@@ -41,7 +42,7 @@ pub fn renew(
 /// Commands to propose now.
 pub fn plan(meta: &MetadataState) -> Vec<Command> {
     let mut out: Vec<Command> = Vec::new();
-    out.extend(plan_meta_group(meta));
+    out.extend(plan_metadata_group(meta));
     let mut moving = meta.groups.values().filter(|a| a.topic != 0 && !a.is_settled()).count();
     let replicas: BTreeMap<u64, u32> =
         meta.topics.values().map(|t| (t.id, t.spec.replicas)).collect();
@@ -77,9 +78,9 @@ fn waits_for_the_lost(meta: &MetadataState, assignment: &Assignment) -> bool {
     assignment.replicas.iter().any(|r| lost(r.broker))
 }
 
-/// Assigns a replica of the metadata group to every active broker. The first [`META_VOTERS_MAX`]
-/// vote.
-fn plan_meta_group(meta: &MetadataState) -> Option<Command> {
+/// Assigns a replica of the metadata group to every active broker. The first
+/// [`METADATA_VOTERS_MAX`] vote.
+fn plan_metadata_group(meta: &MetadataState) -> Option<Command> {
     let assignment = meta.assignment(METADATA_GROUP)?;
     if !assignment.is_settled() && !waits_for_the_lost(meta, assignment) {
         return None;
@@ -102,9 +103,9 @@ fn plan_meta_group(meta: &MetadataState) -> Option<Command> {
     if brokers.is_empty() {
         return None;
     }
-    let voters_max = META_VOTERS_MAX as u32;
+    let voters_max = METADATA_VOTERS_MAX as u32;
     let change =
-        Reassign { group: 0, expected_epoch: assignment.epoch, brokers, voters_max, renew: 0 };
+        Reassign { group: 0, expected_epoch: assignment.epoch, brokers, voters_max, replaced: 0 };
     Some(CommandKind::Reassign(change).into())
 }
 
@@ -258,7 +259,7 @@ mod tests {
         assert_eq!(counts(&state), vec![5; 6]);
         assert_eq!(
             state.groups[&0].replicas.iter().filter(|r| !r.learner).count(),
-            META_VOTERS_MAX
+            METADATA_VOTERS_MAX
         );
         let ids: Vec<u64> = state.brokers.keys().copied().skip(3).collect();
         for id in ids {

@@ -407,7 +407,7 @@ impl MetadataState {
             .map(|(at, b)| ReplicaRecord {
                 id: b.id,
                 broker: b.id,
-                learner: at >= crate::machine::metadata::plan::META_VOTERS_MAX,
+                learner: at >= crate::machine::metadata::plan::METADATA_VOTERS_MAX,
             })
             .collect();
         Self {

@@ -152,7 +152,7 @@ impl MetadataState {
         let old: BTreeMap<u64, ReplicaRecord> = assignment
             .replicas
             .iter()
-            .filter(|r| r.id != change.renew)
+            .filter(|r| r.id != change.replaced)
             .map(|r| (r.broker, *r))
             .collect();
         let mut replicas = Vec::new();

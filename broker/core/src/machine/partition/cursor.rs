@@ -2,7 +2,7 @@
 //! below which all messages are acknowledged, and a bitmap of acknowledged offsets above it. Only
 //! control records of the partition's own log change it.
 
-pub use crate::entry::{CursorUpdate, Failed, OffsetRange, Plan};
+pub use crate::entry::{CursorUpdate, Failed, OffsetRange, PublishIntent};
 use bytes::Bytes;
 use roaring::RoaringTreemap;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ pub struct Cursor {
     acked: RoaringTreemap,
     /// Failed delivery attempts, by the offset of the message.
     failed: BTreeMap<u64, u32>,
-    plan: Option<Plan>,
+    plan: Option<PublishIntent>,
     /// Number of times that the position was set, also at the start.
     seeks: u64,
 }
@@ -38,7 +38,7 @@ pub struct CursorRecord {
     pub failed: Vec<Failed>,
     /// Newest plan.
     #[prost(message, optional, tag = "5")]
-    pub plan: Option<Plan>,
+    pub plan: Option<PublishIntent>,
     /// Number of times that the position was set.
     #[prost(uint64, tag = "6")]
     pub seeks: u64,
@@ -131,7 +131,7 @@ impl Cursor {
 
     /// The newest plan to publish messages elsewhere. It is complete once all of them are
     /// acknowledged.
-    pub fn plan(&self) -> Option<&Plan> {
+    pub fn plan(&self) -> Option<&PublishIntent> {
         self.plan.as_ref()
     }
 
@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn a_seek_removes_the_plan() {
         let mut cursors = Cursors::default();
-        let plan = Some(Plan::default());
+        let plan = Some(PublishIntent::default());
         cursors.apply(&CursorUpdate {
             subscription: 1,
             seek: Some(10),

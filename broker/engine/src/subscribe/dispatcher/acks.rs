@@ -48,7 +48,7 @@ impl Dispatcher {
         // A new snapshot holds the position before the seek. Every partition creates its part
         // within moments; a partition that is added later starts at its beginning, also in the
         // snapshot.
-        let meta = self.engine.view.meta();
+        let meta = self.engine.view.metadata();
         for snapshot in meta.subscriptions.values().filter(|s| s.snapshot_of == self.subscription.0)
         {
             crate::subscribe::cursor(&self.engine, self.group, SubscriptionId(snapshot.id)).await?;

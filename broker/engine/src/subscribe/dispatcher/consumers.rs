@@ -60,7 +60,9 @@ impl Dispatcher {
                 }
             }
         }
-        let held = |e: weir_core::delivery::Held| Error::new(ErrorKind::Exclusive, e.to_string());
+        let held = |e: weir_core::delivery::ExclusiveConflict| {
+            Error::new(ErrorKind::Exclusive, e.to_string())
+        };
         self.delivery.attach(id, &name).map_err(held)?;
         self.last_consumer = id;
         // in the exclusive mode, the new stream of a consumer replaces its old one

@@ -220,7 +220,7 @@ impl Dispatcher {
         let is_compressed = Compression::of_batch(&ahead.batch.data) != Some(Compression::None);
         let record = if is_compressed { owned(record.clone()) } else { record.clone() };
         let meta = outgoing.partition.get_or_insert_with(|| {
-            let meta = self.engine.view.meta();
+            let meta = self.engine.view.metadata();
             // the topic is sent only if the consumer reads several
             let topic = if pattern::is_pattern(&self.spec.topic) {
                 self.topic.clone()

@@ -44,7 +44,7 @@ fn reassigning_keeps_replicas_that_stay_and_gives_new_ids_to_the_others() {
         group,
         expected_epoch: 1,
         brokers: vec![1, 3],
-        renew: before[0].id,
+        replaced: before[0].id,
         ..Default::default()
     };
     state.apply(&CommandKind::Reassign(renew).into()).unwrap();

@@ -57,7 +57,7 @@ impl Broker {
     /// All records of a topic with one partition.
     pub(super) async fn records(&self, topic: &str) -> Vec<Record> {
         let engine = &self.subscriptions.engine;
-        let group = RaftGroupId(engine.view.meta().topics[topic].groups[0]);
+        let group = RaftGroupId(engine.view.metadata().topics[topic].groups[0]);
         let partition = engine.led_partition(group).await.unwrap();
         let (mut all, mut next) = (Vec::new(), 0);
         while next < partition.tail.high_watermark() {

@@ -95,10 +95,15 @@ $(MDBOOK):
 	@echo "compiling mdBook $(MDBOOK_VERSION), once: up to 10 minutes"
 	cargo install --locked --root $(HOME)/.cache/weir/mdbook-$(MDBOOK_VERSION) --version $(MDBOOK_VERSION) mdbook
 
-generate: rocksdb ## write generated files and record instruction counts
-	WEIR_BLESS=1 $(TEST) --test generated --test instructions -- --include-ignored
+generate: export WEIR_BLESS := 1
+generate: check-generated ## write the gRPC code, the resource definitions and the tables of the book's reference
 check-generated: rocksdb
 	$(TEST) --test generated
+	$(TEST) --bin weir --bin weir-broker --bin weir-operator reference_is_current
+
+.PHONY: instructions
+instructions: deps rocksdb ## record the instruction counts of the hot paths in bench/instructions.txt
+	WEIR_BLESS=1 $(TEST) --test instructions -- --ignored
 
 chart: rocksdb ## record the rendered chart; needs Helm, installed or built by `make e2e`
 	WEIR_BLESS=1 HELM=$$(command -v helm || echo $(HOME)/.cache/weir/e2e/helm) $(TEST) --test chart -- --ignored

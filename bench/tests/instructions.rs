@@ -61,6 +61,6 @@ fn no_path_takes_more_instructions_than_are_recorded() {
     let dearer: Vec<_> = found.iter().filter(dearer).collect();
     assert!(
         dearer.is_empty(),
-        "dearer than recorded: {dearer:?}; if that is meant, record it: make generate"
+        "dearer than recorded: {dearer:?}; if that is meant, record it: make instructions"
     );
 }

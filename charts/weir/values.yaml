@@ -1,14 +1,17 @@
 # Values of the chart; the most frequently changed ones are first. values.schema.json validates them.
+# The book's reference is generated from this file: keep each value on one line, below its comment.
 
 # The cluster `default` in the release's namespace. Create others with `kubectl apply` of a StreamCluster.
 cluster:
+  # Create the StreamCluster `default` in the release's namespace.
   create: true
-  # null leaves the number to `kubectl scale` and autoscalers. It is three at first, and no upgrade of the release changes it.
-  # The upgrade that changes a number to null sets it to three. To keep more brokers, set spec.paused of the StreamCluster until you have scaled it.
+  # Number of brokers. With null, the cluster starts with three, and only `kubectl scale` and autoscalers change that.
+  # Changing a number to null resets the cluster to three brokers. To keep more, set spec.paused of the StreamCluster until you have scaled it again.
   brokers: 3
   storage:
+    # Size of each broker's volume.
     size: 10Gi
-    # Empty: the default storage class.
+    # Storage class of the volumes. Empty: the default class.
     className: ""
   # Namespaces whose Topics may use the cluster, besides its own; "*" for all.
   allowedNamespaces: ["*"]
@@ -21,15 +24,19 @@ cluster:
   # Clients that may connect to the brokers: {enabled: false} for no NetworkPolicy, {from: [...]} for these clients only. Empty: all clients.
   # `helm test` is one of the clients: its pod has the label app.kubernetes.io/name: weir-test.
   networkPolicy: {}
-  # Empty: requests of 250m and 512Mi, and a memory limit of 2Gi.
+  # CPU and memory of each broker. Empty: requests of 250m and 512Mi, and a memory limit of 2Gi.
   resources: {}
+  # Labels that the node of a broker must have.
   nodeSelector: {}
+  # Taints that brokers tolerate.
   tolerations: []
 
 image:
+  # Image of the operator and the brokers.
   repository: weir
-  # Empty: the chart's appVersion.
+  # Tag of the image. Empty: the chart's appVersion.
   tag: ""
+  # Pull policy of the image.
   pullPolicy: IfNotPresent
 # Secrets for a private registry, [{name: ...}], in the release's namespace: for the operator, its Jobs, and the default cluster.
 pullSecrets: []
@@ -37,30 +44,36 @@ pullSecrets: []
 openshift: auto
 
 operator:
-  # With two replicas, the second one takes over within seconds.
+  # Replicas of the operator. With two, the second one takes over within seconds.
   replicas: 2
+  # Log filter of the operator, such as info or debug.
   logLevel: info
-  resources:
-    requests: {cpu: 50m, memory: 48Mi}
-    limits: {memory: 128Mi}
+  # CPU and memory of each replica.
+  resources: {requests: {cpu: 50m, memory: 48Mi}, limits: {memory: 128Mi}}
+  # Labels that the node of a replica must have.
   nodeSelector: {}
+  # Taints that the operator tolerates.
   tolerations: []
   # The Kubernetes cluster's DNS domain.
   domain: cluster.local
 
 monitoring:
-  # PodMonitors for the brokers and the operator (needs the Prometheus operator).
   podMonitor:
+    # Create PodMonitors for the brokers and the operator (needs the Prometheus operator).
     enabled: false
+    # Time between two scrapes.
     interval: 15s
+    # Additional labels of the PodMonitors.
     labels: {}
-  # Alerts (needs the Prometheus operator).
   rules:
+    # Create alerts (needs the Prometheus operator).
     enabled: false
+    # Additional labels of the PrometheusRule.
     labels: {}
     # Address of your copy of docs/runbook.md, https://...; alerts link to its sections. Empty: alerts have no link.
     runbookUrl: ""
-  # Grafana dashboards as ConfigMaps with the label grafana_dashboard: "1".
   dashboards:
+    # Create Grafana dashboards as ConfigMaps with the label grafana_dashboard: "1".
     enabled: false
+    # Additional labels of the ConfigMaps.
     labels: {}

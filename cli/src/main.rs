@@ -22,7 +22,7 @@ use std::time::Duration;
 use weir_broker::output::{self, Unwritten};
 use weir_client::Client;
 
-/// Returns unused memory to the system; see ARCHITECTURE.md.
+/// Returns unused memory to the system, unlike the C library's allocator.
 #[global_allocator]
 static MEMORY: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -121,7 +121,7 @@ enum Command {
     #[command(after_help = "Example:
   weir completions bash > ~/.local/share/bash-completion/completions/weir")]
     Completions {
-        /// The shell.
+        /// Shell for which the script is written.
         shell: clap_complete::Shell,
     },
 }
@@ -322,6 +322,11 @@ mod tests {
             None => line[1 + depth + at] = value.to_owned(),
         }
         line
+    }
+
+    #[test]
+    fn the_reference_is_current() {
+        weir_reference::check("command-line.md", "weir", &weir_reference::command(Cli::command()));
     }
 
     #[test]

@@ -38,6 +38,7 @@ pub(crate) struct Serve {
     #[arg(long, default_value = "weir-data")]
     data: PathBuf,
     /// Number of brokers. Several brokers run as separate processes, which end with this one.
+    /// The limit is 9. If the folder has data of more brokers, the start is refused.
     #[arg(long, default_value_t = 1)]
     #[arg(value_parser = args::number::<u16>(1..=folder::BROKERS_MAX.into()))]
     brokers: u16,

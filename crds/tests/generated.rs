@@ -22,6 +22,23 @@ fn the_resource_definitions_are_current() {
     }
 }
 
+#[test]
+fn the_resource_reference_is_current() {
+    for (_, yaml) in weir_crds::crd_files() {
+        let definition: serde_json::Value = serde_yaml_ng::from_str(&yaml).unwrap();
+        let kind = definition["spec"]["names"]["kind"].as_str().unwrap();
+        weir_reference::check("resources.md", kind, &weir_reference::resource(&definition));
+    }
+}
+
+#[test]
+fn the_chart_reference_is_current() {
+    let read = |file| std::fs::read_to_string(Path::new("../charts/weir").join(file)).unwrap();
+    let schema = serde_json::from_str(&read("values.schema.json")).unwrap();
+    let table = weir_reference::chart_values(&read("values.yaml"), &schema);
+    weir_reference::check("chart-values.md", "values", &table);
+}
+
 /// `kubectl explain` shows these descriptions.
 #[test]
 fn every_field_of_every_resource_is_described() {

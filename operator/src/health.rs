@@ -4,6 +4,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Client;
+use prometheus::core::{Collector, Desc};
 use prometheus::{HistogramOpts, HistogramVec, IntGauge, IntGaugeVec, Opts, Registry};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -30,6 +31,8 @@ pub type Counted = Box<dyn Fn() -> Count + Send>;
 
 /// Readiness and metrics of this replica.
 pub struct Health {
+    /// Name, labels and help of each metric, for the documentation.
+    pub descriptions: Vec<Desc>,
     /// time of the last response of the API server
     reached: Mutex<Option<Instant>>,
     leads: AtomicBool,
@@ -52,8 +55,10 @@ impl Default for Health {
         let process = prometheus::process_collector::ProcessCollector::for_self();
         registry.register(Box::new(process)).expect("registered once");
         let buckets = prometheus::exponential_buckets(0.005, 2.0, 13).expect("valid buckets");
-        let options =
-            HistogramOpts::new("weir_operator_reconcile_seconds", "Duration of reconciliations");
+        let options = HistogramOpts::new(
+            "weir_operator_reconcile_seconds",
+            "Histogram of the duration of reconciliations",
+        );
         let reconcile_seconds = HistogramVec::new(options.buckets(buckets), &["kind", "outcome"])
             .expect("a valid name");
         let gauges = |name: &str, help: &str, labels: &[&str]| {
@@ -63,7 +68,7 @@ impl Default for Health {
             gauges("weir_operator_reconciles_running", "Reconciliations in progress", &["kind"]);
         let resources = gauges(
             "weir_operator_resources",
-            "Resources, by kind and Ready, at the leader",
+            "Resources by their condition Ready, at the leader",
             &["kind", "ready"],
         );
         let waiting = gauges(
@@ -75,13 +80,19 @@ impl Default for Health {
             .expect("a valid name");
         let ready =
             IntGauge::new("weir_operator_ready", "1 while /readyz succeeds").expect("a valid name");
-        registry.register(Box::new(reconcile_seconds.clone())).expect("registered once");
-        registry.register(Box::new(running.clone())).expect("registered once");
-        registry.register(Box::new(resources.clone())).expect("registered once");
-        registry.register(Box::new(waiting.clone())).expect("registered once");
-        registry.register(Box::new(leader.clone())).expect("registered once");
-        registry.register(Box::new(ready.clone())).expect("registered once");
+        let mut descriptions = Vec::new();
+        let mut register = |metric: Box<dyn Collector>| {
+            descriptions.extend(metric.desc().into_iter().cloned());
+            registry.register(metric).expect("registered once");
+        };
+        register(Box::new(leader.clone()));
+        register(Box::new(ready.clone()));
+        register(Box::new(reconcile_seconds.clone()));
+        register(Box::new(running.clone()));
+        register(Box::new(resources.clone()));
+        register(Box::new(waiting.clone()));
         Self {
+            descriptions,
             reached: Mutex::default(),
             leads: AtomicBool::default(),
             has_seen_all: AtomicBool::default(),

@@ -198,3 +198,18 @@ async fn lead(client: &kube::Client, options: &Options, health: &Arc<Health>) ->
         () = fence::lost(leases, MANAGER, &options.name) => "the lease was not renewed in time".to_owned(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::CommandFactory as _;
+
+    #[test]
+    fn the_reference_is_current() {
+        let options = weir_reference::command(Options::command());
+        weir_reference::check("configuration.md", "weir-operator", &options);
+        let all = Health::default().descriptions.into_iter();
+        let metrics = weir_reference::metrics(all.map(|m| (m.fq_name, m.variable_labels, m.help)));
+        weir_reference::check("metrics.md", "operator", &metrics);
+    }
+}

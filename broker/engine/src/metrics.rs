@@ -97,8 +97,8 @@ impl PartitionGauges {
             leaderless: gauge(
                 r,
                 "weir_partitions_leaderless",
-                "Partitions with a replica here and no known leader, or one here that gets \
-                 nothing committed",
+                "Partitions with a replica here and without a known leader, or led here \
+                 without being able to commit",
             ),
             under_replicated: gauge(
                 r,
@@ -113,7 +113,7 @@ impl PartitionGauges {
                 &partition,
             ),
             term: gauges(r, "weir_raft_term", "Raft term of the leader", &partition),
-            replicas: gauges(r, "weir_partition_replicas", "Replicas wanted", &partition),
+            replicas: gauges(r, "weir_partition_replicas", "Replicas assigned", &partition),
             in_sync: gauges(
                 r,
                 "weir_partition_in_sync_replicas",
@@ -123,7 +123,7 @@ impl PartitionGauges {
             high_watermark: gauges(
                 r,
                 "weir_partition_high_watermark",
-                "One past the last committed offset",
+                "Offset after the last committed record",
                 &partition,
             ),
             log_bytes: gauges(
@@ -147,7 +147,7 @@ impl PartitionGauges {
             backlog_bytes: gauges(
                 r,
                 "weir_subscription_backlog_bytes",
-                "Bytes of log they take, by the partition's average",
+                "Estimated size of the unacknowledged messages in the log",
                 &subscription,
             ),
             oldest_seconds: gauges(
@@ -227,13 +227,13 @@ impl Default for Metrics {
         let consequences =
             ["quarantined", "not_opened", "kept_in_service", "read_failed", "store_rebuilt"];
         create_series(&damage, &consequences);
-        let info = gauges(&r, "weir_build_info", "The program's version", &["version"]);
+        let info = gauges(&r, "weir_build_info", "Always 1", &["version"]);
         info.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
         let undecodable = counters(
             &r,
             "weir_undecodable_batches_total",
-            "Batches whose records cannot be decoded, as subscriptions and schedules find them: \
-             skipped, or found and then moved to the dead-letter topic, or failed to be moved",
+            "Batches whose records cannot be decoded. They count as skipped, or first as found and \
+             then as moved to the dead-letter topic or as failed",
             &["outcome"],
         );
         create_series(&undecodable, &["skipped", "found", "moved", "failed"]);
@@ -248,24 +248,24 @@ impl Default for Metrics {
             records_out: counters(
                 &r,
                 "weir_records_out_total",
-                "Records given to readers",
+                "Records delivered to readers",
                 &["topic"],
             ),
             bytes_out: counters(
                 &r,
                 "weir_bytes_out_total",
-                "Bytes of record batches given to readers",
+                "Bytes of record batches delivered to readers",
                 &["topic"],
             ),
             publish_seconds: latency(
                 &r,
                 "weir_publish_seconds",
-                "From a batch's arrival to its commit",
+                "Histogram of the time from a batch's arrival to its commit",
             ),
             sync_seconds: latency(
                 &r,
                 "weir_sync_seconds",
-                "Writing and syncing one round of the log",
+                "Histogram of the time to write and sync one group commit",
             ),
             rejected: counters(&r, "weir_rejected_total", "Requests refused", &["reason"]),
             dead_letters: counters(
@@ -296,7 +296,7 @@ impl Default for Metrics {
             pushed: counters(
                 &r,
                 "weir_push_requests_total",
-                "Messages pushed, by what the endpoint said: taken, refused, later",
+                "Messages pushed, by the response of the endpoint: taken, refused, later",
                 &["subscription", "outcome"],
             ),
             damage,
@@ -308,7 +308,7 @@ impl Default for Metrics {
             rolled_back: gauge(
                 &r,
                 "weir_rolled_back_volumes",
-                "Brokers whose volume is older than their data once was, as this broker knows",
+                "Brokers that were started with an older copy of their volume",
             ),
             clock_offset: seconds(
                 &r,
@@ -320,7 +320,7 @@ impl Default for Metrics {
                 &r,
                 "weir_disk_slow",
                 "1 while syncs here are ten times slower than on other brokers: leadership is \
-                 given away",
+                 transferred",
             ),
             clock_wrong: gauge(
                 &r,
@@ -334,17 +334,17 @@ impl Default for Metrics {
             torn_bytes: gauge(
                 &r,
                 "weir_torn_tail_bytes",
-                "Torn tail of the write-ahead log, left out at start",
+                "Unsynced end of the write-ahead log that was dropped at the start",
             ),
             asleep: gauge(
                 &r,
                 "weir_replicas_asleep",
-                "Replicas here whose partition is idle and sends no heartbeats",
+                "Quiescent replicas here: their partition is idle and sends no heartbeats",
             ),
             disk_full: gauge(&r, "weir_disk_full", "1 while the disk is full and refuses messages"),
-            renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Earlier stores of this broker"),
-            disk_free_bytes: gauge(&r, "weir_disk_free_bytes", "Free on the disk of the data"),
-            disk_size_bytes: gauge(&r, "weir_disk_size_bytes", "Size of the disk of the data"),
+            renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Size of unused renamed stores"),
+            disk_free_bytes: gauge(&r, "weir_disk_free_bytes", "Free space on the data disk"),
+            disk_size_bytes: gauge(&r, "weir_disk_size_bytes", "Size of the data disk"),
             seldom: Default::default(),
             series: r,
         }

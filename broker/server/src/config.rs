@@ -16,7 +16,7 @@ use weir_rpc::declare;
 pub const FEATURE_LEVEL_MAX: u32 = LEVEL_MAX.number();
 
 /// Shown below the help.
-pub const EXAMPLE: &str = "Example, three brokers on one machine, the first of them:
+pub const EXAMPLE: &str = "Example for the first of three brokers on one machine:
   weir-broker --name b1 --data /var/lib/weir/b1 --peers b1=127.0.0.1:7421,b2=127.0.0.1:7431,b3=127.0.0.1:7441";
 
 /// One broker of a Weir cluster.
@@ -71,7 +71,7 @@ pub struct Config {
     /// the failed start; the option has no effect on any other loss.
     #[arg(long, env = "WEIR_ACCEPT_LOSS", value_name = "WRITE", value_parser = lost_write)]
     pub accept_loss: Option<u64>,
-    /// Failure domain, such as a zone. Empty: as an administrator says.
+    /// Failure domain, such as a zone. Default: the one that an administrator has set, if any.
     #[arg(long, env = "WEIR_RACK", default_value = "", value_parser = rack)]
     pub rack: String,
     /// Highest feature level that this broker supports. Tests of upgrades set it: a broker with a

@@ -10,7 +10,7 @@ use weir_broker::output;
 use weir_broker::output::Unwritten;
 use weir_broker::verify::{self, Verify};
 
-/// jemalloc returns unused memory to the system; see ARCHITECTURE.md.
+/// jemalloc returns unused memory to the system, unlike the C library's allocator.
 #[global_allocator]
 static MEMORY: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -81,4 +81,16 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     tracing::info!("stopping: transferring leadership first");
     running.stop().await;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::CommandFactory as _;
+
+    #[test]
+    fn the_reference_is_current() {
+        let options = weir_reference::command(Program::command());
+        weir_reference::check("configuration.md", "weir-broker", &options);
+    }
 }

@@ -40,7 +40,7 @@ const PIECE_BYTES: u64 = 4 << 20;
 pub struct Verify {
     /// The broker's folder, as given to --data.
     pub data: PathBuf,
-    /// How the report is written.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t = Output::Text, allow_hyphen_values = true)]
     pub output: Output,
 }
@@ -48,7 +48,7 @@ pub struct Verify {
 /// How a report is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For reading.
+    /// Text for users.
     Text,
     /// One JSON object.
     Json,

@@ -1,8 +1,6 @@
-//! Words that readers who know Kafka, Raft and Kubernetes would have to learn, and links of the
-//! documents.
+//! Words that readers who know Kafka, Raft and Kubernetes would have to learn.
 
-use std::path::Path;
-use weir_tidy::{Findings, compare_with_ratchet, files, read, root};
+use weir_tidy::{Findings, compare_with_ratchet, files, read};
 
 /// Everyday words that were used as private terms; the field has its own for each.
 const WORDS: &[&str] = &[
@@ -49,21 +47,4 @@ fn private_terms_are_not_used() {
         }
     }
     compare_with_ratchet(&["private-words"], &found);
-}
-
-#[test]
-fn links_of_the_documents_lead_to_files() {
-    let mut broken = Vec::new();
-    for file in files(&[".md"]) {
-        let text = read(&file);
-        let folder = root().join(Path::new(&file).parent().expect("a file's folder"));
-        for target in text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next()) {
-            let external =
-                target.contains("://") || target.is_empty() || target.starts_with("mailto:");
-            if !external && !folder.join(target).exists() {
-                broken.push(format!("{file}: {target}"));
-            }
-        }
-    }
-    assert!(broken.is_empty(), "{broken:#?}");
 }

@@ -1,0 +1,64 @@
+//! Generates the tables of the book's reference. The crate that owns a subject calls [`check`] in a
+//! test whose name ends in `reference_is_current`; `make generate` runs these tests to write the
+//! tables. The text around them is written by hand. No program links this crate.
+
+mod command;
+mod schema;
+
+pub use command::command;
+pub use schema::{chart_values, resource};
+
+use std::path::PathBuf;
+
+const END: &str = "<!-- end of generated text -->";
+
+/// Compares a marked section of a reference page with `text`, or writes it if `WEIR_BLESS` is set.
+/// Tests of one program run in parallel, so two of them must not share a page.
+///
+/// # Panics
+/// Panics if the section is missing or stale.
+pub fn check(page: &str, section: &str, text: &str) {
+    let package = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("run by cargo"));
+    let mut files = package.ancestors().map(|at| at.join("docs/book/src/reference").join(page));
+    let file = files.find(|file| file.exists()).unwrap_or_else(|| panic!("{page} not found"));
+    let written = std::fs::read_to_string(&file).expect("the page is readable");
+    let begin = format!("<!-- `make generate` writes: {section} -->");
+    let (before, rest) = written.split_once(&begin).unwrap_or_else(|| panic!("{page}: no {begin}"));
+    let (_, after) = rest.split_once(END).unwrap_or_else(|| panic!("{page}: no {END}"));
+    let current = format!("{before}{begin}\n\n{}\n\n{END}{after}", text.trim());
+    if std::env::var_os("WEIR_BLESS").is_some() {
+        return std::fs::write(file, current).expect("the page is writable");
+    }
+    assert!(written == current, "{page} is stale ({section}): run `make generate`");
+}
+
+/// Formats a Markdown table. Columns without any content are omitted.
+pub fn table<const N: usize>(
+    head: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    let rows: Vec<_> = rows.into_iter().collect();
+    if rows.is_empty() {
+        return String::new();
+    }
+    let used: Vec<_> = (0..N).filter(|at| rows.iter().any(|row| !row[*at].is_empty())).collect();
+    let cell = |text: &str| text.replace('\n', " ").replace('|', "\\|");
+    let line = |row: &[String; N]| {
+        let cells: Vec<_> = used.iter().map(|at| cell(&row[*at])).collect();
+        format!("| {} |\n", cells.join(" | "))
+    };
+    let body: String = rows.iter().map(line).collect();
+    format!("{}{}|\n{body}\n", line(&head.map(str::to_owned)), "|---".repeat(used.len()))
+}
+
+/// Formats a table of metrics, each given as name, labels and help.
+pub fn metrics(all: impl IntoIterator<Item = (String, Vec<String>, String)>) -> String {
+    let rows = all.into_iter().map(|(name, labels, help)| [code([name]), code(labels), help]);
+    table(["metric", "labels", "meaning"], rows)
+}
+
+/// Formats the texts that are not empty as a list of code spans.
+fn code(texts: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let texts = texts.into_iter().filter(|text| !text.as_ref().is_empty());
+    texts.map(|text| format!("`{}`", text.as_ref())).collect::<Vec<_>>().join(", ")
+}

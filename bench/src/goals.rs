@@ -44,19 +44,15 @@ const READING: &str = "client and broker share two cores, and each byte is copie
 const SYNCS: &str = "three brokers sync one disk at the same time, and six threads wake one \
     another in turn, at 25 to 40 µs each. On this machine, three programs that each sync 4 KiB at \
     the same time wait 290 µs (median) and a single one 190 µs; 16 bytes over TCP to another \
-    process and back take 64 µs. On another machine, where a sync takes 75 µs and NATS with three \
-    brokers 206 µs, the previous version took 306 µs. Tried: recycled write-ahead logs (a fifth \
-    less for a sync), which exclude strict recovery. Sending commits with the next append instead \
-    of at once (kept): from 384 to 333 and from 607 to 574 µs, in alternating runs on two \
-    machines";
+    process and back take 64 µs. Tried: recycled write-ahead logs (a fifth less for a sync), which \
+    exclude strict recovery. Sending commits with the next append instead of at once (kept): from \
+    607 to 574 µs, in alternating runs";
 const WAKES: &str = "threads on other processors are woken in turn, at 25 to 40 µs each on such a \
     machine: a round trip of ZeroMQ between two processes takes about 50 µs. With everything on \
     one processor, a message took 53 µs from publisher to reader. Tried: delaying writes to a \
     connection until all runnable tasks have run, which saves one write of the broker and one \
-    wake-up for each message: 67 µs both with and without it (means of nine, in alternating \
-    runs). On another machine, where NATS with three brokers took 206 µs, the previous version \
-    took 173 µs with three brokers and 68 µs over a Unix socket. Sending commits with the next \
-    append instead of at once (kept): from 166 to 139 µs there and from 309 to 305 µs here, in \
+    wake-up for each message: 67 µs both with and without it (means of nine, in alternating runs). \
+    Sending commits with the next append instead of at once (kept): from 309 to 305 µs, in \
     alternating runs";
 const FLUSH: &str = "the syncs of three brokers wait for one disk. At the same time, 96 \
     MiB/s for each leader are written to it for the broker that is being rebuilt; for the figure \

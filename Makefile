@@ -101,7 +101,10 @@ check-generated: rocksdb
 	$(TEST) --test generated
 	$(TEST) --bin weir --bin weir-broker --bin weir-operator reference_is_current
 
-.PHONY: instructions
+.PHONY: proto instructions
+proto: ## write only the gRPC code; this works while other crates do not compile
+	WEIR_BLESS=1 cargo test --locked -p weir-proto --test generated
+
 instructions: deps rocksdb ## record the instruction counts of the hot paths in bench/instructions.txt
 	WEIR_BLESS=1 $(TEST) --test instructions -- --ignored
 

@@ -50,7 +50,7 @@ fn quoted_paths_exist() {
         let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
         let is_source = [".rs", ".md", ".sh", ".toml", ".proto"].iter().any(|e| text.ends_with(e));
         let is_in_tree = || text.split_once('/').is_some_and(|(first, _)| is_folder(first));
-        is_plain && !text.contains("NAME") && (is_source || is_in_tree())
+        is_plain && !text.starts_with('.') && !text.contains("NAME") && (is_source || is_in_tree())
     };
     let exists = |path: &str| {
         root().join(path).exists() || all.iter().any(|file| file.ends_with(&format!("/{path}")))

@@ -34,8 +34,8 @@ const FAILED_READS_MAX: usize = 8;
 /// Entries are read in pieces of this size.
 const PIECE_BYTES: u64 = 4 << 20;
 
-/// Reads the folder of a stopped broker without changing it, and says per partition what is there,
-/// what is damaged and what helps.
+/// Checks the folder of a stopped broker without changing it. Reports the contents and any damage
+/// of each partition, with remedies.
 #[derive(Parser, Clone, Debug)]
 pub struct Verify {
     /// The broker's folder, as given to --data.

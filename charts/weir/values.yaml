@@ -6,8 +6,9 @@ cluster:
   # Create the StreamCluster `default` in the release's namespace.
   create: true
   # Number of brokers. With null, the cluster starts with three, and only `kubectl scale` and autoscalers change that.
+  # With a number, the release owns the field, and Helm 4 refuses an upgrade after `kubectl scale`.
   # Changing a number to null resets the cluster to three brokers. To keep more, set spec.paused of the StreamCluster until you have scaled it again.
-  brokers: 3
+  brokers: null
   storage:
     # Size of each broker's volume.
     size: 10Gi

@@ -362,8 +362,9 @@ mod tests {
                     let line = with(base, words.len(), arg, at, value);
                     seen += 1;
                     let parsed = Cli::try_parse_from(&line);
-                    let is_name =
-                        value.to_str().is_some_and(|v| weir_proto::names::full_name(v).is_ok());
+                    let is_topic = name == "topic" || words[0] == "topic";
+                    let parse = if is_topic { args::topic } else { args::name };
+                    let is_name = value.to_str().is_some_and(|v| parse(v).is_ok());
                     let refused = MEASURED.contains(&name.as_str())
                         || NAMES.contains(&name.as_str()) && !is_name;
                     assert!(parsed.is_err() || !refused, "weir {path:?}: {name} takes {value:?}");
@@ -390,6 +391,9 @@ mod tests {
     fn arguments_that_make_sense_together_are_accepted() {
         for line in [
             &["publish", "t", "--key", "-1"][..],
+            &["publish", "Orders_V1"],
+            &["consume", "--topic", "default/-a"],
+            &["topic", "delete", "_schemas"],
             &["publish", "t", "--key", "-key", "--header", "-name=-1"],
             &["serve", "--brokers", "1", "--socket", "x"],
             &["consume", "--subscription", "s", "--nack", "--max", "5", "--until-end"],
@@ -438,5 +442,29 @@ mod tests {
         assert_eq!(nothing.kind(), Refusal::DisplayHelpOnMissingArgumentOrSubcommand);
         let help = nothing.to_string();
         assert!(help.contains("serve") && !help.contains(serve::BROKER), "{help}");
+    }
+
+    #[test]
+    fn the_internal_broker_command_appears_in_no_help() {
+        let mut script = Vec::new();
+        clap_complete::generate(
+            clap_complete::Shell::Bash,
+            &mut Cli::command(),
+            "weir",
+            &mut script,
+        );
+        let mut texts = vec![String::from_utf8(script).unwrap()];
+        // errors list the subcommands, or suggest a similar one
+        for line in [&["weir"][..], &["weir", "-o", "json"], &["weir", "_broker"]] {
+            texts.push(Cli::try_parse_from(line).map(drop).unwrap_err().to_string());
+        }
+        let mut open = vec![Cli::command()];
+        while let Some(mut command) = open.pop() {
+            open.extend(command.get_subcommands().cloned());
+            texts.push(command.render_long_help().to_string());
+        }
+        for text in texts {
+            assert!(!text.contains(serve::BROKER), "{text}");
+        }
     }
 }

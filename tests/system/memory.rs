@@ -62,7 +62,7 @@ async fn publish_batches(cluster: &Cluster, topic: &str, partition: u32, batch: 
     let batch = move |id| v1::PublishBatch {
         id,
         topic: topic.into(),
-        partition,
+        partition: Some(partition),
         batch: batch.clone(),
         ..Default::default()
     };
@@ -147,6 +147,7 @@ async fn pause_readers(cluster: &Cluster, paused: &mut Vec<tokio::task::JoinHand
                 let fetch = v1::FetchRequest {
                     topic: "large".into(),
                     bytes_max: Some(8 << 20),
+                    partition: Some(0),
                     ..Default::default()
                 };
                 if at % 2 == 0 {
@@ -165,11 +166,12 @@ async fn pause_readers(cluster: &Cluster, paused: &mut Vec<tokio::task::JoinHand
     }
     for at in 0..4 {
         let channel = narrow(cluster).await;
-        for member in 0..50 {
+        for consumer in 0..50 {
             let open = v1::PullOpen {
                 subscription: "paused".into(),
-                member: format!("{at}-{member}"),
+                consumer: format!("{at}-{consumer}"),
                 messages: true,
+                partition: Some(0),
                 ..Default::default()
             };
             let first =
@@ -192,7 +194,7 @@ type Pulled = Arc<Mutex<BTreeMap<&'static str, u64>>>;
 async fn pull_all(
     channel: Channel,
     subscription: &'static str,
-    member: String,
+    consumer: String,
     pulled: Pulled,
     stop: Arc<AtomicBool>,
 ) {
@@ -200,7 +202,7 @@ async fn pull_all(
     while !stop.load(Ordering::Relaxed) {
         let pull = v1::PullMessagesRequest {
             subscription: subscription.into(),
-            member: member.clone(),
+            consumer: consumer.clone(),
             messages_max: Some(1_000),
             wait_ms: 500,
             ..Default::default()
@@ -216,7 +218,7 @@ async fn pull_all(
 /// Refuses every message of a subscription, and counts them.
 async fn refuse_all(
     channel: Channel,
-    member: String,
+    consumer: String,
     refused: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
 ) {
@@ -224,7 +226,7 @@ async fn refuse_all(
     while !stop.load(Ordering::Relaxed) {
         let pull = v1::PullMessagesRequest {
             subscription: "refused".into(),
-            member: member.clone(),
+            consumer: consumer.clone(),
             messages_max: Some(1_000),
             wait_ms: 500,
             ..Default::default()
@@ -238,8 +240,12 @@ async fn refuse_all(
         };
         let offsets: Vec<v1::Nacked> = pulled.into_inner().messages.iter().map(nacked).collect();
         let count = offsets.len() as u64;
-        let nack =
-            v1::NackRequest { subscription: "refused".into(), offsets, ..Default::default() };
+        let nack = v1::NackRequest {
+            subscription: "refused".into(),
+            offsets,
+            partition: Some(0),
+            ..Default::default()
+        };
         if count > 0 && subscriber.nack(nack).await.is_ok() {
             refused.fetch_add(count, Ordering::Relaxed);
         }
@@ -321,9 +327,9 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
         pulls.spawn(pull_all(channel, subscription, at.to_string(), pulled.clone(), stop.clone()));
     }
     let (refused, redriven) = (Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
-    for member in ["1", "2"] {
+    for consumer in ["1", "2"] {
         let channel = server.connect().await.unwrap();
-        pulls.spawn(refuse_all(channel, member.into(), refused.clone(), stop.clone()));
+        pulls.spawn(refuse_all(channel, consumer.into(), refused.clone(), stop.clone()));
     }
     pulls.spawn(redrive_all(cluster.servers.clone(), redriven.clone(), stop.clone()));
     let (begun, before, mut most) = (Instant::now(), other.served(), 0);
@@ -360,7 +366,7 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_readers_compressed_batches_and_dead_letters_exhaust_no_memory_and_delay_no_others() {
+async fn slow_readers_compressed_batches_and_dead_letters_stay_within_the_memory_limit() {
     let cluster = Cluster::start(1);
     prepare(&cluster).await;
     let other = Other::start(&cluster);

@@ -166,7 +166,7 @@ kinds! {
     InvalidProducer = "PRODUCER",
     /// The producer id is reserved for brokers.
     ReservedProducer = "PRODUCER",
-    /// A call with a producer does not set its partition.
+    /// A request that needs a partition does not set it.
     PartitionNotSet = "PARTITION",
     /// The delivery time is invalid.
     InvalidDeliverAt = "DELIVER_AT",
@@ -181,7 +181,7 @@ kinds! {
     /// The subscription does not read the topic, or reads several and none is set.
     WrongTopic = "TOPIC",
     /// The name of the consumer is too long.
-    InvalidConsumer = "MEMBER",
+    InvalidConsumer = "CONSUMER",
     /// The stream is not open, or is opened twice.
     InvalidOpen = "OPEN",
     /// A range of offsets is empty.

@@ -20,7 +20,7 @@ use weir_core::machine::metadata::state::MetadataState;
 pub struct Metrics {
     series: Series,
     traffic: Traffic,
-    /// From a batch's arrival to its commit.
+    /// Time from a batch's arrival to its commit.
     pub publish_seconds: Histogram,
     /// Writing and syncing one round.
     pub sync_seconds: Histogram,
@@ -122,12 +122,12 @@ impl Health {
             rolled_back: gauge(
                 r,
                 "weir_rolled_back_volumes",
-                "Brokers that were started with an older copy of their volume",
+                "Brokers whose volumes are known to be rolled back",
             ),
             clock_offset: seconds(
                 r,
                 "weir_clock_offset_seconds",
-                "How far the clock of another broker is ahead of this one's",
+                "Offset of another broker's clock; positive if it is ahead",
                 &["broker"],
             ),
             slow_disk: gauge(
@@ -142,8 +142,8 @@ impl Health {
                 "1 while the clock here is too far from the median of all: this broker does not \
                  lead",
             ),
-            disk_free_bytes: gauge(r, "weir_disk_free_bytes", "Free space on the data disk"),
-            disk_size_bytes: gauge(r, "weir_disk_size_bytes", "Size of the data disk"),
+            disk_free_bytes: gauge(r, "weir_disk_free_bytes", "Free space on the data volume"),
+            disk_size_bytes: gauge(r, "weir_disk_size_bytes", "Size of the data volume"),
         }
     }
 }
@@ -212,30 +212,30 @@ impl Default for Metrics {
             scheduled_refused: counter(
                 &r,
                 "weir_scheduled_refused_total",
-                "Scheduled messages that are due and that their topic refuses: kept, unpublished",
+                "Scheduled messages that are due and that their topic refuses; they are retained",
             ),
             pushed: counters(
                 &r,
                 "weir_push_requests_total",
-                "Messages pushed, by the response of the endpoint: taken, refused, later",
+                "Push deliveries by outcome: taken, refused, later",
                 &["subscription", "outcome"],
             ),
             damage: damage_counters(&r),
             open_streams: gauge(&r, "weir_open_streams", "Streams open"),
-            connections: gauge(&r, "weir_connections", "Connections open, over all listeners"),
+            connections: gauge(&r, "weir_connections", "Open connections of all listeners"),
             partitions: PartitionGauges::new(&r),
             torn_bytes: gauge(
                 &r,
                 "weir_torn_tail_bytes",
-                "Unsynced end of the write-ahead log that was dropped at the start",
+                "Torn tail of the write-ahead log, discarded at start",
             ),
             asleep: gauge(
                 &r,
                 "weir_replicas_asleep",
-                "Quiescent replicas here: their partition is idle and sends no heartbeats",
+                "Replicas here whose partition is quiescent and sends no heartbeats",
             ),
             disk_full: gauge(&r, "weir_disk_full", "1 while the disk is full and refuses messages"),
-            renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Size of unused renamed stores"),
+            renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Size of quarantined stores"),
             seldom: Default::default(),
             series: r,
         }

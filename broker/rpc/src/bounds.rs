@@ -1,7 +1,7 @@
 //! Limits of request fields. Empty requests, empty ranges and numbers out of range are refused and
 //! never interpreted as something else.
 
-use crate::names::any_name;
+use crate::names::any_topic_name;
 use std::collections::HashSet;
 use weir_engine::budget::ANSWER_BYTES_MAX;
 use weir_engine::error::{Error, ErrorKind};
@@ -51,14 +51,14 @@ pub fn topics(wanted: &[String]) -> Result<HashSet<String>, Error> {
         );
         return Err(Error::new(ErrorKind::TooManyTopics, text));
     }
-    wanted.iter().map(|t| any_name(t)).collect()
+    wanted.iter().map(|t| any_topic_name(t)).collect()
 }
 
 /// Checks the name of a consumer.
-pub fn member(name: &str) -> Result<&str, Error> {
+pub fn consumer(name: &str) -> Result<&str, Error> {
     let chars = name.chars().count();
     let text =
-        || format!("member has {chars} characters, at most {CONSUMER_CHARS_MAX} are accepted");
+        || format!("consumer has {chars} characters, at most {CONSUMER_CHARS_MAX} are accepted");
     if chars <= CONSUMER_CHARS_MAX {
         Ok(name)
     } else {
@@ -84,6 +84,11 @@ pub fn deliver_at(at_ms: u64, now_ms: u64) -> Result<u64, Error> {
         format!("deliver_at_ms is {at_ms}, more than ten years from now; use ms since the epoch")
     };
     if at_ms <= latest { Ok(at_ms) } else { Err(Error::new(ErrorKind::InvalidDeliverAt, text())) }
+}
+
+/// Number of a partition, which a request must name.
+pub fn partition(partition: Option<u32>) -> Result<u32, Error> {
+    partition.ok_or_else(|| Error::new(ErrorKind::PartitionNotSet, "partition must be set"))
 }
 
 /// Offset of a message, which a request must name.
@@ -225,8 +230,8 @@ mod tests {
     #[test]
     fn names_and_their_number_are_bounded() {
         let long = "ü".repeat(CONSUMER_CHARS_MAX);
-        assert!(member("").is_ok() && member(&long).is_ok());
-        assert_eq!(member(&format!("{long}x")).unwrap_err().kind, ErrorKind::InvalidConsumer);
+        assert!(consumer("").is_ok() && consumer(&long).is_ok());
+        assert_eq!(consumer(&format!("{long}x")).unwrap_err().kind, ErrorKind::InvalidConsumer);
         let asked = |count: usize| topics(&vec!["t".to_owned(); count]);
         assert_eq!(asked(TOPICS_ASKED_MAX).unwrap().into_iter().collect::<Vec<_>>(), ["default/t"]);
         assert_eq!(asked(TOPICS_ASKED_MAX + 1).unwrap_err().kind, ErrorKind::TooManyTopics);

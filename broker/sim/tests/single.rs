@@ -9,14 +9,15 @@ use weir_core::effects::{
 };
 use weir_core::entry::{Control, EntryContext, EntryKind};
 use weir_core::eraftpb::{Entry, EntryType, Message, MessageType};
+use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, Ticket};
 use weir_core::limits::Limits;
-use weir_core::machine::Machine;
 use weir_core::machine::metadata::command::{
     Answer, ApplySubscription, ApplyTopic, Command, CommandKind, MetadataError, OpenRedrive,
     Placement, Reassign,
 };
 use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
+use weir_core::machine::partition::cursor::CursorUpdate;
 use weir_core::node::Node;
 use weir_core::replica::Replica;
 use weir_core::replica::log::to_snapshot;
@@ -300,9 +301,9 @@ fn a_subscription_misses_nothing_of_a_partition_that_is_added_later() {
         settle(&mut node, &store);
     }
     let subscription = node.meta().subscriptions["default/s"].id;
-    let position = |group| match node.group(group).unwrap().machine() {
-        Machine::Partition(state) => state.cursors.get(subscription).map(|c| c.position()),
-        Machine::Metadata(_) => None,
+    let position = |group| {
+        let state = node.group(group)?.machine().partition()?;
+        state.cursors.get(subscription).map(|c| c.position())
     };
     assert_eq!(
         (position(first), position(second)),
@@ -1784,8 +1785,7 @@ fn a_request_for_votes_of_a_group_that_is_being_created_is_answered() {
 #[test]
 fn a_record_of_a_newer_version_waits_for_all_brokers_and_stops_an_older_one() {
     let newest = |world: &World| world.newer.last().cloned();
-    let mut world = World::new(3, 3, 3);
-    world.mix_versions();
+    let mut world = World::at_level(3, 3, 3, LEVEL_BASE);
     world.run(2_000, Faults::None);
     world.set_version(BrokerId(1), true);
     world.run(4_000, Faults::None);
@@ -1820,4 +1820,191 @@ fn a_record_of_a_newer_version_waits_for_all_brokers_and_stops_an_older_one() {
     world.settle();
     world.check();
     assert_eq!(world.faults.get("stop of a broker that is too old"), Some(&1));
+}
+
+/// Lets `ms` pass from `from_ms` on.
+fn pass_time(node: &mut Node, store: &MemStore, from_ms: u64, ms: u64) {
+    for mono_ms in (from_ms..from_ms + ms).step_by(50) {
+        node.tick(Now { mono_ms, log_ms: mono_ms });
+        settle(node, store);
+    }
+}
+
+#[test]
+fn the_log_of_the_metadata_is_truncated_if_every_follower_can_receive_the_state_instead() {
+    let cases = [(LEVEL_MAX, 1 << 20, 91), (LEVEL_BASE, 1 << 20, 1), (LEVEL_MAX, 10, 1)];
+    for (level, truncation_state_bytes_max, start_index) in cases {
+        let meta =
+            MetadataState { feature_level: level.stored(), ..formed(1, TopicSpec::default()) };
+        let limits =
+            Limits { checkpoint_entries: 10, truncation_state_bytes_max, ..Default::default() };
+        let (mut node, store, _) = start(1, &meta, limits);
+        for _ in 0..100 {
+            node.command(Ticket(1), &CommandKind::AllocateProducers(1).into());
+            settle(&mut node, &store);
+        }
+        pass_time(&mut node, &store, 50, 2_000);
+        let first = (2..).find(|index| store.entries(METADATA_GROUP, *index, index + 1, 0).is_ok());
+        assert_eq!(first, Some(start_index + 1), "{level:?}, {truncation_state_bytes_max}");
+        let mut node = open_again(1, &store);
+        settle(&mut node, &store);
+        assert_eq!(node.meta().next_producer_id, 101);
+    }
+}
+
+/// A broker applies many commands at once when it returns, or receives only their result.
+#[test]
+fn a_partition_that_was_reassigned_before_its_broker_knew_it_gets_a_leader() {
+    for brokers in [vec![1, 2, 3], vec![2]] {
+        let mut meta =
+            MetadataState { feature_level: LEVEL_MAX.stored(), ..formed(3, TopicSpec::default()) };
+        let spec = TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+        let placements = vec![Placement { brokers: vec![1] }];
+        let topic =
+            ApplyTopic { name: "default/new".into(), spec, placements, ..Default::default() };
+        meta.apply(&CommandKind::ApplyTopic(topic).into()).unwrap();
+        let group = meta.group_of("default/new", 0).unwrap();
+        let change = Reassign { group: group.0, brokers, ..Default::default() };
+        meta.apply(&CommandKind::Reassign(change).into()).unwrap();
+        let (first, _, _) = start(1, &meta, Limits::default());
+        assert!(first.group(group).is_some_and(Replica::serves));
+        let (later, _, _) = start(2, &meta, Limits::default());
+        assert!(later.group(group).unwrap().conf().voters.is_empty(), "it waits for the leader");
+    }
+}
+
+/// An earlier leader may have known a subscription that this one does not know yet.
+#[test]
+fn a_leader_with_outdated_metadata_keeps_the_positions_of_newer_subscriptions() {
+    let (mut node, store, group) = alone(false);
+    let (deleted, newer) = (node.meta().last_id, node.meta().last_id + 1);
+    let update = |subscription| CursorUpdate { subscription, seek: Some(0), ..Default::default() };
+    let cursors = vec![update(deleted), update(newer)];
+    node.control(Ticket(1), group, &Control { cursors, ..Default::default() });
+    pass_time(&mut node, &store, 50, 2_000);
+    let cursors = &node.group(group).unwrap().machine().partition().unwrap().cursors;
+    assert_eq!(cursors.iter().map(|(id, _)| id).collect::<Vec<_>>(), [newer]);
+}
+
+/// The leader of the metadata sends its oldest checkpoint to the successor of a damaged replica.
+fn rebuild_metadata_from(node: &mut Node, store: &MemStore, old: &MetadataState, replica: u64) {
+    let state = old.encode_to_vec().into();
+    let (voters, learners) = (vec![2, 3], vec![replica]);
+    let checkpoint =
+        Checkpoint { index: 5, term: 2, voters, learners, state, ..Default::default() };
+    let mut message = Message { from: 2, to: replica, term: 2, ..Default::default() };
+    message.set_msg_type(MessageType::MsgSnapshot);
+    message.set_snapshot(to_snapshot(&checkpoint));
+    node.peer(BrokerId(2), PeerMessage::Raft(Envelope { group: METADATA_GROUP, message }));
+    settle(node, store);
+    assert_eq!(node.group(METADATA_GROUP).unwrap().applied(), 5);
+}
+
+#[test]
+fn a_former_retention_removes_nothing_while_the_replica_of_the_metadata_is_rebuilt() {
+    let old = formed(1, TopicSpec { retention_bytes: 1, ..Default::default() });
+    let mut meta = old.clone();
+    let spec = TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+    let topic = ApplyTopic { name: "default/t".into(), spec, ..Default::default() };
+    meta.apply(&CommandKind::ApplyTopic(topic).into()).unwrap();
+    for restarts in [false, true] {
+        let (mut node, store, group) =
+            start(1, &meta, Limits { checkpoint_bytes: 1, ..Default::default() });
+        for ticket in 1..10 {
+            publish(&mut node, ticket, group, 1, b"value");
+            settle(&mut node, &store);
+        }
+        // A heartbeat that names entries which the replica lacks proves its damage.
+        let mut message = Message { from: 2, to: 1, term: 9, commit: 99, ..Default::default() };
+        message.set_msg_type(MessageType::MsgHeartbeat);
+        node.peer(BrokerId(2), PeerMessage::Raft(Envelope { group: METADATA_GROUP, message }));
+        rebuild_metadata_from(&mut node, &store, &old, meta.last_id + 1);
+        assert_eq!(node.meta().version, meta.version, "a running broker keeps the newer metadata");
+        if restarts {
+            node = open_again(1, &store);
+        }
+        pass_time(&mut node, &store, 50, 12_000);
+        let replica = node.group(group).unwrap();
+        assert!(replica.serves());
+        assert_eq!(replica.log().tail().start_offset(), 0, "restarts: {restarts}");
+    }
+}
+
+#[test]
+fn a_replica_starts_no_election_until_the_checkpoint_that_it_received_is_on_disk() {
+    let meta = formed(3, TopicSpec::default());
+    let (mut node, store, group) = start(2, &meta, Limits::default());
+    let voters: Vec<u64> = meta.assignment(group).unwrap().replicas.iter().map(|r| r.id).collect();
+    let message = Message { from: voters[0], to: voters[1], term: 2, ..Default::default() };
+    let mut snapshot = Message { msg_type: MessageType::MsgSnapshot, ..message.clone() };
+    snapshot.set_snapshot(to_snapshot(&Checkpoint {
+        index: 9,
+        term: 2,
+        voters,
+        ..Default::default()
+    }));
+    node.peer(BrokerId(1), PeerMessage::Raft(Envelope { group, message: snapshot }));
+    let round = node.take_effects().round.unwrap();
+    let message = Message { msg_type: MessageType::MsgTimeoutNow, ..message };
+    node.peer(BrokerId(1), PeerMessage::Raft(Envelope { group, message }));
+    (1..40).for_each(|tick| node.tick(Now { mono_ms: tick * 50, log_ms: tick * 50 }));
+    assert!(node.group(group).unwrap().leader().is_some());
+    store.write(&round.ops).unwrap();
+    node.written(round.id);
+    node.synced(round.id);
+    pass_time(&mut node, &store, 2_000, 2_000);
+    assert_eq!(node.group(group).unwrap().leader(), None, "it is a candidate");
+}
+
+#[test]
+fn a_command_or_membership_change_that_cannot_be_read_stops_the_broker() {
+    let (command, _) = encoded(&CommandKind::AllocateProducers(1).into());
+    let (cut_off, unknown_field, unknown_transition): (&[u8], &[u8], &[u8]) =
+        (&[0x12, 9], &[0xfa, 0x3f, 0], &[8, 7]);
+    for (entry_type, context, data) in [
+        (EntryType::EntryNormal, command.clone(), cut_off),
+        (EntryType::EntryNormal, command, unknown_field),
+        (EntryType::EntryConfChangeV2, Bytes::new(), cut_off),
+        (EntryType::EntryConfChangeV2, Bytes::new(), unknown_transition),
+    ] {
+        let (mut node, store, _) = start(2, &formed(3, TopicSpec::default()), Limits::default());
+        let entry = Entry {
+            index: 2,
+            term: 2,
+            entry_type,
+            context,
+            data: data.into(),
+            ..Default::default()
+        };
+        let mut message = Message {
+            from: 1,
+            to: 2,
+            term: 2,
+            index: 1,
+            log_term: 1,
+            commit: 2,
+            ..Default::default()
+        };
+        message.set_msg_type(MessageType::MsgAppend);
+        message.entries = vec![entry].into();
+        node.peer(BrokerId(1), PeerMessage::Raft(Envelope { group: METADATA_GROUP, message }));
+        let round = node.take_effects().round.unwrap();
+        store.write(&round.ops).unwrap();
+        node.written(round.id);
+        node.synced(round.id);
+        assert_eq!(node.take_effects().fatal.map(|record| record.index), Some(2), "{data:?}");
+        assert!(node.damaged().is_empty(), "its data is intact");
+    }
+}
+
+#[test]
+fn damage_that_leaves_a_replica_in_service_is_not_reported_as_a_quarantine() {
+    let (mut node, store, group) = alone(false);
+    publish(&mut node, 1, group, 1, b"value");
+    settle(&mut node, &store);
+    node.found_damage(group, StoreError::Damaged { group, index: 3, what: "a bit".into() });
+    assert!(matches!(node.take_effects().damage[..], [Damage::KeptInService(_)]));
+    node.found_damage(group, StoreError::Io("the disk is busy".into()));
+    assert!(matches!(node.take_effects().damage[..], [Damage::ReadFailed(_)]));
+    assert!(node.group(group).is_some_and(Replica::serves));
 }

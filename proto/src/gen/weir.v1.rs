@@ -80,9 +80,9 @@ pub struct CancelScheduledRequest {
     /// Topic to which the message was to be published.
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// Partition from the PublishResponse.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Partition from the PublishResponse; required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// Offset from the PublishResponse; required.
     #[prost(uint64, optional, tag = "3")]
     pub offset: ::core::option::Option<u64>,
@@ -100,8 +100,9 @@ pub struct PublishBatch {
     pub id: u64,
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
     #[prost(bytes = "bytes", tag = "4")]
     pub batch: ::prost::bytes::Bytes,
     /// The batch is refused if the topic has another id; 0 accepts any id.
@@ -159,8 +160,9 @@ pub struct AllocateProducerIdsResponse {
 pub struct FetchRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// First offset to return. An offset outside the log is refused with OUT_OF_RANGE and both bounds.
     #[prost(uint64, tag = "3")]
     pub offset: u64,
@@ -213,8 +215,9 @@ pub struct Batch {
 pub struct ListOffsetsRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// Requests the first record that was appended at or after this time, ms since the epoch. Default:
     /// only the start and the end of the log are returned.
     #[prost(uint64, optional, tag = "3")]
@@ -248,7 +251,7 @@ pub struct PullMessagesRequest {
     /// Name of the consumer, at most 255 characters. Calls with the same name belong to the same
     /// consumer, and all calls with an empty name do too.
     #[prost(string, tag = "3")]
-    pub member: ::prost::alloc::string::String,
+    pub consumer: ::prost::alloc::string::String,
     /// Largest number of messages, 1 to 1000. Default: 100.
     #[prost(uint32, optional, tag = "4")]
     pub messages_max: ::core::option::Option<u32>,
@@ -274,7 +277,7 @@ pub struct ReceivedMessage {
     /// Number of the delivery attempt: 1 plus the number of failed deliveries. Failovers do not reset
     /// it.
     #[prost(uint32, tag = "3")]
-    pub delivery: u32,
+    pub delivery_attempt: u32,
     #[prost(message, optional, tag = "4")]
     pub message: ::core::option::Option<Message>,
     /// Time at which the leader appended the message.
@@ -294,8 +297,9 @@ pub struct ReceivedMessage {
 pub struct AcknowledgeRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// At least one range. The same applies to the requests below.
     #[prost(message, repeated, tag = "3")]
     pub offsets: ::prost::alloc::vec::Vec<OffsetRange>,
@@ -317,8 +321,9 @@ pub struct AcknowledgeWithPublishRequest {
     pub subscription: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
     /// Offset of the message to acknowledge; required. This leader must have delivered it. Otherwise
     /// the call fails with FAILED_PRECONDITION, and the message is redelivered.
     #[prost(uint64, optional, tag = "4")]
@@ -364,8 +369,9 @@ pub struct AcknowledgeResponse {
 pub struct NackRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     #[prost(message, repeated, tag = "3")]
     pub offsets: ::prost::alloc::vec::Vec<Nacked>,
     #[prost(string, tag = "4")]
@@ -381,8 +387,9 @@ pub struct NackResponse {}
 pub struct ExtendDeadlineRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     #[prost(message, repeated, tag = "3")]
     pub offsets: ::prost::alloc::vec::Vec<Extension>,
     #[prost(string, tag = "4")]
@@ -454,12 +461,13 @@ pub struct PullRequest {
 pub struct PullOpen {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// Name of the consumer, chosen by the client, unique within the subscription, at most 255
     /// characters.
     #[prost(string, tag = "3")]
-    pub member: ::prost::alloc::string::String,
+    pub consumer: ::prost::alloc::string::String,
     /// Delivers single messages instead of whole batches. The modes SHARED and KEY_SHARED always do.
     #[prost(bool, tag = "4")]
     pub messages: bool,
@@ -524,14 +532,15 @@ pub struct Redelivered {
     pub offset: u64,
     /// Number of the delivery attempt, as in ReceivedMessage.
     #[prost(uint32, tag = "2")]
-    pub delivery: u32,
+    pub delivery_attempt: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SeekRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
     /// Topic, if the subscription reads several topics.
     #[prost(string, tag = "7")]
     pub topic: ::prost::alloc::string::String,
@@ -773,6 +782,10 @@ pub struct Partition {
     /// True if the replicas are those that the metadata assigns, so that no replica is being moved.
     #[prost(bool, tag = "5")]
     pub settled: bool,
+    /// Raft term in which `leader` leads; 0 if no leader is known. Of two answers about the same
+    /// group, the one with the higher epoch is newer.
+    #[prost(uint64, tag = "6")]
+    pub leader_epoch: u64,
 }
 /// Specification of a topic. A number outside its bounds is refused with INVALID_ARGUMENT and a
 /// message that names the bounds.
@@ -881,7 +894,7 @@ pub struct SubscriptionSpec {
     pub burst_messages: ::core::option::Option<u64>,
     /// Number of messages that one consumer holds in each partition, 1 to 1000000. Default: no limit.
     #[prost(uint32, optional, tag = "14")]
-    pub in_flight_member_max: ::core::option::Option<u32>,
+    pub in_flight_consumer_max: ::core::option::Option<u32>,
     /// Delivers messages by priority, which is the digit in the header weir-priority, 9 first. Every
     /// eighth message is the oldest one. Requires the mode SHARED.
     #[prost(bool, tag = "15")]
@@ -1125,6 +1138,12 @@ pub struct HelloResponse {
     /// majority and available.
     #[prost(bool, tag = "6")]
     pub caller_is_replaceable: bool,
+    /// Version of the broker's program.
+    #[prost(string, tag = "7")]
+    pub version: ::prost::alloc::string::String,
+    /// Highest feature level that the program supports.
+    #[prost(uint32, tag = "8")]
+    pub feature_level_max: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerMember {
@@ -1205,7 +1224,7 @@ pub struct PeerFrame {
     #[prost(message, repeated, tag = "2")]
     pub raft: ::prost::alloc::vec::Vec<RaftMessage>,
     #[prost(message, repeated, tag = "3")]
-    pub leaders: ::prost::alloc::vec::Vec<LeaderInfo>,
+    pub leaders: ::prost::alloc::vec::Vec<LeaderAnnouncement>,
     #[prost(enumeration = "DiskState", tag = "4")]
     pub disk: i32,
     /// Groups that the sender leads and that become quiescent: the leader sends no heartbeats until
@@ -1220,6 +1239,8 @@ pub struct PeerFrame {
     pub incarnation_query: ::core::option::Option<IncarnationQuery>,
     #[prost(message, optional, tag = "8")]
     pub incarnation_answer: ::core::option::Option<IncarnationAnswer>,
+    #[prost(message, repeated, tag = "9")]
+    pub damaged: ::prost::alloc::vec::Vec<DamagedReplica>,
 }
 /// Status that a broker reports about itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1305,7 +1326,7 @@ pub struct PeerHello {
 }
 /// Announces the leader of a Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaderInfo {
+pub struct LeaderAnnouncement {
     #[prost(uint64, tag = "1")]
     pub group: u64,
     #[prost(uint64, tag = "2")]
@@ -1313,9 +1334,16 @@ pub struct LeaderInfo {
     /// Epoch of the latest replica assignment that the group has completed.
     #[prost(uint64, optional, tag = "3")]
     pub settled_epoch: ::core::option::Option<u64>,
-    /// Id of a replica that has lost its data; 0 if no replica has.
-    #[prost(uint64, tag = "4")]
-    pub damaged: u64,
+}
+/// Reports a replica that has lost its data and must be replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DamagedReplica {
+    /// Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// Id of the replica.
+    #[prost(uint64, tag = "2")]
+    pub replica: u64,
 }
 /// A Raft message. The numbers of `kind` are those of eraftpb.MessageType in raft-rs.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1414,7 +1442,7 @@ pub enum DiskState {
     /// The frame contains no statement about the disk.
     Unspecified = 0,
     /// Space is available.
-    Room = 1,
+    Available = 1,
     /// The space is exhausted.
     Full = 2,
 }
@@ -1426,7 +1454,7 @@ impl DiskState {
     pub fn as_str_name(&self) -> &'static str {
         match self {
             Self::Unspecified => "DISK_STATE_UNSPECIFIED",
-            Self::Room => "DISK_STATE_ROOM",
+            Self::Available => "DISK_STATE_AVAILABLE",
             Self::Full => "DISK_STATE_FULL",
         }
     }
@@ -1434,7 +1462,7 @@ impl DiskState {
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
             "DISK_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "DISK_STATE_ROOM" => Some(Self::Room),
+            "DISK_STATE_AVAILABLE" => Some(Self::Available),
             "DISK_STATE_FULL" => Some(Self::Full),
             _ => None,
         }

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 const MEMORY_TICKS: u64 = 2;
 /// Ticks between two checks of membership, leadership and plan.
 const MEMBERSHIP_TICKS: u64 = 4;
-/// Ticks between two checks of replicas that are behind.
+/// Ticks between two checks of replicas that are behind, and of logs without readers.
 const PACE_TICKS: u64 = 20;
 /// Ticks between two announcements of all groups led.
 const ANNOUNCE_TICKS: u64 = 40;
@@ -59,6 +59,7 @@ impl Node {
         }
         if is_due(PACE_TICKS, tick) {
             self.adjust_paces();
+            self.truncate_logs_without_readers();
         }
         if is_due(RETENTION_TICKS, tick) {
             self.enforce_retention();
@@ -117,7 +118,7 @@ impl Node {
     /// Slows publishers of groups led here that have a replica far behind.
     fn adjust_paces(&mut self) {
         let led = self.quiescence.awake(&self.groups);
-        let led = led.filter(|g| g.is_leader() && g.id() != METADATA_GROUP);
+        let led = led.filter(|g| g.is_leader() && g.profile().has_readers);
         let lag = |group: &Replica| {
             let runs = |id: &u64| {
                 group.brokers.get(id).is_some_and(|broker| self.has_recent_contact(*broker))
@@ -203,8 +204,9 @@ impl Node {
         let Some(assignment) = self.meta.assignment(id).cloned() else { return };
         let avoided = assignment.replicas.iter().filter(|r| self.is_avoided(BrokerId(r.broker)));
         let avoided: Vec<u64> = avoided.map(|r| r.id).collect();
-        let is_unfit = self.disk.is_low() && id != METADATA_GROUP || self.holds_back();
+        let holds_back = self.holds_back();
         let Some(group) = self.groups.get_mut(&id) else { return };
+        let is_unfit = self.disk.is_low() && group.profile().needs_space || holds_back;
         let term = group.term();
         // The successor of this replica starts here without data. Until it has caught up, a replica
         // on another broker must lead.
@@ -287,7 +289,8 @@ impl Node {
         let new = meta.subscriptions_of(topic).filter(|s| state.cursors.get(s.0).is_none());
         let mut cursors: Vec<CursorUpdate> =
             new.filter_map(|s| meta.subscription_by_id(s)).map(begin).collect();
-        let ids = state.cursors.iter().map(|(subscription, _)| subscription);
+        // An earlier leader may have known subscriptions that the metadata here lacks yet.
+        let ids = state.cursors.iter().map(|(id, _)| id).filter(|id| *id <= meta.last_id);
         let deleted = ids.filter(|id| meta.subscription_by_id(SubscriptionId(*id)).is_none());
         cursors.extend(deleted.map(|subscription| CursorUpdate {
             subscription,
@@ -345,6 +348,10 @@ impl Node {
     /// Proposes a cut of a partition's log, if this broker leads the partition. Records expire only
     /// while a majority of the cluster's clocks confirms the one here.
     fn decide_cut(&mut self, id: RaftGroupId, topic: &Topic, redrives: &BTreeSet<u64>) {
+        // A replica of the metadata that is being rebuilt passes through former retention settings.
+        if self.held_replica(METADATA_GROUP).is_some_and(|held| held.0 > self.meta.last_id) {
+            return;
+        }
         let stamp_ms = self.clocks.stamp_ms(self.now.log_ms);
         let now_ms = self.clocks.confirmed_ms(self.now.log_ms);
         let decides = |g: &&mut Replica| g.serves() && g.knows_cursors();
@@ -368,10 +375,16 @@ impl Node {
         }
     }
 
+    fn truncate_logs_without_readers(&mut self) {
+        let logs = self.quiescence.awake(&self.groups).filter(|g| !g.profile().has_readers);
+        let logs: Vec<RaftGroupId> = logs.map(Replica::id).collect();
+        logs.into_iter().for_each(|id| self.remove_cut(id));
+    }
+
     fn remove_cut(&mut self, id: RaftGroupId) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         if let Err(error) = group.remove_cut(&mut self.ops) {
-            self.read_failed(id, error);
+            self.found_damage(id, error);
         }
     }
 }

@@ -86,10 +86,13 @@ impl Node {
         });
     }
 
-    /// Handles damaged data that a reader has found. The replica is quarantined and rebuilt only if
-    /// it leads and a majority has the whole log without it. Otherwise it may hold the last copy of
-    /// acknowledged records, and continues to serve what can be read.
+    /// Handles a failed read. A damaged replica is quarantined and rebuilt only if it leads and a
+    /// majority has the whole log without it. Otherwise it may hold the last copy of acknowledged
+    /// records, and continues to serve what can be read.
     pub fn found_damage(&mut self, id: RaftGroupId, error: StoreError) {
+        if !error.is_damage() {
+            return self.report(id, Damage::ReadFailed(error));
+        }
         let Some(group) = self.groups.get(&id) else { return };
         let replica = group.replica();
         let oldest = group.log().oldest().map_or(0, |c| c.index);
@@ -104,15 +107,6 @@ impl Node {
             self.quarantine(id, replica, error);
         } else {
             self.report(id, Damage::KeptInService(error));
-        }
-    }
-
-    /// Handles an error of a read for the core itself.
-    pub(super) fn read_failed(&mut self, id: RaftGroupId, error: StoreError) {
-        if error.is_damage() {
-            self.found_damage(id, error);
-        } else {
-            self.report(id, Damage::ReadFailed(error));
         }
     }
 
@@ -139,18 +133,28 @@ impl Node {
 
     /// Applies new metadata: creates, replaces and removes replicas.
     pub(super) fn set_meta(&mut self, meta: Arc<MetadataState>) {
+        if meta.version < self.meta.version {
+            // A replica that is being rebuilt begins with an old checkpoint.
+            self.out.meta = Some(self.meta.state().clone());
+            return;
+        }
         let after = Arc::new(self.meta.after(meta.clone()));
         let before = std::mem::replace(&mut self.meta, after);
         self.guard.forget_removed(&meta, &mut self.out);
         self.out.meta = Some(meta.clone());
-        self.recheck_all = true;
         self.controller.forget_recorded(&meta);
         let changed = meta.changed_groups(&before);
+        // Most commands only allocate producer ids, which concerns no leader.
+        self.recheck_all |= !changed.is_empty()
+            || meta.last_id != before.last_id
+            || !meta.subscriptions.ptr_eq(&before.subscriptions);
         for id in &changed {
-            if let Some(assignment) = meta.assignment(*id)
-                && let Some(mine) = assignment.replica_on(self.broker)
-            {
-                self.ensure_replica(*id, ReplicaId(mine.id), assignment);
+            if let Some(assignment) = meta.assignment(*id) {
+                // An initial replica is needed even if it is leaving: the group may wait for it.
+                let (all, broker) = (assignment.initial_replicas().iter(), self.broker.0);
+                for mine in all.chain(&assignment.replicas).filter(|r| r.broker == broker) {
+                    self.ensure_replica(*id, ReplicaId(mine.id), assignment);
+                }
             }
             self.configure(*id);
         }
@@ -194,16 +198,16 @@ impl Node {
             None if id == METADATA_GROUP => return, // see `create_meta`
             _ => {}
         }
-        let first = assignment.epoch == 0;
+        let first = assignment.initial_replicas().iter().any(|r| r.id == replica.0);
         self.create_group(id, replica, first.then(|| initial_checkpoint(assignment, Bytes::new())));
         self.queue_start(id);
     }
 
     /// Lets a replica wait for its start, unless it may have to lead at once: it has no others, or
-    /// belongs to the metadata group.
+    /// its group is never quiescent.
     pub(super) fn queue_start(&mut self, id: RaftGroupId) {
         let others = |g: &&mut Replica| g.conf().voters.iter().any(|v| *v != g.replica().0);
-        let group = self.groups.get_mut(&id).filter(|_| id != METADATA_GROUP);
+        let group = self.groups.get_mut(&id).filter(|g| g.profile().may_quiesce);
         let Some(group) = group.filter(others) else { return };
         let preferred = self.meta.assignment(id).and_then(|a| a.replicas.first());
         let is_preferred = preferred.is_some_and(|r| r.id == group.replica().0);
@@ -249,7 +253,12 @@ impl Node {
 /// and learns the membership from it.
 fn initial_checkpoint(assignment: &Assignment, state: Bytes) -> Checkpoint {
     let ids = |learner: bool| {
-        assignment.replicas.iter().filter(|r| r.learner == learner).map(|r| r.id).collect()
+        assignment
+            .initial_replicas()
+            .iter()
+            .filter(|r| r.learner == learner)
+            .map(|r| r.id)
+            .collect()
     };
     Checkpoint {
         index: 1,
@@ -257,6 +266,7 @@ fn initial_checkpoint(assignment: &Assignment, state: Bytes) -> Checkpoint {
         voters: ids(false),
         learners: ids(true),
         state,
+        kind: assignment.kind,
         ..Default::default()
     }
 }

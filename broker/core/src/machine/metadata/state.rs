@@ -119,6 +119,13 @@ pub struct Topic {
     pub generation: u64,
 }
 
+impl Topic {
+    /// Returns true if a pattern of topics selects this one. Internal topics match no pattern.
+    pub(crate) fn matches(&self, pattern: &str) -> bool {
+        !names::is_internal(&self.name) && pattern::matches_topic(pattern, &self.name)
+    }
+}
+
 /// A replica that is assigned to a group.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ReplicaRecord {
@@ -160,6 +167,12 @@ pub struct Assignment {
     /// Last epoch whose membership was reached, as the group's leader has reported.
     #[prost(uint64, tag = "6")]
     pub settled_epoch: u64,
+    /// Number of the group's [`MachineKind`](crate::machine::MachineKind); feature level 2.
+    #[prost(uint32, tag = "7")]
+    pub kind: u32,
+    /// Replicas of epoch 0, from the first reassignment until one has settled; feature level 2.
+    #[prost(message, repeated, tag = "8")]
+    pub founders: Vec<ReplicaRecord>,
 }
 
 impl Assignment {
@@ -175,6 +188,11 @@ impl Assignment {
     /// The replica that is assigned to a broker.
     pub fn replica_on(&self, broker: BrokerId) -> Option<ReplicaRecord> {
         self.replicas.iter().find(|r| r.broker == broker.0).copied()
+    }
+
+    /// The replicas with which the group begins, as long as it may never have had a leader.
+    pub(crate) fn initial_replicas(&self) -> &[ReplicaRecord] {
+        if self.epoch == 0 { &self.replicas } else { &self.founders }
     }
 
     /// Returns true if the group has the assigned membership.
@@ -252,7 +270,7 @@ pub struct SubscriptionSpec {
     pub burst_messages: u64,
     /// Limit of messages leased to one consumer in each partition; 0 for no limit.
     #[prost(uint32, tag = "14")]
-    pub in_flight_member_max: u32,
+    pub in_flight_consumer_max: u32,
     /// Whether messages are delivered by priority, only in [`Mode::Shared`].
     #[prost(bool, tag = "15")]
     pub priorities: bool,
@@ -288,7 +306,7 @@ impl SubscriptionSpec {
         if !pattern::is_pattern(&self.topic) {
             return self.topic == topic.name;
         }
-        !names::is_internal(&topic.name) && pattern::matches_topic(&self.topic, &topic.name)
+        topic.matches(&self.topic)
     }
 }
 

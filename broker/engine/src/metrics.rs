@@ -165,8 +165,8 @@ fn undecodable_counters(r: &Series) -> IntCounterVec {
     let undecodable = counters(
         r,
         "weir_undecodable_batches_total",
-        "Batches whose records cannot be decoded, as subscriptions and schedules find them: \
-             skipped, or found and then moved to the dead-letter topic, or failed to be moved",
+        "Batches whose records cannot be decoded. They count as skipped, or first as found and \
+             then as moved to the dead-letter topic or as failed",
         &["outcome"],
     );
     create_series(&undecodable, &["skipped", "found", "moved", "failed"]);
@@ -179,19 +179,19 @@ impl Default for Metrics {
         let r = Series::default();
         let process = prometheus::process_collector::ProcessCollector::for_self();
         r.registry.register(Box::new(process)).expect("registered once");
-        let info = gauges(&r, "weir_build_info", "The program's version", &["version"]);
+        let info = gauges(&r, "weir_build_info", "Always 1", &["version"]);
         info.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
         Self {
             traffic: Traffic::new(&r),
             publish_seconds: latency(
                 &r,
                 "weir_publish_seconds",
-                "Time from a batch's arrival to its commit",
+                "Histogram of the time from a batch's arrival to its commit",
             ),
             sync_seconds: latency(
                 &r,
                 "weir_sync_seconds",
-                "Time to write and sync one group commit",
+                "Histogram of the time to write and sync one group commit",
             ),
             rejected: counters(&r, "weir_rejected_total", "Requests refused", &["reason"]),
             dead_letters: counters(

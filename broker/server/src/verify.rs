@@ -34,13 +34,13 @@ const FAILED_READS_MAX: usize = 8;
 /// Entries are read in pieces of this size.
 const PIECE_BYTES: u64 = 4 << 20;
 
-/// Reads the folder of a stopped broker without changing it, and says per partition what is there,
-/// what is damaged and what helps.
+/// Checks the folder of a stopped broker without changing it. Reports the contents and any damage
+/// of each partition, with remedies.
 #[derive(Parser, Clone, Debug)]
 pub struct Verify {
     /// The broker's folder, as given to --data.
     pub data: PathBuf,
-    /// How the report is written.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t = Output::Text, allow_hyphen_values = true)]
     pub output: Output,
 }
@@ -48,7 +48,7 @@ pub struct Verify {
 /// How a report is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For reading.
+    /// Text for users.
     Text,
     /// One JSON object.
     Json,

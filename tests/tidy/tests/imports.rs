@@ -14,6 +14,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("checker", ""),
     ("core", ""),
     ("records", ""),
+    ("reference", ""),
     ("security", ""),
     ("stderr", ""),
     ("tidy", ""),

@@ -49,7 +49,7 @@ impl PartitionGauges {
                  catches up",
             ),
             term: by_partition("weir_raft_term", "Raft term of the leader"),
-            replicas: by_partition("weir_partition_replicas", "Replicas wanted"),
+            replicas: by_partition("weir_partition_replicas", "Replicas assigned"),
             in_sync: by_partition(
                 "weir_partition_in_sync_replicas",
                 "Replicas that are in sync with the leader",

@@ -1,7 +1,7 @@
 //! The resource kind Topic, see [`Declared`].
 
 use crate::brokers::Snapshot;
-use crate::cluster::plan::human_bytes;
+use crate::cluster::status::human_bytes;
 use crate::conditions::ConditionUpdate;
 use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Named, Owner};
 use crate::locate::Blocked;

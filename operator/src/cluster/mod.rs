@@ -2,10 +2,13 @@
 //! decisions are in [`plan`].
 
 pub mod build;
+mod calls;
 mod config;
 pub mod names;
+mod observe;
 pub mod plan;
 pub mod seen;
+pub mod status;
 pub mod upgrade;
 mod volumes;
 
@@ -15,18 +18,19 @@ use crate::conditions::{ConditionUpdate, merge, merge_known, own};
 use crate::context::Context;
 use crate::reason::Reason;
 use build::Children;
-use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Node, Pod, ServiceAccount};
+use calls::call_brokers;
+use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{DeleteParams, ListParams, Preconditions};
+use kube::api::{DeleteParams, Preconditions};
 use kube::runtime::controller::Action;
 use kube::{Api, Resource as _, ResourceExt as _};
 use names::Names;
-use plan::{Call, Plan};
+use observe::observe;
+use plan::Plan;
 use seen::{PodSeen, Seen};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,9 +42,6 @@ use weir_proto::v1;
 const IDLE: Duration = Duration::from_secs(10);
 /// Interval between reconciliations of any other cluster.
 const BUSY: Duration = Duration::from_secs(1);
-
-/// Reason with which brokers refuse a drain because a topic needs the broker.
-const TOO_FEW_BROKERS: &str = "TOO_FEW_BROKERS";
 
 /// Timeout of a reconciliation.
 pub const RECONCILE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -233,90 +234,6 @@ fn own_status(cluster: &StreamCluster) -> StreamClusterStatus {
     StreamClusterStatus { conditions: own(&status.conditions), ..status }
 }
 
-/// Reads everything that the plan needs from the API server and the brokers.
-async fn observe(
-    context: &Context,
-    cluster: &StreamCluster,
-    names: &Names,
-) -> Result<Seen, ClusterError> {
-    let client = &context.client;
-    let sets: Api<StatefulSet> = Api::namespaced(client.clone(), &names.namespace);
-    let set = sets.get_opt(&names.stateful_set()).await.map_err(kube("reading the StatefulSet"))?;
-    let pods: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
-    let list = pods
-        .list(&ListParams::default().labels(&names.selector_text()))
-        .await
-        .map_err(kube("listing pods"))?;
-    let revision = set.as_ref().and_then(|s| s.status.as_ref()?.update_revision.clone());
-    let label = cluster.spec.placement.zone_label.as_deref().unwrap_or(build::ZONE_LABEL);
-    let mut seen_pods = Vec::new();
-    for pod in &list.items {
-        let zone = match pod.spec.as_ref().and_then(|s| s.node_name.as_deref()) {
-            Some(node) => zone(context, cluster, &pod.name_any(), node, label).await?,
-            None => None,
-        };
-        seen_pods.push(PodSeen::new(pod, revision.as_deref(), zone));
-    }
-    let ordinal = |p: &PodSeen| names.ordinal(&p.name);
-    seen_pods.retain(|p| ordinal(p).is_some());
-    seen_pods.sort_by_key(|p| ordinal(p));
-    let address = names.admin_address(&context.settings.domain);
-    // decisions about pods need a current snapshot
-    context.brokers.forget(&address);
-    let (snapshot, rolled_back, unreachable) = match &set {
-        None => (None, Vec::new(), "the brokers are being created".to_owned()),
-        Some(_) => match context.brokers.snapshot(&address).await {
-            Ok(snapshot) => {
-                (Some(snapshot.clone()), weir_proto::rolled_back(&snapshot.metadata), String::new())
-            }
-            Err(error) => {
-                let text = error.to_string();
-                let brokers = if let BrokerError::RolledBack { brokers } = error {
-                    brokers
-                } else {
-                    Vec::new()
-                };
-                (None, brokers, text)
-            }
-        },
-    };
-    let spec = set.as_ref().and_then(|s| s.spec.as_ref());
-    let template = spec.and_then(|s| s.volume_claim_templates.as_ref()?.first()?.spec.as_ref());
-    let storage = template
-        .and_then(|t| t.resources.as_ref()?.requests.as_ref()?.get("storage").map(|q| q.0.clone()));
-    let image = build::image(cluster, &context.settings);
-    Ok(Seen {
-        pods_wanted: spec.and_then(|s| s.replicas),
-        template_observed: set.as_ref().is_some_and(seen::is_observed),
-        image_applied: set.as_ref().and_then(seen::image) == Some(image),
-        template_storage: storage,
-        pods: seen_pods,
-        snapshot,
-        rolled_back,
-        unreachable,
-    })
-}
-
-/// Returns the failure domain of a pod, from the cluster's status or from its node.
-async fn zone(
-    context: &Context,
-    cluster: &StreamCluster,
-    pod: &str,
-    node: &str,
-    label: &str,
-) -> Result<Option<String>, ClusterError> {
-    let mut members = cluster.status.iter().flat_map(|s| &s.members);
-    // the volume of a broker binds it to its zone, so a known zone does not change
-    if let Some(known) =
-        members.find(|m| m.name == pod && m.phase == "active" && !m.zone.is_empty())
-    {
-        return Ok(Some(known.zone.clone()));
-    }
-    let nodes: Api<Node> = Api::all(context.client.clone());
-    let node = nodes.get_metadata_opt(node).await.map_err(kube("reading a node"))?;
-    Ok(node.and_then(|n| n.labels().get(label).cloned()))
-}
-
 /// Applies the child objects. Returns why the brokers refuse the log level, if they do.
 async fn apply_children(
     context: &Context,
@@ -369,84 +286,6 @@ async fn remove_policy(
         Err(kube::Error::Api(e)) if e.code == 404 || e.code == 409 => Ok(()), // retried later
         Err(error) => Err(kube("deleting the NetworkPolicy")(error)),
     }
-}
-
-/// Results of a plan's calls.
-#[derive(Default)]
-struct CallResults {
-    /// Number of calls that succeeded.
-    made: usize,
-    /// Why a drain was refused. The pods are kept until the spec or the topics allow it.
-    refusal: Option<String>,
-}
-
-/// Makes the calls of a plan. A drain that is refused because a topic needs the broker is no error.
-async fn call_brokers(
-    context: &Context,
-    cluster: &StreamCluster,
-    names: &Names,
-    plan: &Plan,
-) -> Result<CallResults, ClusterError> {
-    let address = names.admin_address(&context.settings.domain);
-    let about = cluster.object_ref(&());
-    let brokers = |doing: &'static str| move |source| ClusterError::Brokers { doing, source };
-    let mut results = CallResults::default();
-    for call in &plan.calls {
-        match call.clone() {
-            Call::Add(name) => {
-                let request = v1::AddBrokerRequest { name: name.clone() };
-                let call = |mut admin: v1::admin_client::AdminClient<_>| async move {
-                    admin.add_broker(request).await
-                };
-                context.brokers.call(&address, call).await.map_err(brokers("adding a broker"))?;
-                context
-                    .event(&about, Reason::BrokerAdded, "Scale", format!("{name} registered"))
-                    .await;
-            }
-            Call::Drain { .. } if results.refusal.is_some() => continue, // higher ordinals go first
-            Call::Drain { id, name } => {
-                let request = v1::DrainBrokerRequest { id, cancel: false };
-                let call = |mut admin: v1::admin_client::AdminClient<_>| async move {
-                    admin.drain_broker(request).await
-                };
-                match context.brokers.call(&address, call).await {
-                    Ok(_) => {
-                        let note = format!("{name} is being drained");
-                        context.event(&about, Reason::BrokerDraining, "Scale", note).await;
-                    }
-                    Err(BrokerError::Refused { reason, message, .. })
-                        if reason == TOO_FEW_BROKERS =>
-                    {
-                        results.refusal =
-                            Some(plan::drain_refused(cluster.spec.brokers, names, &name, &message));
-                        continue;
-                    }
-                    Err(error) => return Err(brokers("draining a broker")(error)),
-                }
-            }
-            Call::Keep { id, name } => {
-                let request = v1::DrainBrokerRequest { id, cancel: true };
-                let call = |mut admin: v1::admin_client::AdminClient<_>| async move {
-                    admin.drain_broker(request).await
-                };
-                context.brokers.call(&address, call).await.map_err(brokers("stopping a drain"))?;
-                context.event(&about, Reason::BrokerKept, "Scale", format!("{name} is kept")).await;
-            }
-            Call::SetRack { id, rack } => {
-                let request = v1::SetBrokerRackRequest { id, rack };
-                let call = |mut admin: v1::admin_client::AdminClient<_>| async move {
-                    admin.set_broker_rack(request).await
-                };
-                context
-                    .brokers
-                    .call(&address, call)
-                    .await
-                    .map_err(brokers("setting a broker's zone"))?;
-            }
-        }
-        results.made += 1;
-    }
-    Ok(results)
 }
 
 /// Deletes a pod if it is unchanged, so that Kubernetes creates it again from the newest template.

@@ -3,15 +3,15 @@
 
 use super::names::Names;
 use super::seen::{PodSeen, Seen};
+use super::status::{members, moves, rebuilt, rolled_back};
 use super::upgrade;
 use crate::brokers::Snapshot;
-use crate::conditions::{ConditionUpdate, last_known};
+use crate::conditions::ConditionUpdate;
 use crate::reason::Reason;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeSet;
 use weir_crds::StreamCluster;
-use weir_crds::cluster::{Member, Moves, StreamClusterStatus};
+use weir_crds::cluster::{Moves, StreamClusterStatus};
 use weir_proto::v1;
 
 /// A new pod that is not ready after this time stops a roll, which the status reports.
@@ -160,21 +160,6 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         upgrade::update_status(&mut status, snapshot);
     }
     Plan { wanted, calls, replace, finalizes_upgrade, status, conditions, rebuilt }
-}
-
-/// Returns a message for each broker that replaces an earlier one of the same name.
-fn rebuilt(before: &[Member], snapshot: &Snapshot) -> Vec<String> {
-    let is_new = |b: &&v1::Broker| {
-        let mut earlier =
-            before.iter().filter(|m| m.name == b.name && m.phase != "expected").peekable();
-        b.phase == "active" && earlier.peek().is_some() && earlier.all(|m| m.id < b.id as i64)
-    };
-    let message = |b: &v1::Broker| {
-        let why =
-            if b.rebuilt_because.is_empty() { "its volume was empty" } else { &b.rebuilt_because };
-        format!("{} is rebuilt from the other brokers, under id {}: {why}", b.name, b.id)
-    };
-    snapshot.metadata.brokers.iter().filter(is_new).map(message).collect()
 }
 
 /// Returns how many pods the brokers of the last known status need.
@@ -386,56 +371,6 @@ fn unready_seconds(pod: &PodSeen, now: Timestamp) -> i64 {
     }
 }
 
-fn moves(snapshot: &Snapshot, names: &Names) -> Moves {
-    let draining: Vec<u64> = snapshot
-        .metadata
-        .brokers
-        .iter()
-        .filter(|b| b.phase == "draining" && names.ordinal(&b.name).is_some())
-        .map(|b| b.id)
-        .collect();
-    let on_draining =
-        |p: &v1::Partition| p.replicas.iter().filter(|r| draining.contains(r)).count();
-    let running: Vec<&v1::Partition> = snapshot.partitions().filter(|p| !p.settled).collect();
-    let lacks = |p: &&v1::Partition| {
-        let replicas = snapshot.statuses.get(&p.group).into_iter().flat_map(|s| &s.replicas);
-        replicas.filter(|r| !r.voter).map(|r| r.bytes_behind).sum::<u64>()
-    };
-    Moves {
-        planned: snapshot.partitions().map(on_draining).sum::<usize>() as i32,
-        running: running.len() as i32,
-        bytes_left: human_bytes(running.iter().map(lacks).sum()),
-    }
-}
-
-/// Formats a size so coarsely that a status does not change with every record.
-pub fn human_bytes(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "Ki", "Mi", "Gi", "Ti"];
-    let mut amount = bytes as f64;
-    let mut unit = 0;
-    while amount >= 1024.0 && unit + 1 < UNITS.len() {
-        amount /= 1024.0;
-        unit += 1;
-    }
-    if amount < 10.0 && unit > 0 {
-        format!("{amount:.1}{}", UNITS[unit])
-    } else {
-        format!("{amount:.0}{}", UNITS[unit])
-    }
-}
-
-fn members(snapshot: &Snapshot) -> Vec<Member> {
-    let member = |b: &v1::Broker| Member {
-        id: b.id as i64,
-        name: b.name.clone(),
-        phase: b.phase.clone(),
-        zone: b.rack.clone(),
-        leads: snapshot.partitions().filter(|p| p.leader == b.id).count() as i32,
-        replicas: snapshot.partitions().filter(|p| p.replicas.contains(&b.id)).count() as i32,
-    };
-    snapshot.metadata.brokers.iter().map(member).collect()
-}
-
 fn conditions(
     health: &Health,
     brokers: i32,
@@ -516,21 +451,6 @@ fn degraded(health: &Health, seen: &Seen, roll: &Roll) -> ConditionUpdate {
         return ConditionUpdate::new("Degraded", false, Reason::FullyReplicated, "");
     };
     ConditionUpdate::new("Degraded", true, reason, text)
-}
-
-/// Returns the condition of volumes that were rolled back. While no broker responds, the last known
-/// condition is kept.
-fn rolled_back(seen: &Seen, before: &[Condition]) -> Option<ConditionUpdate> {
-    const KIND: &str = "VolumesRolledBack";
-    if seen.rolled_back.is_empty() {
-        return last_known(before, KIND).filter(|_| seen.snapshot.is_none());
-    }
-    let text = format!(
-        "the volumes of {} were rolled back to an older state; these brokers neither vote nor \
-         append, see the runbook",
-        seen.rolled_back.join(", ")
-    );
-    Some(ConditionUpdate::new(KIND, true, Reason::OlderThanKnown, text))
 }
 
 #[cfg(test)]
@@ -901,13 +821,5 @@ mod tests {
         state.metadata.brokers.remove(1);
         assert_eq!(at(&known, &seen(3, state)).rebuilt.len(), 0);
         assert_eq!(at(&known, &seen(5, snapshot(5))).rebuilt.len(), 0, "these brokers are new");
-    }
-
-    #[test]
-    fn sizes_are_rounded() {
-        assert_eq!(
-            ["0B", "512B", "1.5Ki", "20Mi"],
-            [0, 512, 1536, 20 << 20].map(human_bytes).map(|s| s.leak() as &str)
-        );
     }
 }

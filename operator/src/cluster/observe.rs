@@ -1,0 +1,96 @@
+//! Reads the state of a cluster from the API server and the brokers. It changes nothing.
+
+use super::names::Names;
+use super::seen::{self, PodSeen, Seen};
+use super::{ClusterError, build, kube};
+use crate::brokers::BrokerError;
+use crate::context::Context;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
+use weir_crds::StreamCluster;
+
+/// Reads everything that the plan needs from the API server and the brokers.
+pub(super) async fn observe(
+    context: &Context,
+    cluster: &StreamCluster,
+    names: &Names,
+) -> Result<Seen, ClusterError> {
+    let client = &context.client;
+    let sets: Api<StatefulSet> = Api::namespaced(client.clone(), &names.namespace);
+    let set = sets.get_opt(&names.stateful_set()).await.map_err(kube("reading the StatefulSet"))?;
+    let pods: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
+    let list = pods
+        .list(&ListParams::default().labels(&names.selector_text()))
+        .await
+        .map_err(kube("listing pods"))?;
+    let revision = set.as_ref().and_then(|s| s.status.as_ref()?.update_revision.clone());
+    let label = cluster.spec.placement.zone_label.as_deref().unwrap_or(build::ZONE_LABEL);
+    let mut seen_pods = Vec::new();
+    for pod in &list.items {
+        let zone = match pod.spec.as_ref().and_then(|s| s.node_name.as_deref()) {
+            Some(node) => zone(context, cluster, &pod.name_any(), node, label).await?,
+            None => None,
+        };
+        seen_pods.push(PodSeen::new(pod, revision.as_deref(), zone));
+    }
+    let ordinal = |p: &PodSeen| names.ordinal(&p.name);
+    seen_pods.retain(|p| ordinal(p).is_some());
+    seen_pods.sort_by_key(|p| ordinal(p));
+    let address = names.admin_address(&context.settings.domain);
+    // decisions about pods need a current snapshot
+    context.brokers.forget(&address);
+    let (snapshot, rolled_back, unreachable) = match &set {
+        None => (None, Vec::new(), "the brokers are being created".to_owned()),
+        Some(_) => match context.brokers.snapshot(&address).await {
+            Ok(snapshot) => {
+                (Some(snapshot.clone()), weir_proto::rolled_back(&snapshot.metadata), String::new())
+            }
+            Err(error) => {
+                let text = error.to_string();
+                let brokers = if let BrokerError::RolledBack { brokers } = error {
+                    brokers
+                } else {
+                    Vec::new()
+                };
+                (None, brokers, text)
+            }
+        },
+    };
+    let spec = set.as_ref().and_then(|s| s.spec.as_ref());
+    let template = spec.and_then(|s| s.volume_claim_templates.as_ref()?.first()?.spec.as_ref());
+    let storage = template
+        .and_then(|t| t.resources.as_ref()?.requests.as_ref()?.get("storage").map(|q| q.0.clone()));
+    let image = build::image(cluster, &context.settings);
+    Ok(Seen {
+        pods_wanted: spec.and_then(|s| s.replicas),
+        template_observed: set.as_ref().is_some_and(seen::is_observed),
+        image_applied: set.as_ref().and_then(seen::image) == Some(image),
+        template_storage: storage,
+        pods: seen_pods,
+        snapshot,
+        rolled_back,
+        unreachable,
+    })
+}
+
+/// Returns the failure domain of a pod, from the cluster's status or from its node.
+async fn zone(
+    context: &Context,
+    cluster: &StreamCluster,
+    pod: &str,
+    node: &str,
+    label: &str,
+) -> Result<Option<String>, ClusterError> {
+    let mut members = cluster.status.iter().flat_map(|s| &s.members);
+    // the volume of a broker binds it to its zone, so a known zone does not change
+    if let Some(known) =
+        members.find(|m| m.name == pod && m.phase == "active" && !m.zone.is_empty())
+    {
+        return Ok(Some(known.zone.clone()));
+    }
+    let nodes: Api<Node> = Api::all(context.client.clone());
+    let node = nodes.get_metadata_opt(node).await.map_err(kube("reading a node"))?;
+    Ok(node.and_then(|n| n.labels().get(label).cloned()))
+}

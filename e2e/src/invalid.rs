@@ -10,18 +10,21 @@ pub fn topic(name: &str, spec: &str) -> String {
 
 fn subscription(name: &str, spec: &str) -> String {
     format!(
-        "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n"
+        "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {{name: {name}}}\n\
+         spec: {{{spec}}}\n"
     )
 }
 
 fn cluster(name: &str, spec: &str) -> String {
     format!(
-        "apiVersion: weir.dev/v1alpha1\nkind: StreamCluster\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n"
+        "apiVersion: weir.dev/v1alpha1\nkind: StreamCluster\nmetadata: {{name: {name}}}\n\
+         spec: {{{spec}}}\n"
     )
 }
 
 /// The topic to which load is published.
-pub const VALID: &str = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: load}\nspec: {partitions: 6, replicas: 3}\n";
+pub const VALID: &str = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: load}\n\
+    spec: {partitions: 6, replicas: 3}\n";
 
 /// Returns manifests, each with a part of the expected message. `default`, `load` and `mail` exist
 /// already.

@@ -212,12 +212,15 @@ impl Kubernetes {
                 "restartPolicy": "Never",
                 "nodeSelector": node,
                 "automountServiceAccountToken": false,
-                "securityContext": {"runAsNonRoot": true, "runAsUser": 65532, "seccompProfile": {"type": "RuntimeDefault"}},
+                "securityContext": {"runAsNonRoot": true, "runAsUser": 65532,
+                    "seccompProfile": {"type": "RuntimeDefault"}},
                 "containers": [{
                     "name": "weir", "image": self.image, "imagePullPolicy": "IfNotPresent",
                     "command": ["/usr/local/bin/weir"], "args": arguments,
-                    "env": [{"name": "WEIR_SERVER", "value": format!("default.{NAMESPACE}.svc:7420")}],
-                    "securityContext": {"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}},
+                    "env": [{"name": "WEIR_SERVER",
+                        "value": format!("default.{NAMESPACE}.svc:7420")}],
+                    "securityContext": {"allowPrivilegeEscalation": false,
+                        "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}},
                 }],
             }}},
         }))?;
@@ -260,7 +263,8 @@ impl Kubernetes {
         let found: Value =
             serde_json::from_str(line.with_context(|| format!("{what}: no verdict in {log:?}"))?)?;
         println!(
-            "{what}: {} acknowledged, {} failed, {} lost, {} twice, {} out of order, longest pause {} ms",
+            "{what}: {} acknowledged, {} failed, {} lost, {} twice, {} out of order, \
+             longest pause {} ms",
             found["acknowledged"],
             found["failed"],
             found["lost"],
@@ -329,7 +333,8 @@ impl Kubernetes {
         let api: Api<Namespace> = Api::all(self.client.clone());
         // Weir's pods comply with the strictest of the Pod Security Standards
         let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
-        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}});
+        let object = json!({"apiVersion": "v1", "kind": "Namespace",
+            "metadata": {"name": name, "labels": labels}});
         api.patch(name, &PatchParams::apply("weir-e2e").force(), &Patch::Apply(object)).await?;
         Ok(())
     }

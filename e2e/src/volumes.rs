@@ -15,8 +15,10 @@ const PROVISIONER: &str = "e2e.weir.dev/folder";
 pub async fn make_class(client: &Client) -> Result<(), kube::Error> {
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
-        "metadata": {"name": "folder", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
-        "provisioner": PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": true,
+        "metadata": {"name": "folder",
+            "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+        "provisioner": PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer",
+        "allowVolumeExpansion": true,
     });
     let api: Api<StorageClass> = Api::all(client.clone());
     api.patch("folder", &PatchParams::apply("weir-e2e").force(), &Patch::Apply(class)).await?;
@@ -74,10 +76,12 @@ async fn provide(
             "capacity": spec.resources.and_then(|r| r.requests), "accessModes": spec.access_modes,
             "storageClassName": spec.storage_class_name, "persistentVolumeReclaimPolicy": "Retain",
             "hostPath": {"path": folder},
-            "claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "name": claim.name_any(),
+            "claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+                "name": claim.name_any(),
                 "namespace": claim.namespace(), "uid": claim.uid()},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [
-                {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}]}},
+                {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In",
+                    "values": [node]}]}]}},
         },
     });
     volumes.patch(&name, &PatchParams::apply("weir-e2e").force(), &Patch::Apply(volume)).await?;

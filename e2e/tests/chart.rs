@@ -221,7 +221,8 @@ fn the_chart_renders_as_recorded_and_lint_is_content() {
         String::from_utf8(said.stdout).unwrap()
     };
     run(&["lint", "--strict", "--kube-version", "1.34.0"]);
-    let on = "monitoring.podMonitor.enabled=true,monitoring.rules.enabled=true,monitoring.dashboards.enabled=true,\
+    let on = "monitoring.podMonitor.enabled=true,monitoring.rules.enabled=true,\
+        monitoring.dashboards.enabled=true,\
               monitoring.rules.runbookUrl=https://runbook.example/weir";
     let rendered =
         run(&["template", "weir", "-n", "weir", "--kube-version", "1.34.0", "--set", on]);

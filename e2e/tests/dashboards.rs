@@ -85,8 +85,10 @@ fn draw(server: &str, folder: &Path) {
         let rows = panels.len().div_ceil(3);
         let picture = folder.join(format!("{file}.png"));
         let mut script = format!(
-            "set terminal pngcairo size 1500,{} font 'sans,9'\nset output '{}'\nset multiplot layout {rows},3\n\
-             set xdata time\nset timefmt '%s'\nset format x '%M:%S'\nset yrange [0:*]\nset offsets 0,0,graph 0.1,0\nset key bottom left samplen 1\n",
+            "set terminal pngcairo size 1500,{} font 'sans,9'\nset output '{}'\n\
+             set multiplot layout {rows},3\n\
+             set xdata time\nset timefmt '%s'\nset format x '%M:%S'\nset yrange [0:*]\n\
+             set offsets 0,0,graph 0.1,0\nset key bottom left samplen 1\n",
             rows * 260,
             picture.display()
         );
@@ -169,12 +171,14 @@ fn every_panel_and_rule_gives_data() {
     let target = |b: &Value| {
         let (at, name) = (b["metrics"].as_str().unwrap(), b["name"].as_str().unwrap());
         format!(
-            "{{targets: ['{at}'], labels: {{namespace: weir, pod: {name}, container: broker, weir_cluster: default}}}}"
+            "{{targets: ['{at}'], labels: {{namespace: weir, pod: {name}, container: broker, \
+             weir_cluster: default}}}}"
         )
     };
     let targets: Vec<String> = brokers.iter().map(target).collect();
     let config = format!(
-        "global: {{scrape_interval: 1s}}\nrule_files: ['{}']\nscrape_configs:\n- job_name: weir\n  static_configs: [{}]\n",
+        "global: {{scrape_interval: 1s}}\nrule_files: ['{}']\nscrape_configs:\n- job_name: weir\n  \
+         static_configs: [{}]\n",
         weir_e2e::repository().join("charts/weir/rules.yaml").display(),
         targets.join(", ")
     );
@@ -197,8 +201,10 @@ fn every_panel_and_rule_gives_data() {
     // an address that refuses each message, and a dead-letter topic that does not exist: its dead
     // letters stay
     let refused = format!(
-        "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {{name: refused}}\nspec:\n  topic: orders\n  mode: shared\n  filter: size >= 0\n  \
-         push: {{endpoint: '{server}/refused'}}\n  deadLetter: {{maxDeliveries: 1, topic: nowhere}}\n"
+        "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {{name: refused}}\nspec:\n  \
+         topic: orders\n  mode: shared\n  filter: size >= 0\n  \
+         push: {{endpoint: '{server}/refused'}}\n  \
+         deadLetter: {{maxDeliveries: 1, topic: nowhere}}\n"
     );
     std::fs::write(folder.join("refused.yaml"), refused).unwrap();
     let manifest = folder.join("refused.yaml").display().to_string();
@@ -209,7 +215,8 @@ fn every_panel_and_rule_gives_data() {
         let _ =
             run(&["bench", "produce", "--topic", "orders", "--records", "2000", "--rate", "2000"]);
         let _ = run(&["bench", "consume", "--topic", "orders", "--records", "1000"]);
-        let _ = run(&["consume", "--topic", "orders", "--from", "99999999999", "--max", "1"]); // refused, and counted
+        // refused, and counted
+        let _ = run(&["consume", "--topic", "orders", "--from", "99999999999", "--max", "1"]);
         missing = queries().into_iter().filter(|(_, query)| ask(&server, query) == 0).collect();
         if missing.is_empty() {
             break;

@@ -140,7 +140,8 @@ async fn chart_is_valid(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn declare(k: &Kubernetes) -> anyhow::Result<()> {
-    let load = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: load}\nspec: {partitions: 6, replicas: 3}\n";
+    let load = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: load}\n\
+        spec: {partitions: 6, replicas: 3}\n";
     k.apply(load).await?;
     k.apply(include_str!("../../examples/orders.yaml")).await?;
     let took = k.topic_ready("load").await?;
@@ -209,7 +210,8 @@ async fn publish_and_consume(k: &Kubernetes) -> anyhow::Result<()> {
     .await?;
     subscribed(k, "subscriber").await?;
     println!(
-        "a Job published 10000 records over the Service's name, another read them, a third half of them as a subscription"
+        "a Job published 10000 records over the Service's name, another read them, \
+         a third half of them as a subscription"
     );
     Ok(())
 }
@@ -219,11 +221,13 @@ async fn publish_and_consume(k: &Kubernetes) -> anyhow::Result<()> {
 async fn by_pattern_key_and_time(k: &Kubernetes) -> anyhow::Result<()> {
     let topic = |name: &str| {
         format!(
-            "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {{name: {name}}}\nspec: {{partitions: 2, replicas: 3}}\n"
+            "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {{name: {name}}}\n\
+             spec: {{partitions: 2, replicas: 3}}\n"
         )
     };
     k.apply(&topic("events.eu")).await?;
-    let paid = "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {name: paid}\nspec: {topic: 'events.*', routingKeys: ['*.paid'], mode: shared, start: earliest}\n";
+    let paid = "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {name: paid}\n\
+        spec: {topic: 'events.*', routingKeys: ['*.paid'], mode: shared, start: earliest}\n";
     k.apply(paid).await?;
     k.topic_ready("events.eu").await?;
     let publish = async |job: &str, topic: &str, key: &str, more: &[&str]| {
@@ -469,7 +473,8 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
         let members: Vec<String> =
             cluster.members.iter().map(|m| format!("{}={} {}", m.name, m.id, m.phase)).collect();
         format!(
-            "budget max={:?} policy={:?} generation={at:?}/{:?} allowed={} healthy={}/{} disrupted={:?}; {pods:?}; {members:?} \
+            "budget max={:?} policy={:?} generation={at:?}/{:?} allowed={} healthy={}/{} \
+             disrupted={:?}; {pods:?}; {members:?} \
              leaderless={:?} under={:?}",
             spec.max_unavailable,
             spec.unhealthy_pod_eviction_policy,
@@ -579,10 +584,10 @@ async fn thousand_topics(k: &Kubernetes) -> anyhow::Result<()> {
     let name = |at: usize| format!("many-{at}");
     let topics = k.api::<Topic>();
     let make = async |at: usize| {
-        let topic: Topic = serde_json::from_value(
-            json!({"apiVersion": "weir.dev/v1alpha1", "kind": "Topic",
-            "metadata": {"name": name(at)}, "spec": {"partitions": 1, "replicas": 1, "deletionPolicy": "Delete"}}),
-        )?;
+        let topic: Topic =
+            serde_json::from_value(json!({"apiVersion": "weir.dev/v1alpha1", "kind": "Topic",
+            "metadata": {"name": name(at)},
+            "spec": {"partitions": 1, "replicas": 1, "deletionPolicy": "Delete"}}))?;
         topics.create(&Default::default(), &topic).await?;
         anyhow::Ok(())
     };
@@ -625,11 +630,13 @@ async fn other_namespace(k: &Kubernetes) -> anyhow::Result<()> {
     let subscriptions: Api<Subscription> = Api::namespaced(k.client.clone(), "shop");
     let declare = async || {
         let topic: Topic = serde_yaml_ng::from_str(
-            "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: carts}\nspec: {clusterRef: {name: default, namespace: weir}, deletionPolicy: Delete}\n",
+            "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: carts}\n\
+             spec: {clusterRef: {name: default, namespace: weir}, deletionPolicy: Delete}\n",
         )?;
         topics.create(&Default::default(), &topic).await?;
         let subscription: Subscription = serde_yaml_ng::from_str(
-            "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {name: ads}\nspec: {topic: carts, clusterRef: {name: default, namespace: weir}}\n",
+            "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {name: ads}\n\
+             spec: {topic: carts, clusterRef: {name: default, namespace: weir}}\n",
         )?;
         subscriptions.create(&Default::default(), &subscription).await?;
         anyhow::Ok(())
@@ -682,7 +689,8 @@ async fn reinstall(k: &Kubernetes) -> anyhow::Result<()> {
     subscribed(k, "subscriber-again").await?;
     nothing_is_left(k).await?;
     println!(
-        "uninstalled and installed again: the data is there, and the subscription went on where it was"
+        "uninstalled and installed again: the data is there, \
+         and the subscription went on where it was"
     );
     Ok(())
 }

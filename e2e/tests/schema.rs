@@ -48,7 +48,8 @@ async fn definitions_refuse_invalid_resources_and_have_columns_and_descriptions(
         .await?;
     }
     let namespace = "default";
-    let cluster = "apiVersion: weir.dev/v1alpha1\nkind: StreamCluster\nmetadata: {name: default}\nspec: {brokers: 3}\n";
+    let cluster = "apiVersion: weir.dev/v1alpha1\nkind: StreamCluster\nmetadata: {name: default}\n\
+        spec: {brokers: 3}\n";
     // a definition is served shortly after it is established
     let mut served = Err(None);
     for _ in 0..50 {

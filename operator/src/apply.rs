@@ -34,7 +34,8 @@ where
         return Ok(());
     }
     let api: Api<K> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
-    let patch = serde_json::json!({"apiVersion": K::api_version(&()), "kind": K::kind(&()), "status": after});
+    let patch = serde_json::json!({"apiVersion": K::api_version(&()), "kind": K::kind(&()),
+        "status": after});
     api.patch_status(
         &object.name_any(),
         &PatchParams::apply(MANAGER).force(),

@@ -26,7 +26,10 @@ pub enum BrokerError {
     #[error("no broker at {address} responds: {cause}")]
     Unreachable { address: String, cause: String },
     /// Too many volumes were rolled back to an older state, so the cluster has stopped.
-    #[error("the volumes of {} were rolled back, and the metadata has no leader", brokers.join(", "))]
+    #[error(
+        "the volumes of {} were rolled back, and the metadata has no leader",
+        brokers.join(", ")
+    )]
     RolledBack { brokers: Vec<String> },
     /// The brokers refuse the call; a retry does not help.
     #[error("{message}")]

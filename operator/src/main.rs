@@ -46,7 +46,8 @@ struct Options {
     #[arg(long, value_parser = name)]
     retire: Option<String>,
     /// Listen address for metrics and health (HTTP).
-    #[arg(long, env = "WEIR_METRICS_LISTEN", default_value = "0.0.0.0:9464", value_parser = address)]
+    #[arg(long, env = "WEIR_METRICS_LISTEN", default_value = "0.0.0.0:9464")]
+    #[arg(value_parser = address)]
     metrics_listen: SocketAddr,
 }
 
@@ -195,6 +196,8 @@ async fn lead(client: &kube::Client, options: &Options, health: &Arc<Health>) ->
             drop(lost);
             "the lease was lost".to_owned()
         }
-        () = fence::lost(leases, MANAGER, &options.name) => "the lease was not renewed in time".to_owned(),
+        () = fence::lost(leases, MANAGER, &options.name) => {
+            "the lease was not renewed in time".to_owned()
+        }
     }
 }

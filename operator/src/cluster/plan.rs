@@ -399,7 +399,8 @@ fn conditions(
     let progressing = match roll {
         Roll::Stuck { pod } => {
             let text = format!(
-                "the roll has stopped: {pod} is not ready after {STUCK_AFTER_SECONDS} s; check its log"
+                "the roll has stopped: {pod} is not ready after {STUCK_AFTER_SECONDS} s; \
+                 check its log"
             );
             ConditionUpdate::new("Progressing", false, Reason::RollStuck, text)
         }
@@ -814,7 +815,8 @@ mod tests {
         };
         state.metadata.brokers.push(new);
         let after = at(&known, &seen(3, state.clone()));
-        let message = "default-broker-1 is rebuilt from the other brokers, under id 20: its store was damaged: 000012.sst";
+        let message = "default-broker-1 is rebuilt from the other brokers, under id 20: \
+            its store was damaged: 000012.sst";
         assert_eq!(after.rebuilt, [message]);
         known.status = Some(after.status);
         assert_eq!(at(&known, &seen(3, state.clone())).rebuilt.len(), 0, "once");

@@ -66,7 +66,8 @@ fn answer(status: StatusCode, body: &Value) -> Response<Body> {
 }
 
 fn refused(status: StatusCode, reason: &str) -> Response<Body> {
-    let body = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "message": reason, "reason": reason,
+    let body = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "message": reason,
+        "reason": reason,
         "code": status.as_u16()});
     answer(status, &body)
 }

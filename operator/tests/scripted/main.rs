@@ -97,7 +97,8 @@ async fn a_disabled_network_policy_is_deleted_unless_it_has_another_owner() {
     server.change_spec(CLUSTER, "networkPolicy", json!({"enabled": false}));
     reconcile_cluster(&server).await;
     assert!(server.get(POLICY).is_none());
-    let own = json!({"metadata": {"name": "default-broker", "namespace": "shop", "uid": "mine", "resourceVersion": "7"}});
+    let own = json!({"metadata": {"name": "default-broker", "namespace": "shop", "uid": "mine",
+        "resourceVersion": "7"}});
     server.change(|objects| objects.insert(POLICY.to_owned(), own.clone()));
     reconcile_cluster(&server).await;
     assert_eq!(server.get(POLICY), Some(own), "it has another owner");
@@ -236,20 +237,23 @@ async fn stale_reads_never_remove_a_pod_that_is_needed() {
 
 fn ready_cluster() -> StreamCluster {
     let mut object = cluster_object();
-    object["status"] = json!({"conditions": [{"type": "Ready", "status": "True", "reason": "Serving", "message": "",
+    object["status"] = json!({"conditions": [{"type": "Ready", "status": "True",
+        "reason": "Serving", "message": "",
         "lastTransitionTime": "2026-01-01T00:00:00Z"}], "members": []});
     serde_json::from_value(object).unwrap()
 }
 
 fn topic_object(policy: &str) -> Value {
     json!({"apiVersion": "weir.dev/v1alpha1", "kind": "Topic",
-        "metadata": {"name": "orders", "namespace": "shop", "uid": "t-uid", "generation": 1, "resourceVersion": "1"},
+        "metadata": {"name": "orders", "namespace": "shop", "uid": "t-uid", "generation": 1,
+            "resourceVersion": "1"},
         "spec": {"partitions": 1, "replicas": 1, "deletionPolicy": policy}})
 }
 
 fn subscription_object() -> Value {
     json!({"apiVersion": "weir.dev/v1alpha1", "kind": "Subscription",
-        "metadata": {"name": "mail", "namespace": "shop", "uid": "s-uid", "generation": 1, "resourceVersion": "1"},
+        "metadata": {"name": "mail", "namespace": "shop", "uid": "s-uid", "generation": 1,
+            "resourceVersion": "1"},
         "spec": {"topic": "orders"}})
 }
 

@@ -85,7 +85,8 @@ async fn figures_that_change_with_the_traffic_are_written_every_five_minutes_or_
 #[tokio::test]
 async fn conditions_of_other_controllers_cause_no_writes_and_are_kept() {
     let (server, _scripted, context) = settled().await;
-    let foreign = json!({"type": "Audited", "status": "True", "reason": "Weekly", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+    let foreign = json!({"type": "Audited", "status": "True", "reason": "Weekly", "message": "",
+        "lastTransitionTime": "2026-01-01T00:00:00Z"});
     server.change(|objects| {
         for path in [TOPIC, SUBSCRIPTION] {
             let conditions = &mut objects.get_mut(path).unwrap()["status"]["conditions"];
@@ -109,7 +110,8 @@ async fn conditions_of_other_controllers_cause_no_writes_and_are_kept() {
 async fn conditions_are_kept_while_the_cluster_is_paused_or_its_brokers_do_not_respond() {
     let server = Server::with(&[(CLUSTER, cluster_object()), (TOPIC, topic_object("Retain"))]);
     let holds = |kind: &str, reason: &str| {
-        json!({"type": kind, "status": "True", "reason": reason, "message": "known", "lastTransitionTime":
+        json!({"type": kind, "status": "True", "reason": reason, "message": "known",
+            "lastTransitionTime":
             "2026-01-01T00:00:00Z", "observedGeneration": 1})
     };
     let all = json!([

@@ -26,7 +26,8 @@ const TURNS_MAX: usize = 150;
 
 pub(crate) fn cluster_object() -> Value {
     json!({"apiVersion": "weir.dev/v1alpha1", "kind": "StreamCluster",
-        "metadata": {"name": "default", "namespace": "shop", "uid": "c-uid", "generation": 1, "resourceVersion": "1"},
+        "metadata": {"name": "default", "namespace": "shop", "uid": "c-uid", "generation": 1,
+            "resourceVersion": "1"},
         "spec": {"brokers": 3}})
 }
 
@@ -45,7 +46,8 @@ fn pod(set: &Value, ordinal: usize, version: String) -> Value {
     let mut labels = set["spec"]["selector"]["matchLabels"].clone();
     labels["controller-revision-hash"] = set["status"]["updateRevision"].clone();
     json!({"apiVersion": "v1", "kind": "Pod",
-        "metadata": {"name": name, "namespace": "shop", "uid": format!("pod-{version}"), "resourceVersion": version,
+        "metadata": {"name": name, "namespace": "shop", "uid": format!("pod-{version}"),
+            "resourceVersion": version,
             "labels": labels, "creationTimestamp": k8s_openapi::jiff::Timestamp::now().to_string()},
         "spec": {"containers": set["spec"]["template"]["spec"]["containers"].clone()}})
 }
@@ -85,7 +87,8 @@ impl World {
             let revision = template
                 .bytes()
                 .fold(7_u64, |sum, b| sum.wrapping_mul(31).wrapping_add(u64::from(b)));
-            set["status"] = json!({"replicas": wanted, "observedGeneration": set["metadata"]["generation"],
+            set["status"] = json!({"replicas": wanted,
+                "observedGeneration": set["metadata"]["generation"],
                 "updateRevision": format!("r{revision:x}")});
             for ordinal in 0..wanted.max(8) {
                 let path = format!("{PODS}{ordinal}");

@@ -278,13 +278,13 @@ async fn print_subscription(
 }
 
 /// Handles SIGTERM and SIGINT, which no longer end the process after this value is created.
-struct Stop {
+pub(crate) struct Stop {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl Stop {
-    fn new() -> anyhow::Result<Self> {
+    pub(crate) fn new() -> anyhow::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -292,7 +292,7 @@ impl Stop {
     }
 
     /// Waits for the next signal.
-    async fn requested(&mut self) {
+    pub(crate) async fn requested(&mut self) {
         tokio::select! { _ = self.terminate.recv() => {}, _ = self.interrupt.recv() => {} }
     }
 }

@@ -3,11 +3,12 @@
 //! in publishing.
 
 use crate::bench::memory_of_each;
+use crate::consume::Stop;
 use crate::{Output, args};
 use clap::Args;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use weir_broker::outln;
 use weir_checker::{Event, History, Log, RecordPosition};
 use weir_client::consumer::{From, read_partition};
@@ -22,7 +23,8 @@ pub(crate) struct Verify {
     /// Name of the topic.
     #[arg(long, value_parser = args::name)]
     topic: String,
-    /// Time to publish, in seconds.
+    /// Time to publish, in seconds. Ctrl-C or SIGTERM ends it early; the records are still
+    /// verified.
     #[arg(long, default_value_t = 60, value_parser = args::count)]
     seconds: u64,
     /// Number of keys. Each has one record in flight.
@@ -57,8 +59,29 @@ struct Pause {
 
 /// Runs the command. Fails if a guarantee was violated.
 pub(crate) async fn run(client: &Client, args: Verify, output: Output) -> anyhow::Result<()> {
+    let mut stop = Stop::new()?;
+    let (end, ended) = watch::channel(());
+    let signals = async {
+        stop.requested().await;
+        end.send_replace(());
+        output.note(format_args!("verifying the published records; press Ctrl-C again to cancel"));
+        stop.requested().await;
+    };
+    tokio::select! {
+        verified = verify(client, args, ended, output) => verified,
+        () = signals => anyhow::bail!("cancelled before the records were verified"),
+    }
+}
+
+/// Publishes until the time is over or `ended` changes, and then verifies the records.
+async fn verify(
+    client: &Client,
+    args: Verify,
+    ended: watch::Receiver<()>,
+    output: Output,
+) -> anyhow::Result<()> {
     let run = uuid::Uuid::new_v4().simple().to_string();
-    let seen = publish(client, &args, &run).await?;
+    let seen = publish(client, &args, &run, ended).await?;
     let partitions = client.connect(Duration::from_secs(30)).await?;
     let partitions = partitions.topic(&args.topic).map_or(0, |t| t.partitions.len() as u32);
     let logs = read_back(client, &args.topic, partitions, &run).await?;
@@ -90,7 +113,12 @@ pub(crate) async fn run(client: &Client, args: Verify, output: Output) -> anyhow
     Ok(())
 }
 
-async fn publish(client: &Client, args: &Verify, run: &str) -> anyhow::Result<Seen> {
+async fn publish(
+    client: &Client,
+    args: &Verify,
+    run: &str,
+    ended: watch::Receiver<()>,
+) -> anyhow::Result<Seen> {
     memory_of_each("--keys", args.keys as usize, args.size)?;
     let producer = Producer::open(
         client,
@@ -105,16 +133,17 @@ async fn publish(client: &Client, args: &Verify, run: &str) -> anyhow::Result<Se
     for key in 0..args.keys {
         let (producer, seen, run, args) =
             (producer.clone(), seen.clone(), run.to_owned(), args.clone());
+        let mut ended = ended.clone();
         tasks.push(tokio::spawn(async move {
             let mut due = tokio::time::interval(each);
             due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-            let over = tokio::time::sleep(Duration::from_secs(args.seconds));
+            let over = tokio::time::timeout(Duration::from_secs(args.seconds), ended.changed());
             tokio::pin!(over);
             for number in 0.. {
                 // The next record of a key may be due long after the end.
                 tokio::select! {
                     biased;
-                    () = &mut over => return Ok(()),
+                    _ = &mut over => return Ok(()),
                     _ = due.tick() => {}
                 }
                 let mut value = format!("{run} {key} {number} ").into_bytes();

@@ -2,6 +2,7 @@
 //! manifests.
 
 use crate::lines::{COMMANDS, PATH};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
@@ -692,6 +693,20 @@ fn a_benchmark_ends_when_it_has_nothing_left_to_do() {
     let verify = [&verify[..], &["--keys", "100", "--rate", "1"]].concat();
     let (code, said) = Open::start(&served, &verify).ends("one second");
     assert_eq!(code, 0, "{said}");
+}
+
+#[test]
+fn a_signal_ends_the_publishing_of_bench_verify_which_then_verifies_its_records() {
+    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let served = Served::start(data.path(), manifests.path());
+    served.good(&["topic", "apply", "-f", "-"], ORDERS);
+    let mut verify = Open::start(&served, &["bench", "verify", "--topic=orders", "--seconds=3600"]);
+    served.good(&["consume", "--topic=orders", "--from=earliest", "--max=1"], "");
+    kill_process(Pid::from_child(&verify.child), Signal::INT).unwrap();
+    let output = verify.child.stdout.take().unwrap();
+    let (code, errors) = verify.ends("a signal");
+    let verdict = std::io::read_to_string(output).unwrap();
+    assert!(code == 0 && verdict.contains(" 0 failed; 0 lost"), "{verdict}{errors}");
 }
 
 #[test]

@@ -5,11 +5,12 @@
 pub mod alone;
 pub mod faults;
 pub mod invalid;
+pub mod load;
 pub mod volumes;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::{ContainerStatus, Namespace, Pod};
 use kube::api::{
     ApiResource, DeleteParams, DynamicObject, ListParams, LogParams, Patch, PatchParams, PostParams,
 };
@@ -22,6 +23,14 @@ use weir_crds::{StreamCluster, Subscription, Topic};
 
 /// Namespace in which Weir is installed.
 pub const NAMESPACE: &str = "weir";
+
+/// Time limit of one step of a test.
+pub const LONG: Duration = Duration::from_secs(180);
+
+/// Returns the status of the only container of a pod.
+pub fn container(pod: &Pod) -> Option<&ContainerStatus> {
+    pod.status.as_ref()?.container_statuses.as_ref()?.first()
+}
 
 /// Current folder of the repository, which may differ from the one at compile time.
 pub fn repository() -> PathBuf {
@@ -201,6 +210,18 @@ impl Kubernetes {
         Ok(self.api::<Pod>().list(&selector).await?.items)
     }
 
+    /// Waits until the broker of this pod is ready in another container. Before that, the status of
+    /// the cluster may be older than the fault that ended the broker.
+    pub async fn restarted(&self, before: &Pod) -> anyhow::Result<()> {
+        let name = before.name_any();
+        let is_back = async || {
+            let pod = self.api::<Pod>().get(&name).await.ok()?;
+            let now = container(&pod)?;
+            (now.ready && now.container_id != container(before)?.container_id).then_some(())
+        };
+        self.until(&format!("{name} is ready again"), LONG, is_back).await.map(drop)
+    }
+
     /// Starts `weir ARGUMENTS` as a Job. In the local cluster it runs on node 0, which no test
     /// stops.
     pub async fn start(&self, name: &str, arguments: &[&str]) -> anyhow::Result<()> {
@@ -210,6 +231,7 @@ impl Kubernetes {
             "metadata": {"name": name, "namespace": NAMESPACE},
             "spec": {"backoffLimit": 0, "template": {"spec": {
                 "restartPolicy": "Never",
+                "terminationGracePeriodSeconds": LONG.as_secs(),
                 "nodeSelector": node,
                 "automountServiceAccountToken": false,
                 "securityContext": {"runAsNonRoot": true, "runAsUser": 65532,
@@ -225,57 +247,49 @@ impl Kubernetes {
             }}},
         }))?;
         self.api::<Job>().create(&PostParams::default(), &job).await?;
-        let pods = self.api::<Pod>();
         // After an outage of the API server, its clients reconnect one after the other, with pauses
         // of up to a minute.
         self.until(&format!("job {name} started"), Duration::from_secs(240), async || {
-            let list =
-                pods.list(&ListParams::default().labels(&format!("job-name={name}"))).await.ok()?;
-            let phase = list.items.first()?.status.as_ref()?.phase.clone()?;
+            let phase = self.pod_of(name).await?.status?.phase?;
             (phase != "Pending").then_some(())
         })
         .await?;
         Ok(())
     }
 
-    /// Waits until a Job ends, and returns whether it succeeded, with its output.
-    pub async fn finish(&self, name: &str, within: Duration) -> anyhow::Result<(bool, String)> {
-        let pods = self.api::<Pod>();
-        let find = async || {
-            let list =
-                pods.list(&ListParams::default().labels(&format!("job-name={name}"))).await.ok()?;
-            let pod = list.items.into_iter().next()?;
-            let phase = pod.status.as_ref()?.phase.clone()?;
-            matches!(phase.as_str(), "Succeeded" | "Failed").then_some((pod.name_any(), phase))
-        };
-        self.until(&format!("job {name} done"), within, find).await?;
-        let (pod, phase) = find().await.context("the pod no longer exists")?;
-        let log = pods.logs(&pod, &LogParams::default()).await?;
-        self.api::<Job>().delete(name, &DeleteParams::background()).await?;
-        Ok((phase == "Succeeded", log))
+    async fn pod_of(&self, job: &str) -> Option<Pod> {
+        let selector = ListParams::default().labels(&format!("job-name={job}"));
+        self.api::<Pod>().list(&selector).await.ok()?.items.pop()
     }
 
-    /// Waits for a `bench verify` and prints its result. Fails if a guarantee was violated or a
-    /// publish failed.
-    pub async fn verified(&self, what: &str, job: &str, within: Duration) -> anyhow::Result<Value> {
-        let (succeeded, log) = self.finish(job, within).await?;
-        let line = log.lines().rev().find(|l| l.starts_with('{'));
-        let found: Value =
-            serde_json::from_str(line.with_context(|| format!("{what}: no verdict in {log:?}"))?)?;
-        println!(
-            "{what}: {} acknowledged, {} failed, {} lost, {} twice, {} out of order, \
-             longest pause {} ms",
-            found["acknowledged"],
-            found["failed"],
-            found["lost"],
-            found["twice"],
-            found["out_of_order"],
-            found["longest_pause_ms"]
-        );
-        if !succeeded || found["failed"] != 0 || found["acknowledged"].as_u64().unwrap_or(0) == 0 {
-            bail!("{what}: {log}");
-        }
-        Ok(found)
+    /// Returns the output of a Job so far.
+    pub async fn output(&self, job: &str) -> anyhow::Result<String> {
+        let pod = self.pod_of(job).await.with_context(|| format!("job {job} has no pod"))?;
+        Ok(self.api::<Pod>().logs(&pod.name_any(), &LogParams::default()).await?)
+    }
+
+    /// Waits until a Job ends, and returns whether it succeeded, with its output.
+    pub async fn finish(&self, name: &str, within: Duration) -> anyhow::Result<(bool, String)> {
+        let exit_code = async || {
+            let pod = self.pod_of(name).await?;
+            Some(container(&pod)?.state.as_ref()?.terminated.as_ref()?.exit_code)
+        };
+        self.until(&format!("job {name} done"), within, exit_code).await?;
+        let (code, log) = (exit_code().await, self.output(name).await?);
+        self.api::<Job>().delete(name, &DeleteParams::background()).await?;
+        Ok((code == Some(0), log))
+    }
+
+    /// Sends SIGTERM to a Job, and returns its output. Fails unless its exit code is 0.
+    pub async fn stop(&self, job: &str) -> anyhow::Result<String> {
+        let pod = self.pod_of(job).await.with_context(|| format!("job {job} has no pod"))?;
+        // unlike a deleted pod, one whose deadline has passed keeps its log
+        let expired = Patch::Merge(json!({"spec": {"activeDeadlineSeconds": 1}}));
+        self.api::<Pod>().patch(&pod.name_any(), &PatchParams::default(), &expired).await?;
+        let (succeeded, log) = self.finish(job, LONG).await?;
+        let lines: Vec<&str> = log.lines().collect();
+        ensure!(succeeded, "job {job}: {}", lines[lines.len().saturating_sub(20)..].join("\n"));
+        Ok(log)
     }
 
     /// Deletes the operator's pods without a grace period, one after the other, until the returned

@@ -222,7 +222,7 @@ fn the_chart_renders_as_recorded_and_lint_is_content() {
     };
     run(&["lint", "--strict", "--kube-version", "1.34.0"]);
     let on = "monitoring.podMonitor.enabled=true,monitoring.rules.enabled=true,\
-        monitoring.dashboards.enabled=true,\
+              monitoring.dashboards.enabled=true,\
               monitoring.rules.runbookUrl=https://runbook.example/weir";
     let rendered =
         run(&["template", "weir", "-n", "weir", "--kube-version", "1.34.0", "--set", on]);

@@ -8,40 +8,8 @@ use serde_json::json;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use weir_crds::{StreamCluster, Subscription, Topic};
-use weir_e2e::{Kubernetes, NAMESPACE, faults, invalid};
-
-const LONG: Duration = Duration::from_secs(180);
-
-/// Runs `bench verify` for this number of seconds while `during` happens.
-async fn under_load(
-    kubernetes: &Kubernetes,
-    what: &str,
-    seconds: u64,
-    during: impl AsyncFnOnce() -> anyhow::Result<()>,
-) -> anyhow::Result<serde_json::Value> {
-    let begun = Instant::now();
-    let seconds_text = seconds.to_string();
-    let arguments = [
-        "bench",
-        "verify",
-        "--topic",
-        "weir/load",
-        "--seconds",
-        &seconds_text,
-        "--rate",
-        "600",
-        "-o",
-        "json",
-    ];
-    static LOADS: AtomicU32 = AtomicU32::new(0);
-    let job = format!("verify-{}", LOADS.fetch_add(1, Ordering::Relaxed));
-    kubernetes.start(&job, &arguments).await?;
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    during().await.with_context(|| what.to_owned())?;
-    let found = kubernetes.verified(what, &job, Duration::from_secs(seconds) + LONG).await;
-    println!("{what}: {:.0} s", begun.elapsed().as_secs_f64());
-    found
-}
+use weir_e2e::load::under_load;
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, invalid};
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: make e2e"]
@@ -140,9 +108,7 @@ async fn chart_is_valid(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn declare(k: &Kubernetes) -> anyhow::Result<()> {
-    let load = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: load}\n\
-        spec: {partitions: 6, replicas: 3}\n";
-    k.apply(load).await?;
+    k.apply(invalid::VALID).await?;
     k.apply(include_str!("../../examples/orders.yaml")).await?;
     let took = k.topic_ready("load").await?;
     k.topic_ready("orders").await?;
@@ -276,7 +242,7 @@ async fn subscribed(k: &Kubernetes, job: &str) -> anyhow::Result<()> {
 async fn nothing_is_left(k: &Kubernetes) -> anyhow::Result<()> {
     const CREDIT: i64 = 6 * 1_000;
     // ask the brokers, because the resource's status is up to five minutes old
-    let asked = std::sync::atomic::AtomicU32::new(0);
+    let asked = AtomicU32::new(0);
     let backlog = async || -> Option<i64> {
         let job =
             format!("backlog-{}-{}", std::process::id(), asked.fetch_add(1, Ordering::Relaxed));
@@ -304,17 +270,16 @@ async fn nothing_is_left(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn kill_and_delete(k: &Kubernetes) -> anyhow::Result<()> {
-    under_load(k, "a broker killed, another's pod deleted", 30, async || {
+    under_load(k, "a broker killed, another's pod deleted", async || {
         let pods = k.brokers().await?;
         if k.home.is_some() {
             faults::kill_in_pod(&pods[0].uid().unwrap_or_default(), "weir-broker")?;
-            tokio::time::sleep(Duration::from_secs(8)).await;
+            k.restarted(&pods[0]).await?;
         }
         k.api::<Pod>().delete(&pods[1].name_any(), &DeleteParams::default()).await?;
-        Ok(())
+        k.restarted(&pods[1]).await
     })
-    .await?;
-    k.settled(3, LONG).await.map(drop)
+    .await
 }
 
 async fn drift(k: &Kubernetes) -> anyhow::Result<()> {
@@ -333,7 +298,7 @@ async fn drift(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn scale(k: &Kubernetes) -> anyhow::Result<()> {
-    under_load(k, "3 → 5 → 3 brokers, the operator killed throughout", 90, async || {
+    under_load(k, "3 → 5 → 3 brokers, the operator killed throughout", async || {
         let begun = Instant::now();
         let _killed = k.kill_operators(Duration::from_secs(3));
         k.scale(5).await?;
@@ -365,7 +330,7 @@ async fn scale(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn roll(k: &Kubernetes) -> anyhow::Result<()> {
-    under_load(k, "rolling change, the operator killed meanwhile", 60, async || {
+    under_load(k, "rolling change, the operator killed meanwhile", async || {
         let _killed = k.kill_operators(Duration::from_secs(5));
         let before: Vec<_> = k.brokers().await?.iter().filter_map(|p| p.uid()).collect();
         // with a second image, if there is one
@@ -406,7 +371,7 @@ async fn grow(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn lose_volume(k: &Kubernetes) -> anyhow::Result<()> {
-    under_load(k, "a volume deleted", 40, async || {
+    under_load(k, "a volume deleted", async || {
         let id = async || {
             let members = k.cluster().await.ok()?.status?.members;
             members
@@ -425,8 +390,7 @@ async fn lose_volume(k: &Kubernetes) -> anyhow::Result<()> {
         println!("rebuilt in {:.0} s", begun.elapsed().as_secs_f64());
         Ok(())
     })
-    .await?;
-    k.settled(3, LONG).await.map(drop)
+    .await
 }
 
 /// Two nodes are drained in a row, and the first one's disk is lost. The second eviction waits
@@ -492,7 +456,7 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
     };
     k.until("the budget allows a drain", LONG, &allowed).await?;
     let before = id().await;
-    under_load(k, "two nodes drained, the first one's disk lost", 60, async || {
+    under_load(k, "two nodes drained, the first one's disk lost", async || {
         let node =
             pods.get("default-broker-1").await?.spec.and_then(|s| s.node_name).context("a node")?;
         nodes.cordon(&node).await?;
@@ -502,6 +466,7 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
         k.api::<PersistentVolumeClaim>()
             .delete("data-default-broker-1", &DeleteParams::default())
             .await?;
+        let second = pods.get("default-broker-2").await?;
         let mut refused = 0;
         let last = loop {
             let last = state().await; // for the error message
@@ -528,7 +493,7 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
             "the second drain was allowed early: {last}, {status:?}"
         );
         nodes.uncordon(&node).await?;
-        k.settled(3, LONG).await.map(drop)
+        k.restarted(&second).await
     })
     .await?;
     // The replacement shares a node with another broker. The next test stops that node, which would
@@ -549,21 +514,23 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn stop_api(k: &Kubernetes, home: &std::path::Path) -> anyhow::Result<()> {
-    under_load(k, "API server stopped for a minute, a broker killed meanwhile", 75, async || {
+    under_load(k, "API server stopped for a minute, a broker killed meanwhile", async || {
         let pods = k.brokers().await?;
         faults::command(home, "stop-api").await?;
         tokio::time::sleep(Duration::from_secs(20)).await;
         faults::kill_in_pod(&pods[2].uid().unwrap_or_default(), "weir-broker")?;
         tokio::time::sleep(Duration::from_secs(40)).await;
-        faults::command(home, "start-api").await
+        faults::command(home, "start-api").await?;
+        k.restarted(&pods[2]).await
     })
-    .await?;
-    k.settled(3, LONG).await.map(drop)
+    .await
 }
 
 async fn lose_node(k: &Kubernetes, home: &std::path::Path) -> anyhow::Result<()> {
     let nodes: Api<k8s_openapi::api::core::v1::Node> = Api::all(k.client.clone());
-    under_load(k, "a node lost", 60, async || {
+    under_load(k, "a node lost", async || {
+        let is_there = |p: &Pod| p.spec.iter().any(|s| s.node_name.as_deref() == Some("node-2"));
+        let lost = k.brokers().await?.into_iter().find(is_there).context("a broker on node-2")?;
         faults::command(home, "stop-node-2").await?;
         k.until("Kubernetes gives the node up", LONG, async || {
             let conditions = nodes.get("node-2").await.ok()?.status?.conditions?;
@@ -571,10 +538,10 @@ async fn lose_node(k: &Kubernetes, home: &std::path::Path) -> anyhow::Result<()>
         })
         .await?;
         tokio::time::sleep(Duration::from_secs(5)).await;
-        faults::command(home, "start-node-2").await
+        faults::command(home, "start-node-2").await?;
+        k.restarted(&lost).await
     })
-    .await?;
-    k.settled(3, LONG).await.map(drop)
+    .await
 }
 
 async fn thousand_topics(k: &Kubernetes) -> anyhow::Result<()> {

@@ -1,0 +1,63 @@
+//! Verified load: a Job runs `weir bench verify` for as long as a test causes faults.
+
+use crate::{Kubernetes, LONG};
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+/// Duration of the load before the first fault, so that the brokers have records to lose.
+const LEAD: Duration = Duration::from_secs(2);
+
+/// A running `weir bench verify`.
+pub struct Load {
+    job: String,
+}
+
+impl Load {
+    /// Starts to publish. `arguments` name the topic and the rate.
+    pub async fn start(k: &Kubernetes, arguments: &[&str]) -> anyhow::Result<Self> {
+        static LOADS: AtomicU32 = AtomicU32::new(0);
+        let job = format!("verify-{}", LOADS.fetch_add(1, Ordering::Relaxed));
+        let verify = ["bench", "verify", "--seconds=3600", "-o", "json"];
+        k.start(&job, &[&verify, arguments].concat()).await?;
+        Ok(Self { job })
+    }
+
+    /// Stops publishing, prints the result and returns the number of acknowledged records. Fails if
+    /// a guarantee was violated or a publish failed.
+    pub async fn verify(self, k: &Kubernetes, what: &str) -> anyhow::Result<u64> {
+        let log = k.stop(&self.job).await.with_context(|| what.to_owned())?;
+        let line = log.lines().rev().find(|l| l.contains("\"acknowledged\""));
+        let found: Value =
+            serde_json::from_str(line.with_context(|| format!("{what}: no verdict in {log:?}"))?)?;
+        let acknowledged = found["acknowledged"].as_u64().unwrap_or(0);
+        println!(
+            "{what}: {acknowledged} acknowledged, {} failed, {} lost, {} twice, {} out of order, \
+             longest pause {} ms",
+            found["failed"],
+            found["lost"],
+            found["twice"],
+            found["out_of_order"],
+            found["longest_pause_ms"]
+        );
+        ensure!(found["failed"] == 0 && acknowledged > 0, "{what}: {log}");
+        Ok(acknowledged)
+    }
+}
+
+/// Publishes 600 records of 1 KiB a second until `during` has ended and three brokers have settled.
+pub async fn under_load(
+    k: &Kubernetes,
+    what: &str,
+    during: impl AsyncFnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let begun = Instant::now();
+    let load = Load::start(k, &["--topic=weir/load", "--rate=600"]).await?;
+    tokio::time::sleep(LEAD).await;
+    during().await.with_context(|| what.to_owned())?;
+    k.settled(3, LONG).await.with_context(|| what.to_owned())?;
+    load.verify(k, what).await?;
+    println!("{what}: {:.0} s", begun.elapsed().as_secs_f64());
+    Ok(())
+}

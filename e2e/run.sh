@@ -16,7 +16,7 @@ else
   cache=${WEIR_CACHE:-$HOME/.cache/weir}/e2e
   home=$(mktemp -d); mkdir "$home/images"
   "$root/image/oci.sh" weir:e2e "$home/images/weir.tar"
-  "$root/image/oci.sh" weir:next "$home/images/next.tar" # the same under another name, to roll to
+  "$root/e2e/next.sh" "$home/images/weir.tar" weir:next "$home/images/next.tar"
   "$root/e2e/cluster/install.sh" "$cache"
   WEIR_E2E_BIN=$cache cargo test --release --offline --locked --workspace --test schema -- --ignored --nocapture
   "$root/e2e/dashboards.sh" "$cache"

@@ -8,7 +8,8 @@ pub fn topic(name: &str, spec: &str) -> String {
     )
 }
 
-fn subscription(name: &str, spec: &str) -> String {
+/// Returns the manifest of a Subscription.
+pub fn subscription(name: &str, spec: &str) -> String {
     format!(
         "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {{name: {name}}}\n\
          spec: {{{spec}}}\n"

@@ -6,6 +6,7 @@ pub mod alone;
 pub mod faults;
 pub mod invalid;
 pub mod load;
+pub mod upgrade;
 pub mod volumes;
 
 use anyhow::{Context as _, bail, ensure};
@@ -70,6 +71,8 @@ pub struct Kubernetes {
     pub client: Client,
     /// Folder of the cluster that `make e2e` started; `None` for the cluster of $KUBECONFIG.
     pub home: Option<PathBuf>,
+    /// Image whose brokers support the next feature level, from $WEIR_IMAGE_NEXT.
+    pub next_image: Option<String>,
     helm: PathBuf,
     image: String,
 }
@@ -82,7 +85,8 @@ impl Kubernetes {
         let home = std::env::var_os("WEIR_E2E_HOME").map(PathBuf::from);
         let helm = std::env::var_os("HELM").map_or_else(|| PathBuf::from("helm"), PathBuf::from);
         let image = std::env::var("WEIR_IMAGE").unwrap_or_else(|_| "weir:e2e".to_owned());
-        let this = Self { client, home, helm, image };
+        let next_image = std::env::var("WEIR_IMAGE_NEXT").ok();
+        let this = Self { client, home, next_image, helm, image };
         if let Some(home) = &this.home {
             volumes::make_class(&this.client).await?;
             tokio::spawn(volumes::look_after(this.client.clone(), home.clone()));
@@ -107,11 +111,12 @@ impl Kubernetes {
         Ok(String::from_utf8_lossy(&said.stdout).into_owned())
     }
 
-    /// Installs or upgrades the chart, with these values and those that every test needs.
-    pub fn install(&self, values: &[&str]) -> anyhow::Result<()> {
+    /// Installs or upgrades the chart, with this image or else $WEIR_IMAGE.
+    pub fn install(&self, image: Option<&str>) -> anyhow::Result<()> {
+        let image = image.unwrap_or(&self.image);
         let chart = chart();
-        let (repository, tag) = self.image.rsplit_once(':').context("WEIR_IMAGE is NAME:TAG")?;
-        let image = [
+        let (repository, tag) = image.rsplit_once(':').context("an image is NAME:TAG")?;
+        let values = [
             format!("image.repository={repository}"),
             format!("image.tag={tag}"),
             "image.pullPolicy=IfNotPresent".to_owned(),
@@ -121,7 +126,7 @@ impl Kubernetes {
         let chart = chart.to_string_lossy();
         let mut arguments =
             vec!["upgrade", "--install", "weir", &chart, "-n", NAMESPACE, "--create-namespace"];
-        for value in image.iter().map(String::as_str).chain(values.iter().copied()) {
+        for value in &values {
             arguments.extend(["--set", value]);
         }
         self.helm(&arguments).map(drop)

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use weir_crds::{StreamCluster, Subscription, Topic};
 use weir_e2e::load::under_load;
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, invalid};
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, invalid, upgrade};
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: make e2e"]
@@ -24,7 +24,7 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
     kill_and_delete(&k).await?;
     drift(&k).await?;
     scale(&k).await?;
-    roll(&k).await?;
+    upgrade::run(&k).await?;
     if let Some(home) = k.home.clone() {
         grow(&k).await?; // elsewhere volumes may not be able to
         lose_volume(&k).await?;
@@ -43,7 +43,7 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
 async fn install(k: &Kubernetes) -> anyhow::Result<()> {
     k.namespace(NAMESPACE).await?;
     let begun = Instant::now();
-    k.install(&[])?;
+    k.install(None)?;
     k.settled(3, LONG).await?;
     println!("installed, three brokers serve: {:.1} s", begun.elapsed().as_secs_f64());
     k.helm(&["test", "weir", "-n", NAMESPACE])?;
@@ -309,7 +309,7 @@ async fn scale(k: &Kubernetes) -> anyhow::Result<()> {
         .await?;
         k.settled(5, LONG).await?;
         let up = begun.elapsed();
-        k.install(&[])?; // an upgrade of the release keeps the number that kubectl set
+        k.install(None)?; // an upgrade of the release keeps the number that kubectl set
         assert_eq!(k.cluster().await?.spec.brokers, 5);
         k.scale(3).await?;
         k.settled(3, LONG).await?;
@@ -324,32 +324,6 @@ async fn scale(k: &Kubernetes) -> anyhow::Result<()> {
     let claims = k.api::<PersistentVolumeClaim>();
     k.until("the drained brokers' claims are gone", LONG, async || {
         (claims.list(&ListParams::default()).await.ok()?.items.len() == 3).then_some(())
-    })
-    .await?;
-    Ok(())
-}
-
-async fn roll(k: &Kubernetes) -> anyhow::Result<()> {
-    under_load(k, "rolling change, the operator killed meanwhile", async || {
-        let _killed = k.kill_operators(Duration::from_secs(5));
-        let before: Vec<_> = k.brokers().await?.iter().filter_map(|p| p.uid()).collect();
-        // with a second image, if there is one
-        let change = match std::env::var("WEIR_IMAGE_NEXT") {
-            Ok(image) => json!({"image": image}),
-            Err(_) => {
-                json!({"resources": {"requests": {"cpu": "101m"}, "limits": {"memory": "1Gi"}}})
-            }
-        };
-        k.change_cluster(change).await?;
-        let took = k
-            .until("every broker was replaced", LONG, async || {
-                let pods = k.brokers().await.ok()?;
-                pods.iter().all(|p| p.uid().is_some_and(|u| !before.contains(&u))).then_some(())
-            })
-            .await?;
-        k.settled(3, LONG).await?;
-        println!("three brokers rolled in {:.0} s", took.as_secs_f64());
-        Ok(())
     })
     .await?;
     Ok(())
@@ -646,7 +620,7 @@ async fn reinstall(k: &Kubernetes) -> anyhow::Result<()> {
         k.brokers().await.is_ok_and(|p| p.is_empty()).then_some(())
     })
     .await?;
-    k.install(&[])?;
+    k.install(k.next_image.as_deref())?; // the data has the feature level of that image
     k.settled(3, LONG).await?;
     let consume =
         ["consume", "--topic", "weir/orders", "--from", "earliest", "--max", "10000", "-o", "raw"];

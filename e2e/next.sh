@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Derives the image of a "next version" from an archive of image/oci.sh: its broker supports one more feature level. The image has
+# no shell, so a small program takes the broker's place and starts it with --feature-level-max.
+#   e2e/next.sh IN.tar NAME:TAG OUT.tar
+set -euo pipefail
+in=${1:?IN.tar} reference=${2:?NAME:TAG} out=${3:?OUT.tar}
+level=2 # LEVEL_MAX + 1
+work=$(mktemp -d); trap 'rm -rf "$work"' EXIT
+root=$work/root; mkdir -p "$root/usr/local/libexec"
+tar -C "$work" -xf "$in"
+layer=$(ls -S "$work"/blobs/sha256/* | sed -n 1p)
+tar -C "$root" --numeric-owner -xpf "$layer"
+mv "$root/usr/local/bin/weir-broker" "$root/usr/local/libexec/"
+cc -static -O2 -x c -o "$root/usr/local/bin/weir-broker" - <<C
+#include <stdio.h>
+#include <unistd.h>
+int main(int count, char **given) {
+  char *arguments[count + 2];
+  for (int at = 0; at < count; at++) arguments[at] = given[at];
+  arguments[count] = "--feature-level-max=$level";
+  arguments[count + 1] = NULL;
+  execv("/usr/local/libexec/weir-broker", arguments);
+  perror("weir-broker");
+  return 127;
+}
+C
+"$(dirname "$0")/../image/archive.sh" "$root" "$reference" "$out" 65532:65532 /usr/local/bin/weir

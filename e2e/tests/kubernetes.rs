@@ -8,40 +8,8 @@ use serde_json::json;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use weir_crds::{StreamCluster, Subscription, Topic};
-use weir_e2e::{Kubernetes, NAMESPACE, faults, invalid};
-
-const LONG: Duration = Duration::from_secs(180);
-
-/// Runs `bench verify` for this number of seconds while `during` happens.
-async fn under_load(
-    kubernetes: &Kubernetes,
-    what: &str,
-    seconds: u64,
-    during: impl AsyncFnOnce() -> anyhow::Result<()>,
-) -> anyhow::Result<serde_json::Value> {
-    let begun = Instant::now();
-    let seconds_text = seconds.to_string();
-    let arguments = [
-        "bench",
-        "verify",
-        "--topic",
-        "weir/load",
-        "--seconds",
-        &seconds_text,
-        "--rate",
-        "600",
-        "-o",
-        "json",
-    ];
-    static LOADS: AtomicU32 = AtomicU32::new(0);
-    let job = format!("verify-{}", LOADS.fetch_add(1, Ordering::Relaxed));
-    kubernetes.start(&job, &arguments).await?;
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    during().await.with_context(|| what.to_owned())?;
-    let found = kubernetes.verified(what, &job, Duration::from_secs(seconds) + LONG).await;
-    println!("{what}: {:.0} s", begun.elapsed().as_secs_f64());
-    found
-}
+use weir_e2e::load::under_load;
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, invalid, upgrade};
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: make e2e"]
@@ -56,7 +24,7 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
     kill_and_delete(&k).await?;
     drift(&k).await?;
     scale(&k).await?;
-    roll(&k).await?;
+    upgrade::run(&k).await?;
     if let Some(home) = k.home.clone() {
         grow(&k).await?; // elsewhere volumes may not be able to
         lose_volume(&k).await?;
@@ -75,7 +43,7 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
 async fn install(k: &Kubernetes) -> anyhow::Result<()> {
     k.namespace(NAMESPACE).await?;
     let begun = Instant::now();
-    k.install(&[])?;
+    k.install(None)?;
     k.settled(3, LONG).await?;
     println!("installed, three brokers serve: {:.1} s", begun.elapsed().as_secs_f64());
     k.helm(&["test", "weir", "-n", NAMESPACE])?;
@@ -140,8 +108,7 @@ async fn chart_is_valid(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn declare(k: &Kubernetes) -> anyhow::Result<()> {
-    let load = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: load}\nspec: {partitions: 6, replicas: 3}\n";
-    k.apply(load).await?;
+    k.apply(invalid::VALID).await?;
     k.apply(include_str!("../../examples/orders.yaml")).await?;
     let took = k.topic_ready("load").await?;
     k.topic_ready("orders").await?;
@@ -209,7 +176,8 @@ async fn publish_and_consume(k: &Kubernetes) -> anyhow::Result<()> {
     .await?;
     subscribed(k, "subscriber").await?;
     println!(
-        "a Job published 10000 records over the Service's name, another read them, a third half of them as a subscription"
+        "a Job published 10000 records over the Service's name, another read them, \
+         a third half of them as a subscription"
     );
     Ok(())
 }
@@ -219,11 +187,13 @@ async fn publish_and_consume(k: &Kubernetes) -> anyhow::Result<()> {
 async fn by_pattern_key_and_time(k: &Kubernetes) -> anyhow::Result<()> {
     let topic = |name: &str| {
         format!(
-            "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {{name: {name}}}\nspec: {{partitions: 2, replicas: 3}}\n"
+            "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {{name: {name}}}\n\
+             spec: {{partitions: 2, replicas: 3}}\n"
         )
     };
     k.apply(&topic("events.eu")).await?;
-    let paid = "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {name: paid}\nspec: {topic: 'events.*', routingKeys: ['*.paid'], mode: shared, start: earliest}\n";
+    let paid = "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {name: paid}\n\
+        spec: {topic: 'events.*', routingKeys: ['*.paid'], mode: shared, start: earliest}\n";
     k.apply(paid).await?;
     k.topic_ready("events.eu").await?;
     let publish = async |job: &str, topic: &str, key: &str, more: &[&str]| {
@@ -272,7 +242,7 @@ async fn subscribed(k: &Kubernetes, job: &str) -> anyhow::Result<()> {
 async fn nothing_is_left(k: &Kubernetes) -> anyhow::Result<()> {
     const CREDIT: i64 = 6 * 1_000;
     // ask the brokers, because the resource's status is up to five minutes old
-    let asked = std::sync::atomic::AtomicU32::new(0);
+    let asked = AtomicU32::new(0);
     let backlog = async || -> Option<i64> {
         let job =
             format!("backlog-{}-{}", std::process::id(), asked.fetch_add(1, Ordering::Relaxed));
@@ -300,17 +270,16 @@ async fn nothing_is_left(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn kill_and_delete(k: &Kubernetes) -> anyhow::Result<()> {
-    under_load(k, "a broker killed, another's pod deleted", 30, async || {
+    under_load(k, "a broker killed, another's pod deleted", async || {
         let pods = k.brokers().await?;
         if k.home.is_some() {
             faults::kill_in_pod(&pods[0].uid().unwrap_or_default(), "weir-broker")?;
-            tokio::time::sleep(Duration::from_secs(8)).await;
+            k.restarted(&pods[0]).await?;
         }
         k.api::<Pod>().delete(&pods[1].name_any(), &DeleteParams::default()).await?;
-        Ok(())
+        k.restarted(&pods[1]).await
     })
-    .await?;
-    k.settled(3, LONG).await.map(drop)
+    .await
 }
 
 async fn drift(k: &Kubernetes) -> anyhow::Result<()> {
@@ -329,7 +298,7 @@ async fn drift(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn scale(k: &Kubernetes) -> anyhow::Result<()> {
-    under_load(k, "3 → 5 → 3 brokers, the operator killed throughout", 90, async || {
+    under_load(k, "3 → 5 → 3 brokers, the operator killed throughout", async || {
         let begun = Instant::now();
         let _killed = k.kill_operators(Duration::from_secs(3));
         k.scale(5).await?;
@@ -340,7 +309,7 @@ async fn scale(k: &Kubernetes) -> anyhow::Result<()> {
         .await?;
         k.settled(5, LONG).await?;
         let up = begun.elapsed();
-        k.install(&[])?; // an upgrade of the release keeps the number that kubectl set
+        k.install(None)?; // an upgrade of the release keeps the number that kubectl set
         assert_eq!(k.cluster().await?.spec.brokers, 5);
         k.scale(3).await?;
         k.settled(3, LONG).await?;
@@ -355,32 +324,6 @@ async fn scale(k: &Kubernetes) -> anyhow::Result<()> {
     let claims = k.api::<PersistentVolumeClaim>();
     k.until("the drained brokers' claims are gone", LONG, async || {
         (claims.list(&ListParams::default()).await.ok()?.items.len() == 3).then_some(())
-    })
-    .await?;
-    Ok(())
-}
-
-async fn roll(k: &Kubernetes) -> anyhow::Result<()> {
-    under_load(k, "rolling change, the operator killed meanwhile", 60, async || {
-        let _killed = k.kill_operators(Duration::from_secs(5));
-        let before: Vec<_> = k.brokers().await?.iter().filter_map(|p| p.uid()).collect();
-        // with a second image, if there is one
-        let change = match std::env::var("WEIR_IMAGE_NEXT") {
-            Ok(image) => json!({"image": image}),
-            Err(_) => {
-                json!({"resources": {"requests": {"cpu": "101m"}, "limits": {"memory": "1Gi"}}})
-            }
-        };
-        k.change_cluster(change).await?;
-        let took = k
-            .until("every broker was replaced", LONG, async || {
-                let pods = k.brokers().await.ok()?;
-                pods.iter().all(|p| p.uid().is_some_and(|u| !before.contains(&u))).then_some(())
-            })
-            .await?;
-        k.settled(3, LONG).await?;
-        println!("three brokers rolled in {:.0} s", took.as_secs_f64());
-        Ok(())
     })
     .await?;
     Ok(())
@@ -402,7 +345,7 @@ async fn grow(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn lose_volume(k: &Kubernetes) -> anyhow::Result<()> {
-    under_load(k, "a volume deleted", 40, async || {
+    under_load(k, "a volume deleted", async || {
         let id = async || {
             let members = k.cluster().await.ok()?.status?.members;
             members
@@ -421,8 +364,7 @@ async fn lose_volume(k: &Kubernetes) -> anyhow::Result<()> {
         println!("rebuilt in {:.0} s", begun.elapsed().as_secs_f64());
         Ok(())
     })
-    .await?;
-    k.settled(3, LONG).await.map(drop)
+    .await
 }
 
 /// Two nodes are drained in a row, and the first one's disk is lost. The second eviction waits
@@ -469,7 +411,8 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
         let members: Vec<String> =
             cluster.members.iter().map(|m| format!("{}={} {}", m.name, m.id, m.phase)).collect();
         format!(
-            "budget max={:?} policy={:?} generation={at:?}/{:?} allowed={} healthy={}/{} disrupted={:?}; {pods:?}; {members:?} \
+            "budget max={:?} policy={:?} generation={at:?}/{:?} allowed={} healthy={}/{} \
+             disrupted={:?}; {pods:?}; {members:?} \
              leaderless={:?} under={:?}",
             spec.max_unavailable,
             spec.unhealthy_pod_eviction_policy,
@@ -487,7 +430,7 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
     };
     k.until("the budget allows a drain", LONG, &allowed).await?;
     let before = id().await;
-    under_load(k, "two nodes drained, the first one's disk lost", 60, async || {
+    under_load(k, "two nodes drained, the first one's disk lost", async || {
         let node =
             pods.get("default-broker-1").await?.spec.and_then(|s| s.node_name).context("a node")?;
         nodes.cordon(&node).await?;
@@ -497,6 +440,7 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
         k.api::<PersistentVolumeClaim>()
             .delete("data-default-broker-1", &DeleteParams::default())
             .await?;
+        let second = pods.get("default-broker-2").await?;
         let mut refused = 0;
         let last = loop {
             let last = state().await; // for the error message
@@ -523,7 +467,7 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
             "the second drain was allowed early: {last}, {status:?}"
         );
         nodes.uncordon(&node).await?;
-        k.settled(3, LONG).await.map(drop)
+        k.restarted(&second).await
     })
     .await?;
     // The replacement shares a node with another broker. The next test stops that node, which would
@@ -544,21 +488,23 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn stop_api(k: &Kubernetes, home: &std::path::Path) -> anyhow::Result<()> {
-    under_load(k, "API server stopped for a minute, a broker killed meanwhile", 75, async || {
+    under_load(k, "API server stopped for a minute, a broker killed meanwhile", async || {
         let pods = k.brokers().await?;
         faults::command(home, "stop-api").await?;
         tokio::time::sleep(Duration::from_secs(20)).await;
         faults::kill_in_pod(&pods[2].uid().unwrap_or_default(), "weir-broker")?;
         tokio::time::sleep(Duration::from_secs(40)).await;
-        faults::command(home, "start-api").await
+        faults::command(home, "start-api").await?;
+        k.restarted(&pods[2]).await
     })
-    .await?;
-    k.settled(3, LONG).await.map(drop)
+    .await
 }
 
 async fn lose_node(k: &Kubernetes, home: &std::path::Path) -> anyhow::Result<()> {
     let nodes: Api<k8s_openapi::api::core::v1::Node> = Api::all(k.client.clone());
-    under_load(k, "a node lost", 60, async || {
+    under_load(k, "a node lost", async || {
+        let is_there = |p: &Pod| p.spec.iter().any(|s| s.node_name.as_deref() == Some("node-2"));
+        let lost = k.brokers().await?.into_iter().find(is_there).context("a broker on node-2")?;
         faults::command(home, "stop-node-2").await?;
         k.until("Kubernetes gives the node up", LONG, async || {
             let conditions = nodes.get("node-2").await.ok()?.status?.conditions?;
@@ -566,10 +512,10 @@ async fn lose_node(k: &Kubernetes, home: &std::path::Path) -> anyhow::Result<()>
         })
         .await?;
         tokio::time::sleep(Duration::from_secs(5)).await;
-        faults::command(home, "start-node-2").await
+        faults::command(home, "start-node-2").await?;
+        k.restarted(&lost).await
     })
-    .await?;
-    k.settled(3, LONG).await.map(drop)
+    .await
 }
 
 async fn thousand_topics(k: &Kubernetes) -> anyhow::Result<()> {
@@ -579,10 +525,10 @@ async fn thousand_topics(k: &Kubernetes) -> anyhow::Result<()> {
     let name = |at: usize| format!("many-{at}");
     let topics = k.api::<Topic>();
     let make = async |at: usize| {
-        let topic: Topic = serde_json::from_value(
-            json!({"apiVersion": "weir.dev/v1alpha1", "kind": "Topic",
-            "metadata": {"name": name(at)}, "spec": {"partitions": 1, "replicas": 1, "deletionPolicy": "Delete"}}),
-        )?;
+        let topic: Topic =
+            serde_json::from_value(json!({"apiVersion": "weir.dev/v1alpha1", "kind": "Topic",
+            "metadata": {"name": name(at)},
+            "spec": {"partitions": 1, "replicas": 1, "deletionPolicy": "Delete"}}))?;
         topics.create(&Default::default(), &topic).await?;
         anyhow::Ok(())
     };
@@ -625,11 +571,13 @@ async fn other_namespace(k: &Kubernetes) -> anyhow::Result<()> {
     let subscriptions: Api<Subscription> = Api::namespaced(k.client.clone(), "shop");
     let declare = async || {
         let topic: Topic = serde_yaml_ng::from_str(
-            "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: carts}\nspec: {clusterRef: {name: default, namespace: weir}, deletionPolicy: Delete}\n",
+            "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: carts}\n\
+             spec: {clusterRef: {name: default, namespace: weir}, deletionPolicy: Delete}\n",
         )?;
         topics.create(&Default::default(), &topic).await?;
         let subscription: Subscription = serde_yaml_ng::from_str(
-            "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {name: ads}\nspec: {topic: carts, clusterRef: {name: default, namespace: weir}}\n",
+            "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {name: ads}\n\
+             spec: {topic: carts, clusterRef: {name: default, namespace: weir}}\n",
         )?;
         subscriptions.create(&Default::default(), &subscription).await?;
         anyhow::Ok(())
@@ -672,7 +620,7 @@ async fn reinstall(k: &Kubernetes) -> anyhow::Result<()> {
         k.brokers().await.is_ok_and(|p| p.is_empty()).then_some(())
     })
     .await?;
-    k.install(&[])?;
+    k.install(k.next_image.as_deref())?; // the data has the feature level of that image
     k.settled(3, LONG).await?;
     let consume =
         ["consume", "--topic", "weir/orders", "--from", "earliest", "--max", "10000", "-o", "raw"];
@@ -682,7 +630,8 @@ async fn reinstall(k: &Kubernetes) -> anyhow::Result<()> {
     subscribed(k, "subscriber-again").await?;
     nothing_is_left(k).await?;
     println!(
-        "uninstalled and installed again: the data is there, and the subscription went on where it was"
+        "uninstalled and installed again: the data is there, \
+         and the subscription went on where it was"
     );
     Ok(())
 }

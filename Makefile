@@ -12,10 +12,12 @@ RELEASE := --release --locked --workspace
 TEST := cargo test $(RELEASE)
 # All programs. With a test among the targets, the features of dev-dependencies are included, so dependencies are not compiled again.
 PROGRAMS := --bins --test generated
+# Names of all test programs but `system`, which has a stage of its own.
+CRATE_TESTS = $(filter-out system,$(sort $(shell cargo metadata --no-deps --format-version 1 | grep -oP '"kind":\["test"\].*?"name":"\K[^"]+')))
 # Folder in which scripts find the programs.
 export WEIR_BIN_DIR ?= $(abspath $(or $(CARGO_TARGET_DIR),target))/release
 
-.PHONY: help run test fast examples e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
+.PHONY: help run test fast unit system examples e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
 
 help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
@@ -25,11 +27,18 @@ run: deps rocksdb ## build weir, start an embedded broker, publish and consume
 	cargo build --release --locked -p weir-cli
 	./examples/run.sh
 
-test: fast rocksdb ## the checks of CI: format, lint, unit tests, simulation, and tests with processes
-	RUNS=$(RUNS) $(TEST) -- --nocapture
-	cargo build $(RELEASE) $(PROGRAMS)
+test: ## the checks of CI in stages: fast, build, unit, system; the first failure ends them
+	@for stage in fast build unit system; do \
+	  begun=$$SECONDS; $(MAKE) --no-print-directory $$stage || exit; echo "stage $$stage: $$((SECONDS - begun)) s"; \
+	done
+
+unit: deps rocksdb ## run the tests of all crates, the simulations, and the counts of instructions
+	RUNS=$(RUNS) $(TEST) --lib --bins $(addprefix --test ,$(CRATE_TESTS)) -- --nocapture
+	$(TEST) --doc
 	$(TEST) --test instructions -- --ignored --nocapture
-	./examples/stories/run.sh
+
+system: examples ## run the tests with clusters of broker processes, and the examples
+	$(TEST) --test system -- --nocapture
 
 # Needs no RocksDB, so failures are reported before its C++ code is compiled.
 fast: deps ## check format, lint and the patterns of the mutations
@@ -58,7 +67,7 @@ sim: rocksdb ## run simulated schedules: SEED=n repeats one, RUNS=n runs the fir
 sim-nightly: rocksdb ## run RUNS schedules (10,000)
 	RUNS=$(if $(filter command environment,$(origin RUNS)),$(RUNS),10000) $(TEST) --test seeds -- --nocapture
 
-mutants: rocksdb ## break one guarantee after the other in a temporary copy: the tests must fail
+mutants: ## break one guarantee after the other in a temporary copy: the tests must fail
 	./broker/mutants.sh
 
 fuzz: deps rocksdb ## fuzz each decoder of untrusted bytes with libFuzzer, from the kept corpus; SECONDS_EACH=n for longer

@@ -19,8 +19,11 @@ pub const LEVEL_BASE: FeatureLevel = FeatureLevel(1);
 /// that led to them, so the log of the metadata is truncated.
 pub const LEVEL_ASSIGNMENTS: FeatureLevel = FeatureLevel(2);
 
+/// Names of topics may contain upper-case letters and underscores, as in Kafka.
+pub const LEVEL_KAFKA_NAMES: FeatureLevel = FeatureLevel(2);
+
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = LEVEL_ASSIGNMENTS;
+pub const LEVEL_MAX: FeatureLevel = FeatureLevel(2);
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

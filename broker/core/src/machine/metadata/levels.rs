@@ -3,7 +3,7 @@
 
 use super::command::*;
 use super::state::{Broker, Push, SubscriptionSpec, TopicSpec};
-use crate::features::{FeatureLevel, LEVEL_BASE};
+use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA_NAMES};
 
 impl CommandKind {
     /// The lowest feature level at which brokers apply this command as meant.
@@ -13,9 +13,9 @@ impl CommandKind {
                 of_broker(broker)
             }
             Self::ApplyTopic(change) => {
-                let ApplyTopic { name: _, spec, owner_uid: _, generation: _, placements } = change;
+                let ApplyTopic { name, spec, owner_uid: _, generation: _, placements } = change;
                 let placements = placements.iter().map(|Placement { brokers: _ }| LEVEL_BASE);
-                placements.fold(of_topic(spec), Ord::max)
+                placements.fold(of_topic(spec).max(of_topic_name(name)), Ord::max)
             }
             Self::ApplySubscription(change) => {
                 let ApplySubscription { name: _, spec, owner_uid: _, generation: _ } = change;
@@ -73,7 +73,7 @@ fn of_topic(spec: &TopicSpec) -> FeatureLevel {
 
 fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
     let SubscriptionSpec {
-        topic: _,
+        topic,
         start: _,
         ack_deadline_ms: _,
         mode: _,
@@ -81,7 +81,7 @@ fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
         backoff_max_ms: _,
         in_flight_max: _,
         deliveries_max: _,
-        dead_letter_topic: _,
+        dead_letter_topic,
         filter: _,
         messages_per_second: _,
         bytes_per_second: _,
@@ -92,5 +92,11 @@ fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
         push: None | Some(Push { endpoint: _, concurrency: _, timeout_ms: _ }),
         start_ms: _,
     } = spec;
-    LEVEL_BASE
+    of_topic_name(topic).max(of_topic_name(dead_letter_topic))
+}
+
+/// Older brokers refuse these characters when they apply a command.
+fn of_topic_name(name: &str) -> FeatureLevel {
+    let is_newer = name.bytes().any(|b| b.is_ascii_uppercase() || b == b'_');
+    if is_newer { LEVEL_KAFKA_NAMES } else { LEVEL_BASE }
 }

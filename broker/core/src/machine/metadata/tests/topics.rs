@@ -156,3 +156,15 @@ fn a_schedule_that_was_decided_before_its_topic_changed_does_not_keep_a_drain_fr
     );
     assert_eq!(apply(&mut state, phase(2, Phase::Draining)), Ok(Answer::Done));
 }
+
+#[test]
+fn names_that_older_brokers_refuse_need_the_second_feature_level() {
+    for (name, level) in [("default/orders-1", 1), ("default/Orders", 2), ("default/a_b", 2)] {
+        let topic = CommandKind::ApplyTopic(ApplyTopic { name: name.into(), ..Default::default() });
+        for kind in
+            [topic, subscribe("default/s", name, ""), subscribe("default/s", "default/#", name)]
+        {
+            assert_eq!(Command::from(kind).required_level().number(), level, "{name}");
+        }
+    }
+}

@@ -179,8 +179,8 @@ impl PeerSender for Peers {
             let message = to_wire(envelope);
             let bytes: usize = message.entries.iter().map(|e| e.data.len()).sum();
             let (frame, held) = frames.entry(to).or_default();
+            *held += bytes + message.checkpoint.len();
             frame.raft.push(message);
-            *held += bytes;
             if *held > FRAME_BYTES {
                 let full = std::mem::take(frame);
                 *held = 0;

@@ -17,7 +17,10 @@ use std::collections::BTreeMap;
 
 /// Ticks after which an unanswered checkpoint is sent again: either it or its answer was lost with
 /// a connection. Raft alone would wait without a limit.
-const CHECKPOINT_ANSWER_TICKS: u32 = 40;
+const CHECKPOINT_ANSWER_TICKS: usize = 40;
+
+/// A large checkpoint has one more tick for this many bytes, so that its copies do not pile up.
+const CHECKPOINT_BYTES_PER_TICK: usize = 64 << 10;
 
 /// The result of all applied entries, as a checkpoint records it.
 pub(super) struct AppliedState {
@@ -71,16 +74,17 @@ impl AppliedState {
 /// Checkpoints that a leader has sent and that followers have not answered: ticks since then, by
 /// replica.
 #[derive(Default)]
-pub(super) struct UnansweredCheckpoints(BTreeMap<u64, u32>);
+pub(super) struct UnansweredCheckpoints(BTreeMap<u64, usize>);
 
 impl UnansweredCheckpoints {
     /// Counts one tick. `waiting` are the replicas whose answer Raft waits for; returns those whose
-    /// checkpoint must be sent again.
-    fn tick(&mut self, mut waiting: Vec<u64>) -> Vec<u64> {
+    /// checkpoint of `bytes` must be sent again.
+    fn tick(&mut self, mut waiting: Vec<u64>, bytes: usize) -> Vec<u64> {
+        let ticks_max = CHECKPOINT_ANSWER_TICKS + bytes / CHECKPOINT_BYTES_PER_TICK;
         self.0.retain(|id, _| waiting.contains(id));
         waiting.retain(|id| {
             let ticks = self.0.entry(*id).or_default();
-            *ticks = (*ticks + 1) % CHECKPOINT_ANSWER_TICKS;
+            *ticks = (*ticks + 1) % ticks_max;
             *ticks == 0
         });
         waiting
@@ -151,8 +155,23 @@ impl Replica {
         let progress = self.raft.raft.prs().iter();
         let waiting = progress.filter(|(_, p)| p.state == ProgressState::Snapshot);
         let waiting = waiting.map(|(id, _)| *id).collect();
-        for id in self.unanswered_checkpoints.tick(waiting) {
+        let bytes = self.log().oldest().map_or(0, |c| c.state.len());
+        for id in self.unanswered_checkpoints.tick(waiting, bytes) {
             self.raft.report_snapshot(id, SnapshotStatus::Failure);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_checkpoint_is_repeated_later_than_a_small_one() {
+        let repeated_at = |bytes| {
+            let mut unanswered = UnansweredCheckpoints::default();
+            (1..1_000).find(|_| unanswered.tick(vec![7], bytes) == [7])
+        };
+        assert_eq!((repeated_at(100), repeated_at(32 << 20)), (Some(40), Some(552)));
     }
 }

@@ -111,8 +111,10 @@ mutate "replicas that are far behind share what the disks leave" $core/node/catc
 mutate "the first replicas of a group are forgotten at its reassignment" $core/machine/metadata/topics.rs 'assignment.founders.clone_from(&assignment.replicas);' ''
 mutate "producer ids missing from a checkpoint of the metadata" $core/machine/metadata/encoding.rs 'next_producer_id: stored.next_producer_id,' 'next_producer_id: 1,'
 mutate "outdated metadata deletes the position of a new subscription" $core/node/maintenance.rs '.filter(|id| *id <= meta.last_id)' ''
-mutate "a former retention is applied while the metadata is rebuilt" $core/node/maintenance.rs 'held.0 > self.meta.last_id' 'held.0 == 0'
+mutate "a former retention is applied while the metadata is rebuilt" $core/node/replicas.rs 'held.0 > self.meta.last_id' 'held.0 == 0'
 mutate "an election starts while a checkpoint is written" $core/replica/election.rs 'index <= self.raft.raft.raft_log.applied' 'index > 0'
+mutate "a broker that returns applies former settings" $core/node/replicas.rs '|| self.meta.version < self.guard.version_at_start' ''
+mutate "outdated metadata removes a new member" $core/node/maintenance.rs '|id: &u64| *id <= self.meta.last_id' '|_| true'
 dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
 mutate "a negative acknowledgement does not end the lease" $dispatcher/acks.rs 'self.delivery.give_back(nacks, now_ms);' 'drop(nacks);'

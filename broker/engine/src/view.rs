@@ -3,9 +3,9 @@
 
 use crate::blocking::run_blocking;
 use crate::clock::Clock;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -101,6 +101,8 @@ pub struct BrokerView {
     slowed: AtomicUsize,
     /// The metadata as applied here.
     pub metadata: watch::Sender<Arc<Metadata>>,
+    /// Whether the metadata is known to be outdated. The lock of `metadata` covers it.
+    is_outdated: AtomicBool,
     /// Replicas here that could not be opened and that no other broker replaces; the broker serves
     /// without them.
     pub not_opened: HashSet<RaftGroupId>,
@@ -133,6 +135,7 @@ impl BrokerView {
             paces: RwLock::default(),
             slowed: AtomicUsize::new(0),
             metadata,
+            is_outdated: AtomicBool::new(false),
             not_opened,
             leaders: RwLock::default(),
             partitions: RwLock::default(),
@@ -204,6 +207,23 @@ impl BrokerView {
     /// Current metadata.
     pub fn metadata(&self) -> Arc<Metadata> {
         self.metadata.borrow().clone()
+    }
+
+    /// Metadata by which messages may be filtered, and so acknowledged without a delivery.
+    pub(crate) fn recent_metadata(&self) -> Result<Arc<Metadata>, Error> {
+        let metadata = self.metadata.borrow();
+        if self.is_outdated.load(Ordering::Relaxed) {
+            let text = "broker not ready: its metadata has not caught up; retry";
+            return Err(Error::new(ErrorKind::NotReady, text));
+        }
+        Ok(metadata.clone())
+    }
+
+    pub(crate) fn set_metadata(&self, metadata: Arc<Metadata>, is_outdated: bool) {
+        self.metadata.send_modify(|current| {
+            self.is_outdated.store(is_outdated, Ordering::Relaxed);
+            *current = metadata;
+        });
     }
 
     /// Reader of a partition; `None` if it has no replica here.

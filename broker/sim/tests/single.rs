@@ -5,7 +5,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 use weir_core::batch::{BatchHeader, synthetic};
 use weir_core::effects::{
-    Alarm, Asleep, Damage, DamagedReplica, DiskSpace, Envelope, Now, PeerMessage, Refusal, Reply,
+    Alarm, Asleep, Damage, DamagedReplica, DiskSpace, Envelope, IncarnationAnswer, Now,
+    PeerMessage, Refusal, Reply,
 };
 use weir_core::entry::{Control, EntryContext, EntryKind};
 use weir_core::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -1858,12 +1859,7 @@ fn a_partition_that_was_reassigned_before_its_broker_knew_it_gets_a_leader() {
     for brokers in [vec![1, 2, 3], vec![2]] {
         let mut meta =
             MetadataState { feature_level: LEVEL_MAX.stored(), ..formed(3, TopicSpec::default()) };
-        let spec = TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
-        let placements = vec![Placement { brokers: vec![1] }];
-        let topic =
-            ApplyTopic { name: "default/new".into(), spec, placements, ..Default::default() };
-        meta.apply(&CommandKind::ApplyTopic(topic).into()).unwrap();
-        let group = meta.group_of("default/new", 0).unwrap();
+        let group = add_unreplicated_topic(&mut meta, TopicSpec::default());
         let change = Reassign { group: group.0, brokers, ..Default::default() };
         meta.apply(&CommandKind::Reassign(change).into()).unwrap();
         let (first, _, _) = start(1, &meta, Limits::default());
@@ -2011,4 +2007,51 @@ fn damage_that_leaves_a_replica_in_service_is_not_reported_as_a_quarantine() {
     node.found_damage(group, StoreError::Io("the disk is busy".into()));
     assert!(matches!(node.take_effects().damage[..], [Damage::ReadFailed(_)]));
     assert!(node.group(group).is_some_and(Replica::serves));
+}
+
+/// Adds a topic whose only replica is on broker 1; returns its group.
+fn add_unreplicated_topic(meta: &mut MetadataState, spec: TopicSpec) -> RaftGroupId {
+    let spec = TopicSpec { partitions: 1, replicas: 1, ..spec };
+    let placements = vec![Placement { brokers: vec![1] }];
+    let topic = ApplyTopic { name: "default/new".into(), spec, placements, ..Default::default() };
+    meta.apply(&CommandKind::ApplyTopic(topic).into()).unwrap();
+    meta.group_of("default/new", 0).unwrap()
+}
+
+#[test]
+fn a_broker_that_returns_applies_no_settings_that_may_have_changed_meanwhile() {
+    let mut meta = formed(2, TopicSpec::default());
+    let spec = TopicSpec { retention_bytes: 1, quorum_memory: true, ..Default::default() };
+    let group = add_unreplicated_topic(&mut meta, spec);
+    for has_changed in [false, true] {
+        let (mut node, store, _) =
+            start(1, &meta, Limits { checkpoint_bytes: 1, ..Default::default() });
+        publish(&mut node, 1, group, 1, b"value");
+        settle(&mut node, &store);
+        let now = Now { mono_ms: 1, log_ms: 1 };
+        let mut node = Node::open(BrokerId(1), store.clone(), Limits::default(), 1, now).unwrap();
+        let direct = node.take_effects().direct;
+        let [(_, PeerMessage::IncarnationQuery(query))] = direct[..] else { panic!("{direct:?}") };
+        let (nonce, version) = (query.nonce, meta.version + u64::from(has_changed));
+        let answer = IncarnationAnswer { nonce, version, ..Default::default() };
+        node.peer(BrokerId(2), PeerMessage::IncarnationAnswer(answer));
+        pass_time(&mut node, &store, 50, 6_000);
+        assert_eq!(node.has_outdated_metadata(), has_changed);
+        assert_eq!(node.group(group).unwrap().log().tail().start_offset(), u64::from(!has_changed));
+        publish(&mut node, 2, group, 1, b"value");
+        assert_eq!(node.take_effects().round.unwrap().sync, has_changed);
+    }
+}
+
+#[test]
+fn a_leader_with_outdated_metadata_removes_no_member_that_was_added_later() {
+    let (node, store, group) = alone(false);
+    let learners = vec![node.metadata().last_id + 1];
+    let first = store.checkpoint(group, 1).unwrap().unwrap();
+    let checkpoint = Checkpoint { learners: learners.clone(), ..first };
+    store.write(&[WriteOp::PutCheckpoint { group, checkpoint }]).unwrap();
+    let mut node = open_again(1, &store);
+    pass_time(&mut node, &store, 50, 2_000);
+    let replica = node.group(group).unwrap();
+    assert_eq!((replica.serves(), &replica.conf().learners), (true, &learners));
 }

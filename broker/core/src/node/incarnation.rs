@@ -94,6 +94,8 @@ pub(super) struct Guard {
     /// Identifies this process in queries.
     nonce: u64,
     answers: BTreeMap<BrokerId, IncarnationAnswer>,
+    /// Highest version of the metadata in the answers.
+    pub(super) version_at_start: u64,
     /// The newest known incarnations of the other brokers.
     newest: BTreeMap<BrokerId, Incarnation>,
     /// Brokers whose newest incarnation is not on this disk yet.
@@ -163,6 +165,7 @@ impl Guard {
     ) {
         let me = self.me;
         self.add_rolled_back(answer.rolled_back.iter().copied().filter(|b| *b != me), out);
+        self.version_at_start = self.version_at_start.max(answer.version);
         self.answers.insert(from, answer);
     }
 

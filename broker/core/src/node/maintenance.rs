@@ -217,7 +217,12 @@ impl Node {
             let leaving = assignment.leaving.iter().map(|r| r.id).filter(|_| !self.resigning);
             resign(group, &avoided.iter().copied().chain(leaving).collect::<Vec<_>>())
         };
-        let is_reached = !resigns && !self.resigning && step_membership(group, &assignment);
+        // An earlier leader may have added members that the metadata here lacks yet.
+        let is_known = |id: &u64| *id <= self.meta.last_id;
+        let is_current = !self.is_outdated
+            && group.conf().voters.iter().chain(&group.conf().learners).all(is_known);
+        let is_reached =
+            !resigns && !self.resigning && is_current && step_membership(group, &assignment);
         if is_reached {
             let after_ms = self.limits.balance_after_ms;
             balance(group, &assignment, &avoided, self.now.mono_ms, after_ms);
@@ -348,13 +353,9 @@ impl Node {
     /// Proposes a cut of a partition's log, if this broker leads the partition. Records expire only
     /// while a majority of the cluster's clocks confirms the one here.
     fn decide_cut(&mut self, id: RaftGroupId, topic: &Topic, redrives: &BTreeSet<u64>) {
-        // A replica of the metadata that is being rebuilt passes through former retention settings.
-        if self.held_replica(METADATA_GROUP).is_some_and(|held| held.0 > self.meta.last_id) {
-            return;
-        }
         let stamp_ms = self.clocks.stamp_ms(self.now.log_ms);
         let now_ms = self.clocks.confirmed_ms(self.now.log_ms);
-        let decides = |g: &&mut Replica| g.serves() && g.knows_cursors();
+        let decides = |g: &&mut Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
         let Some(group) = self.groups.get_mut(&id).filter(decides) else { return };
         let Machine::Partition(state) = group.machine() else { return };
         let readers = self.meta.subscriptions_of(TopicId(topic.id)).map(|s| s.0);

@@ -89,6 +89,7 @@ impl Node {
         self.compare_clocks(from, answer.log_ms);
         let rebuild = answer.rebuild;
         self.guard.add_answer(from, answer, &mut self.out);
+        self.check_metadata_age();
         self.guard.decide(&self.meta, self.ticks, &mut self.ops, &mut self.out);
         if let Standing::RolledBack { newest, .. } = self.standing()
             && rebuild

@@ -74,6 +74,8 @@ pub struct Node {
     last_tick_ms: u64,
 
     meta: Arc<Metadata>,
+    /// See [`Self::has_outdated_metadata`].
+    is_outdated: bool,
     /// Messages of groups that the metadata does not contain yet.
     early: VecDeque<(BrokerId, Envelope)>,
 
@@ -170,6 +172,7 @@ impl Node {
             ticks: 0,
             last_tick_ms: now.mono_ms,
             meta: Arc::default(),
+            is_outdated: false,
             early: VecDeque::new(),
             groups: BTreeMap::new(),
             damaged: BTreeMap::new(),

@@ -142,6 +142,7 @@ impl Node {
         let before = std::mem::replace(&mut self.meta, after);
         self.guard.forget_removed(&meta, &mut self.out);
         self.out.metadata = Some(meta.clone());
+        self.check_metadata_age();
         self.controller.forget_recorded(&meta);
         let changed = meta.changed_groups(&before);
         // Most commands only allocate producer ids, which concerns no leader.
@@ -176,6 +177,23 @@ impl Node {
         }
     }
 
+    /// Returns true while the metadata lacks changes from before this broker's start, or its
+    /// replica is being rebuilt. Former settings must not remove or acknowledge messages then.
+    pub fn has_outdated_metadata(&self) -> bool {
+        self.is_outdated
+    }
+
+    pub(super) fn check_metadata_age(&mut self) {
+        let is_rebuilt =
+            self.held_replica(METADATA_GROUP).is_some_and(|held| held.0 > self.meta.last_id);
+        let is_outdated = is_rebuilt || self.meta.version < self.guard.version_at_start;
+        if std::mem::replace(&mut self.is_outdated, is_outdated) != is_outdated {
+            self.out.metadata = Some(self.meta.state().clone());
+            let all: Vec<RaftGroupId> = self.groups.keys().copied().collect();
+            all.into_iter().for_each(|id| self.configure(id));
+        }
+    }
+
     /// Gives a replica what the metadata contains about its group.
     fn configure(&mut self, id: RaftGroupId) {
         let Some(group) = self.groups.get_mut(&id) else { return };
@@ -184,8 +202,9 @@ impl Node {
             group.brokers.insert(replica.id, BrokerId(replica.broker));
         }
         let spec = self.meta.topic(TopicId(assignment.topic)).map(|topic| &topic.spec);
-        (group.ack_on_write, group.retention_bytes) =
-            spec.map(|spec| (spec.quorum_memory, spec.retention_bytes)).unwrap_or_default();
+        (group.ack_on_write, group.retention_bytes) = spec
+            .map(|spec| (spec.quorum_memory && !self.is_outdated, spec.retention_bytes))
+            .unwrap_or_default();
     }
 
     fn ensure_replica(&mut self, id: RaftGroupId, replica: ReplicaId, assignment: &Assignment) {

@@ -254,7 +254,7 @@ impl CoreLoop {
             self.view.set_leader(group, leader, serving);
         }
         if effects.metadata.take().is_some() {
-            self.view.metadata.send_replace(self.node.metadata().clone());
+            self.view.set_metadata(self.node.metadata().clone(), self.node.has_outdated_metadata());
         }
         self.peers.send(&mut effects);
         for (ticket, reply) in effects.replies {

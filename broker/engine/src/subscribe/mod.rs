@@ -134,7 +134,7 @@ impl Subscriptions {
     pub(crate) fn resolve(&self, Permitted(place): &Permitted) -> Result<Resolved, Error> {
         let SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id } =
             place;
-        let meta = self.engine.view.metadata();
+        let meta = self.engine.view.recent_metadata()?;
         let found = self.find(&meta, subscription)?;
         let name = found.name.clone();
         let rule = "the new one has its own position and redelivers messages of the earlier one";

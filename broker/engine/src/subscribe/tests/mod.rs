@@ -79,3 +79,19 @@ async fn the_permission_to_consume_permits_neither_to_seek_nor_to_publish() {
     let refused = subscriptions.seek(session, partition, Target::Latest).await;
     assert_eq!(refused.unwrap_err().kind, ErrorKind::Denied);
 }
+
+/// A former filter would acknowledge messages that the current one selects.
+#[tokio::test(start_paused = true)]
+async fn no_consumer_attaches_while_the_metadata_is_outdated() {
+    let engine = testing::simulate(Arc::new(MemStore::default()), false, 1, Dice(1)).await;
+    engine.create_topic(1).await;
+    let partition = engine.subscribe(SubscriptionSpec::default()).await;
+    let subscriptions = Subscriptions::new(engine.clone());
+    let place = subscriptions.permit(&Session::default(), partition).unwrap();
+    let answers = engine.budget.answers(Default::default());
+    for (is_outdated, refusal) in [(true, Some(ErrorKind::NotReady)), (false, None)] {
+        engine.view.set_metadata(engine.view.metadata(), is_outdated);
+        let attached = subscriptions.attach(&place, "c", Receives::Messages, &answers).await;
+        assert_eq!(attached.err().map(|error| error.kind), refusal);
+    }
+}

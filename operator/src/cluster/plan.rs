@@ -296,9 +296,9 @@ fn roll(seen: &Seen, health: &Health, pods: i32, now: Timestamp) -> (Option<PodS
     // a pod may be unready for a moment because another one is missing; it is not broken
     let all_there = seen.pods.len() as i32 == pods && seen.pods.iter().all(|p| !p.terminating);
     let others = |p: &PodSeen| seen.pods.iter().all(|x| x.name == p.name || x.ready || !x.current);
-    if let Some(broken) =
-        old.iter().find(|p| all_there && unready(p) > BROKEN_AFTER_SECONDS && others(p))
-    {
+    // a broker that is too old cannot recover, so waiting would only keep the cluster degraded
+    let is_broken = |p: &PodSeen| p.too_old.is_some() || unready(p) > BROKEN_AFTER_SECONDS;
+    if let Some(broken) = old.iter().find(|p| all_there && is_broken(p) && others(p)) {
         return (Some((*broken).clone()), running(broken.name.clone()));
     }
     if !health.formed && old.iter().all(|p| !p.ready) {

@@ -7,6 +7,8 @@ use serde_json::json;
 
 /// Limit of the turns in which an upgrade must reach the state that a test waits for.
 const TURNS_MAX: usize = 150;
+/// Pod of the broker that is too old.
+const POD: &str = "/api/v1/namespaces/shop/pods/default-broker-1";
 
 /// Starts an upgrade to a version with feature level 2, which is finalized without a delay.
 async fn upgrade(policy: &str) -> World {
@@ -100,19 +102,39 @@ async fn an_upgrade_is_not_finalized_if_the_previous_image_is_wanted_again() {
     assert_eq!(world.brokers.state().feature_level, 1);
 }
 
-#[tokio::test]
-async fn a_broker_that_is_too_old_degrades_the_cluster_and_explains_itself() {
-    let world = World::new().await;
-    world.until_settled(3, &mut |_| 0).await;
+/// Ends a broker as one whose version is too old.
+fn end_as_too_old(world: &World) {
     world.brokers.state().alive.remove("default-broker-1");
     let log = "INFO starting\nweir-broker: feature level 2 is not supported; upgrade this broker\n";
     world.server.change(|objects| {
-        let pod = objects.get_mut("/api/v1/namespaces/shop/pods/default-broker-1").unwrap();
+        let pod = objects.get_mut(POD).unwrap();
         pod["status"]["conditions"][0]["status"] = json!("False");
         pod["status"]["containerStatuses"] = json!([{"name": "broker",
             "state": {"waiting": {"reason": "CrashLoopBackOff"}},
             "lastState": {"terminated": {"exitCode": 76, "message": log}}}]);
     });
+}
+
+#[tokio::test]
+async fn a_broker_that_is_too_old_is_replaced_as_soon_as_the_image_is_corrected() {
+    let world = World::new().await;
+    world.until_settled(3, &mut |_| 0).await;
+    end_as_too_old(&world);
+    world.reconcile(0).await.unwrap();
+    assert!(world.server.get(POD).is_some(), "a new pod would have the same image");
+    world.server.change_spec(CLUSTER, "image", json!("weir:next"));
+    world.reconcile(0).await.unwrap();
+    world.turn(); // the StatefulSet has a new revision
+    end_as_too_old(&world);
+    world.reconcile(0).await.unwrap();
+    assert_eq!(world.server.notes("BrokerReplaced"), ["default-broker-1 is replaced"]);
+}
+
+#[tokio::test]
+async fn a_broker_that_is_too_old_degrades_the_cluster_and_explains_itself() {
+    let world = World::new().await;
+    world.until_settled(3, &mut |_| 0).await;
+    end_as_too_old(&world);
     for _ in 0..3 {
         world.reconcile(0).await.unwrap();
     }

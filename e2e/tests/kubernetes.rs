@@ -273,8 +273,9 @@ async fn kill_and_delete(k: &Kubernetes) -> anyhow::Result<()> {
     under_load(k, "a broker killed, another's pod deleted", async || {
         let pods = k.brokers().await?;
         if k.home.is_some() {
-            faults::kill_in_pod(&pods[0].uid().unwrap_or_default(), "weir-broker")?;
-            k.restarted(&pods[0]).await?;
+            // the upgrade kills broker 0, and the kubelet delays a second restart in one pod
+            faults::kill_in_pod(&pods[2].uid().unwrap_or_default(), "weir-broker")?;
+            k.restarted(&pods[2]).await?;
         }
         k.api::<Pod>().delete(&pods[1].name_any(), &DeleteParams::default()).await?;
         k.restarted(&pods[1]).await

@@ -15,8 +15,8 @@ else
   [ "$(id -u)" = 0 ] || { echo "bringing up a Kubernetes needs root; or set KUBECONFIG and WEIR_IMAGE"; exit 1; }
   cache=${WEIR_CACHE:-$HOME/.cache/weir}/e2e
   home=$(mktemp -d); mkdir "$home/images"
-  "$root/image/oci.sh" weir:e2e "$home/images/weir.tar"
-  "$root/e2e/next.sh" "$home/images/weir.tar" weir:next "$home/images/next.tar"
+  "$root/image/oci.sh" weir:next "$home/images/next.tar"
+  "$root/e2e/previous.sh" "$home/images/next.tar" weir:e2e "$home/images/weir.tar"
   "$root/e2e/cluster/install.sh" "$cache"
   "$root/e2e/cluster/up.sh" "$cache" "$home" > "$home/up.log" 2>&1 &
   up=$!

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Derives the image of a "next version" from an archive of image/oci.sh: its broker supports one more feature level. The image has
+# Derives the image of the previous version from an archive of image/oci.sh: its broker supports one feature level less. The image has
 # no shell, so a small program takes the broker's place and starts it with --feature-level-max.
-#   e2e/next.sh IN.tar NAME:TAG OUT.tar
+#   e2e/previous.sh IN.tar NAME:TAG OUT.tar
 set -euo pipefail
 in=${1:?IN.tar} reference=${2:?NAME:TAG} out=${3:?OUT.tar}
-level=2 # LEVEL_MAX + 1
+level=$(($(grep -oP 'LEVEL_MAX: FeatureLevel = FeatureLevel\(\K\d+' "$(dirname "$0")/../broker/core/src/features.rs") - 1))
 work=$(mktemp -d); trap 'rm -rf "$work"' EXIT
 root=$work/root; mkdir -p "$root/usr/local/libexec"
 tar -C "$work" -xf "$in"

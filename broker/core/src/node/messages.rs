@@ -2,6 +2,7 @@
 
 use crate::effects::{Alarm, DamagedReplica, Envelope, LeaderAnnouncement, PeerMessage, Pulse};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
+use crate::machine::MachineProfile;
 use crate::node::Node;
 use crate::node::controller::is_complete_without;
 use crate::node::incarnation::{Incarnation, IncarnationAnswer, IncarnationQuery, Standing};
@@ -119,7 +120,11 @@ impl Node {
 
     pub(super) fn raft_message(&mut self, from: BrokerId, envelope: Envelope) {
         let Envelope { group: id, message } = envelope;
-        self.create_called_replica(id, ReplicaId(message.to));
+        let called = ReplicaId(message.to);
+        let profile = self.profile_of(id, called).or_else(|| {
+            self.create_called_replica(id, called);
+            self.profile_of(id, called)
+        });
         if id.0 > self.meta.last_id {
             // The group was just created, and the metadata that names it is in transit, often in
             // the same frame.
@@ -131,10 +136,8 @@ impl Node {
             }
             return;
         }
-        if !self.may_send(from, id, &message) {
-            return;
-        }
-        if self.groups.get(&id).is_some_and(|g| g.profile().needs_space) {
+        let Some(profile) = profile.filter(|_| self.may_send(from, id, &message)) else { return };
+        if profile.needs_space {
             let admitted = self.disk.admit(&message);
             self.react_to_disk();
             if !admitted {
@@ -182,12 +185,13 @@ impl Node {
         }
     }
 
-    /// Returns true if a message is for the replica held here, and its sender may be what it
-    /// claims.
+    /// Profile of a replica; `None` unless it is open here.
+    fn profile_of(&self, id: RaftGroupId, replica: ReplicaId) -> Option<MachineProfile> {
+        self.groups.get(&id).filter(|group| group.replica() == replica).map(Replica::profile)
+    }
+
+    /// Returns true if the sender of a message may be the replica that it claims to be.
     fn may_send(&self, from: BrokerId, id: RaftGroupId, message: &Message) -> bool {
-        if self.groups.get(&id).is_none_or(|group| group.replica().0 != message.to) {
-            return false;
-        }
         let Some(assignment) = self.meta.assignment(id) else { return true };
         match assignment.broker_of(ReplicaId(message.from)) {
             Some(broker) => broker == from,

@@ -341,15 +341,16 @@ impl Node {
         while let Some(fetch) = self.catch_up.next_read(self.now.mono_ms) {
             self.out.fetches.push(fetch);
         }
+        if may_write && self.out.fatal.is_none() {
+            return std::mem::take(&mut self.out); // without a second copy of the large value
+        }
         let mut out = std::mem::take(&mut self.out);
         if out.fatal.is_some() {
             return Effects { fatal: out.fatal, ..Default::default() };
         }
-        if !may_write {
-            // Other messages have not been sent. If they followed the announcement that their group
-            // is quiescent, they would wake its followers.
-            self.out.asleep = std::mem::take(&mut out.asleep);
-        }
+        // Other messages have not been sent. If they followed the announcement that their group
+        // is quiescent, they would wake its followers.
+        self.out.asleep = std::mem::take(&mut out.asleep);
         out
     }
 

@@ -2,6 +2,7 @@
 # Breaks one guarantee after another in a temporary copy, and checks that a simulation or the tests
 # of the core fail each time. Exits with 1 if a mutation survives or if the code that it
 # changes is not found. With --check, only the latter is tested, which takes a second.
+# ONLY=REGEX selects mutations by their labels.
 set -euo pipefail
 cd "$(git -C "$(dirname "$0")" rev-parse --show-toplevel)"
 scratch=$(mktemp -d); trap 'rm -rf "$scratch"' EXIT
@@ -18,11 +19,13 @@ suite() {
   (cd "$scratch" && timeout 900 cargo test --locked --offline "${tests[@]}" "${@:2}")
 }
 check=${1:-}
-[ "$check" = --check ] || suite $core --no-run > "$scratch/log" 2>&1 || { cat "$scratch/log"; exit 1; }
+# tests that fail without a mutation would prove nothing
+[ "$check" = --check ] || { suite $core && suite broker/engine/; } > "$scratch/log" 2>&1 || { cat "$scratch/log"; exit 1; }
 
 # mutate LABEL FILE OLD NEW: replaces the text OLD, which must occur exactly once in FILE, by NEW
 mutate() {
   local what=$1 file=$scratch/$2
+  [[ $what =~ ${ONLY:-.} ]] || return 0
   cp "$file" "$scratch/before"
   if ! OLD=$3 NEW=$4 python3 - "$file" <<'P'
 import os, re, sys
@@ -45,7 +48,7 @@ P
   elif suite "$2" > "$scratch/log" 2>&1; then
     echo "SURVIVED: $what"; survived=1
   else
-    echo "red: $what ($(grep -oE '^test .* FAILED' "$scratch/log" | sed 's/^test //; s/ \.\.\. FAILED//' | head -3 | paste -sd, | sed 's/,/, /g'))"
+    echo "red: $what ($(grep -oE '^test .*[.]{3} FAILED' "$scratch/log" | sed 's/^test //; s/ \.\.\. FAILED//' | head -3 | paste -sd, | sed 's/,/, /g'))"
   fi
   cp "$scratch/before" "$file"; touch "$file"
 }

@@ -810,7 +810,9 @@ fn a_replica_that_cannot_be_read_at_one_start_has_all_its_data_at_the_next() {
         store.fail_reads(Some(error.clone()));
         let mut node = open_again(1, &store);
         assert!(node.group(group).is_none() && node.damaged().contains_key(&group));
-        let damage = node.take_effects().damage;
+        let effects = node.take_effects();
+        effects.round.iter().for_each(|round| store.write(&round.ops).unwrap());
+        let damage = effects.damage;
         assert!(
             damage.contains(&Damage::NotOpened(error)),
             "it must not be reported as quarantined: {damage:?}"

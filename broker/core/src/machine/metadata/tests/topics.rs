@@ -168,3 +168,14 @@ fn names_that_older_brokers_refuse_need_the_second_feature_level() {
         }
     }
 }
+
+#[test]
+fn a_schedule_that_was_decided_for_a_deleted_topic_is_not_given_to_its_successor() {
+    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    topic(&mut state, 1, "").unwrap();
+    let decided = schedule(&state, 1);
+    let deletion = Delete { name: "default/t".into(), ..Default::default() };
+    apply(&mut state, CommandKind::DeleteTopic(deletion)).unwrap();
+    topic(&mut state, 1, "").unwrap();
+    assert_eq!(apply(&mut state, decided), Err(MetadataError::Stale));
+}

@@ -319,6 +319,7 @@ fn reading_a_folder_changes_nothing_in_it() {
 fn files_are_deleted_only_with_a_synced_truncation() {
     let folder = tempfile::tempdir().unwrap();
     let store = begin(folder.path());
+    store.compact().unwrap(); // the creation's tombstone would extend the file beyond the entries
     append(&store, 2, 12, 100);
     store.compact().unwrap();
     let synced = || weir_store::synced::read(folder.path()).unwrap().sequence;

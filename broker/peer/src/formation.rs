@@ -224,7 +224,7 @@ impl Formation {
         let others: Vec<&(String, String)> =
             self.peers.iter().filter(|(name, _)| *name != self.me.name).collect();
         let mut known = HashMap::new();
-        let mut said = false;
+        let mut is_logged = false;
         let mut refused = String::new();
         loop {
             let now = self.identity();
@@ -258,8 +258,8 @@ impl Formation {
                     }
                 }
             } else if !self.expected.is_empty() {
-                if !said {
-                    said = true;
+                if !is_logged {
+                    is_logged = true;
                     tracing::warn!(
                         cluster = self.expected,
                         "the disk is empty and no broker of the cluster answers; waiting to join it"
@@ -268,12 +268,11 @@ impl Formation {
             } else if hellos.len() == others.len()
                 && self.peers.iter().all(|(n, _)| *n >= self.me.name)
             {
-                let found = hellos.into_iter().map(|(name, address, _)| (name, address)).collect();
-                if let Err(error) = self.form(found).await {
+                if let Err(error) = self.form(hellos).await {
                     tracing::info!(%error, "cannot form the cluster yet; retrying");
                 }
-            } else if !said {
-                said = true;
+            } else if !is_logged {
+                is_logged = true;
                 tracing::info!(
                     found = hellos.len(),
                     of = others.len(),
@@ -285,23 +284,30 @@ impl Formation {
     }
 
     /// Forms a cluster as the first broker by name: stores the plan on all brokers, then activates
-    /// it.
-    async fn form(&self, others: Vec<(String, String)>) -> anyhow::Result<()> {
+    /// it. `others` has the name, the address and the answer of each other broker.
+    async fn form(&self, others: Vec<(String, String, v1::HelloResponse)>) -> anyhow::Result<()> {
         let cluster_id = uuid::Uuid::new_v4().to_string();
         let mut brokers = vec![Broker { id: 1, ..self.me.clone() }];
-        for (at, (name, peer_address)) in others.iter().enumerate() {
-            let (name, peer_address) = (name.clone(), peer_address.clone());
-            brokers.push(Broker { id: at as u64 + 2, name, peer_address, ..Default::default() });
+        for (id, (name, peer_address, hello)) in (2..).zip(others.clone()) {
+            let v1::HelloResponse { version, feature_level_max, .. } = hello;
+            brokers.push(Broker {
+                id,
+                name,
+                peer_address,
+                version,
+                feature_level_max,
+                ..Default::default()
+            });
         }
         let state = bytes::Bytes::from(initial_state(&cluster_id, &brokers).encode_to_vec());
         let request = v1::FormRequest { cluster_id: cluster_id.clone(), state: state.clone() };
-        for (_, address) in &others {
+        for (_, address, _) in &others {
             dial::connect(address).await?.prepare(request.clone()).await?;
         }
         self.prepare(&cluster_id, state)?;
         self.activate(&cluster_id)?;
         tracing::info!(cluster = cluster_id, brokers = brokers.len(), "formed a cluster");
-        for (_, address) in &others {
+        for (_, address, _) in &others {
             // a broker that misses this call asks later, and learns that the cluster exists
             if let Ok(mut peer) = dial::connect(address).await {
                 let _ = peer.activate(request.clone()).await;

@@ -149,3 +149,15 @@ async fn new_records_wait_for_the_final_upgrade_and_older_brokers_refuse_to_star
     cluster.start(1, 2);
     cluster.has_levels([2, 2, 2]).await;
 }
+
+#[tokio::test]
+async fn a_new_cluster_begins_at_the_highest_level_that_all_its_brokers_support() {
+    for (levels, common) in [([2, 2, 2], 2), ([2, 2, 1], 1)] {
+        let folder = tempfile::tempdir().unwrap();
+        let addresses = std::array::from_fn(|_| std::array::from_fn(|_| free()));
+        let mut cluster = Cluster { data: folder.path(), addresses, running: Default::default() };
+        (0..3).for_each(|at| cluster.start(at, levels[at]));
+        cluster.has_levels(levels).await;
+        assert_eq!(cluster.metadata().await.feature_level, common);
+    }
+}

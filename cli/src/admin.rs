@@ -103,7 +103,7 @@ A time in the future is refused, because all messages would be skipped.")]
     },
     /// Lists the snapshots of a subscription with the size of the records that they retain.
     Snapshots(SubscriptionName),
-    /// Returns dead letters to the topic from which they came, for this subscription only.
+    /// Returns the dead letters of a subscription to the topic from which they came.
     #[command(after_help = "Example: weir subscription redrive recommendation --max 10")]
     Redrive {
         #[command(flatten)]

@@ -47,6 +47,11 @@ impl StateMachine for PartitionState {
     fn apply(&mut self, entry: &Entry, supported: FeatureLevel) -> Result<(), UnknownRecord> {
         let Some(context) = EntryContext::decode(&entry.context)? else { return Ok(()) };
         match context.kind {
+            EntryKind::Batch if context.base_offset != self.next_offset => {
+                let what =
+                    format!("offset {} instead of {}", context.base_offset, self.next_offset);
+                return Err(UnknownRecord::Malformed(what));
+            }
             EntryKind::Batch => self.record_batch(&context, &entry.data),
             EntryKind::Control => {
                 let control = Control::read(&entry.data, supported)?;
@@ -90,7 +95,6 @@ impl PartitionState {
     }
 
     fn record_batch(&mut self, context: &EntryContext, data: &[u8]) {
-        assert_eq!(context.base_offset, self.next_offset, "batches follow each other");
         self.next_offset = context.end_offset();
         if let Ok(BatchHeader { producer: Some(stamp), count, .. }) = BatchHeader::check_shape(data)
         {

@@ -144,6 +144,7 @@ pub fn batch_bytes_max(records: &[Record]) -> usize {
 }
 
 /// Returns the size of a record without the length field that precedes it.
+#[inline(always)] // called for each record
 fn body_bytes(record: &Record, offset: i64, time: i64) -> usize {
     let part_bytes =
         |p: &Option<Bytes>| p.as_ref().map_or(1, |b| varint_bytes(b.len() as i64) + b.len());
@@ -174,6 +175,7 @@ fn put_record(out: &mut Vec<u8>, record: &Record, offset: i64, time: i64) {
     }
 }
 
+#[inline(always)] // called for each record
 fn put_part(out: &mut Vec<u8>, part: Option<&[u8]>) {
     put_varint(out, part.map_or(-1, |p| p.len() as i64));
     out.extend_from_slice(part.unwrap_or_default());

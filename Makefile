@@ -23,7 +23,7 @@ help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
 
 run: deps rocksdb ## build weir, start an embedded broker, publish and consume
-	@[ -x $(WEIR_BIN_DIR)/weir ] || echo "compiling weir and its dependencies: this takes several minutes the first time"
+	@[ -x $(WEIR_BIN_DIR)/weir ] || echo "compiling weir and its dependencies: about 8 minutes on two cores, the first time only"
 	cargo build --release --locked -p weir-cli
 	./examples/run.sh
 
@@ -140,5 +140,5 @@ rocksdb: $(ROCKSDB_CACHE)/librocksdb.a ## compile RocksDB's C++ code, once for e
 	@[ "$$(readlink .rocksdb)" = $(ROCKSDB_CACHE) ] || ln -sfn $(ROCKSDB_CACHE) .rocksdb
 
 $(ROCKSDB_CACHE)/librocksdb.a: | deps
-	@echo "compiling RocksDB, once: up to 20 minutes on two slow cores"
+	@echo "compiling RocksDB, once: 4 to 20 minutes on two cores"
 	./broker/store/rocksdb.sh $(ROCKSDB_CACHE)

@@ -1925,7 +1925,7 @@ fn a_former_retention_removes_nothing_while_the_replica_of_the_metadata_is_rebui
         if restarts {
             node = open_again(1, &store);
         }
-        pass_time(&mut node, &store, 50, 12_000);
+        pass_time(&mut node, &store, 100_000, 12_000);
         let replica = node.group(group).unwrap();
         assert!(replica.serves());
         assert_eq!(replica.log().tail().start_offset(), 0, "restarts: {restarts}");
@@ -2053,7 +2053,7 @@ fn a_leader_with_outdated_metadata_removes_no_member_that_was_added_later() {
     let checkpoint = Checkpoint { learners: learners.clone(), ..first };
     store.write(&[WriteOp::PutCheckpoint { group, checkpoint }]).unwrap();
     let mut node = open_again(1, &store);
-    pass_time(&mut node, &store, 50, 2_000);
+    pass_time(&mut node, &store, 100_000, 2_000);
     let replica = node.group(group).unwrap();
     assert_eq!((replica.serves(), &replica.conf().learners), (true, &learners));
 }

@@ -9,7 +9,6 @@ use weir_core::batch::{BatchHeader, ProducerStamp, synthetic};
 use weir_core::effects::Reply;
 use weir_core::entry::Control;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
-use weir_core::machine::Machine;
 use weir_core::machine::metadata::command::{Answer, CommandKind, MetadataError};
 use weir_core::machine::partition::cursor::{CursorUpdate, OffsetRange};
 use weir_core::node::status::GroupStatus;
@@ -249,7 +248,7 @@ impl World {
 
     pub(crate) fn position(&self, at: BrokerId, partition: u32) -> Option<u64> {
         let group = self.group_at(at, self.groups[partition as usize])?;
-        let Machine::Partition(state) = group.machine() else { return None };
+        let state = group.machine().partition()?;
         state.cursors.get(self.subscription).map(|c| c.position())
     }
 

@@ -4,7 +4,6 @@
 use crate::effects::{DamagedReplica, LeaderAnnouncement, PeerMessage, Pulse};
 use crate::entry::{Control, Cut};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId, Ticket, TopicId};
-use crate::machine::Machine;
 use crate::machine::metadata::state::{Assignment, MetadataState, Start, Subscription, Topic};
 use crate::machine::partition::cursor::CursorUpdate;
 use crate::node::Node;
@@ -271,7 +270,7 @@ impl Node {
     /// Gives new subscriptions their start position, and removes the cursors of deleted ones.
     fn reconcile_cursors(&mut self, id: RaftGroupId, topic: TopicId) {
         let Some(group) = self.groups.get(&id).filter(|g| g.knows_cursors()) else { return };
-        let Machine::Partition(state) = group.machine() else { return };
+        let Some(state) = group.machine().partition() else { return };
         let meta = self.meta.clone();
         let tail = group.log().tail();
         let begin = |s: &Subscription| {
@@ -357,7 +356,7 @@ impl Node {
         let now_ms = self.clocks.confirmed_ms(self.now.log_ms);
         let decides = |g: &&mut Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
         let Some(group) = self.groups.get_mut(&id).filter(decides) else { return };
-        let Machine::Partition(state) = group.machine() else { return };
+        let Some(state) = group.machine().partition() else { return };
         let readers = self.meta.subscriptions_of(TopicId(topic.id)).map(|s| s.0);
         let declared = readers.map(|id| (id, state.cursors.get(id).map_or(0, |c| c.position())));
         // The metadata here may be outdated, so the cursors in the log count, too.

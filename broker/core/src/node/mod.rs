@@ -39,7 +39,6 @@ use crate::entry::entry_bytes;
 use crate::hash::mix;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
-use crate::machine::Machine;
 use crate::machine::metadata::index::Metadata;
 use crate::node::catch_up::CatchUp;
 use crate::node::clocks::Clocks;
@@ -139,9 +138,7 @@ impl Node {
                 node.open_group(&stored);
             }
         }
-        if let Some(Machine::Metadata(meta)) =
-            node.groups.get(&METADATA_GROUP).map(Replica::machine)
-        {
+        if let Some(meta) = node.groups.get(&METADATA_GROUP).and_then(|g| g.machine().metadata()) {
             node.set_metadata(meta.clone());
         }
         if node.takes_part() {

@@ -111,7 +111,7 @@ impl Replica {
         self.raft.skip_bcast_commit(!self.profile().broadcasts_commits);
         self.installed = Some(checkpoint.index);
         out.advanced.push((self.id, checkpoint.next_offset));
-        if let Machine::Metadata(state) = self.machine() {
+        if let Some(state) = self.machine().metadata() {
             out.metadata = Some(state.clone());
         }
         self.raft.mut_store().install(checkpoint);

@@ -38,7 +38,7 @@ fn ranges(mut offsets: Vec<u64>) -> Vec<OffsetRange> {
     out
 }
 
-/// PublishOutcome of publishing a batch.
+/// Outcome of publishing a batch.
 enum PublishOutcome {
     Published,
     /// The topic does not accept the batch; nothing was stored.

@@ -20,7 +20,6 @@ pub use dispatcher::Subscriptions;
 
 use std::time::Duration;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
-use weir_core::machine::Machine;
 use weir_core::machine::metadata::state::{MetadataState, Subscription, SubscriptionSpec, Topic};
 use weir_core::machine::partition::cursor::Cursor;
 use weir_core::node::Node;
@@ -85,7 +84,7 @@ pub(crate) async fn cursor(
     for _ in 0..200 {
         let read = move |node: &Node| {
             let group = node.group(group).filter(|g| g.is_leader())?;
-            let Machine::Partition(state) = group.machine() else { return None };
+            let state = group.machine().partition()?;
             let wanted = upto
                 .filter(|(term, _)| *term == group.term())
                 .map_or(group.last_index(), |(_, index)| index);

@@ -192,7 +192,7 @@ impl Guard {
     }
 }
 
-/// ConnectionSlot of a connection; dropping it frees the place.
+/// Slot of a connection within the limits; dropping it frees the slot.
 struct ConnectionPermit {
     guard: Guard,
     address: IpAddr,

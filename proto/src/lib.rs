@@ -1,5 +1,5 @@
 //! The API of Weir: the protobuf package `weir.v1`, and limits that clients and
-//! brokers share. `make generate` generates `v1` from `proto/weir/v1/weir.proto`, and the result is
+//! brokers share. `make generate` generates `v1` from the files in `proto/weir/v1`, and the result is
 //! committed.
 
 #[allow(clippy::all, missing_docs, unreachable_pub)]

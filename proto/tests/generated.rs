@@ -7,7 +7,8 @@ fn the_generated_code_is_current() {
     let root = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("run by cargo"));
     let out = tempfile::tempdir().unwrap();
     let set =
-        protox::compile(["weir/v1/weir.proto"], [root.join("proto")]).expect("the .proto compiles");
+        protox::compile(["weir/v1/weir.proto", "weir/v1/security.proto"], [root.join("proto")])
+            .expect("the .proto compiles");
     let descriptor = prost::Message::encode_to_vec(&set);
     tonic_prost_build::configure()
         .bytes(".")

@@ -10,6 +10,8 @@ use crate::readiness::{what_is_lacking, why_not_ready};
 use crate::schedule::Schedules;
 use crate::subscribe::Subscriptions;
 use std::sync::Arc;
+use tokio::sync::watch;
+use weir_security::settings::Settings;
 
 /// A running broker, for listeners. It gives no access to its [`Engine`], which acts without a
 /// session. Clones share all state.
@@ -43,6 +45,11 @@ impl Broker {
     /// Metrics in which listeners count connections and refusals.
     pub fn metrics(&self) -> &Arc<Metrics> {
         &self.engine.metrics
+    }
+
+    /// Settings in use. The receiver reports their changes.
+    pub fn settings(&self) -> &watch::Receiver<Arc<Settings>> {
+        &self.engine.settings
     }
 
     /// Returns why a readiness probe fails. The text names no topic or subscription.

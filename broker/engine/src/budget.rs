@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use weir_security::Session;
+use weir_security::Origin;
 
 /// Limit of published messages in flight in one broker, in bytes.
 pub const PUBLISHES_BYTES_MAX: usize = 128 << 20;
@@ -198,11 +198,11 @@ impl Budget {
     }
 }
 
-/// A connection: its caller, its calls, and its answers that are not written yet.
+/// A connection: its origin, its calls, and its answers that are not written yet.
 #[derive(Debug, Default)]
 pub struct Connection {
-    /// The caller.
-    pub session: Session,
+    /// Its listener and transport. Each call on it may have another session.
+    pub origin: Arc<Origin>,
     /// Open calls.
     pub calls: Calls,
     outcomes: Arc<Unwritten>,
@@ -213,8 +213,8 @@ pub struct Connection {
 
 impl Connection {
     /// Creates the state of a caller's connection.
-    pub fn of(session: Session) -> Self {
-        Self { session, ..Self::default() }
+    pub fn of(origin: Origin) -> Self {
+        Self { origin: Arc::new(origin), ..Self::default() }
     }
 
     /// Returns true if the connection has held the memory of an answer for `so_long`, and this

@@ -10,11 +10,13 @@ use crate::unpack::Unpacker;
 use crate::view::{BrokerView, PartitionReader};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::metadata::command::{Command, Placement};
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{MetadataState, TopicSpec};
 use weir_core::machine::partition::producer::OWN_PRODUCERS;
+use weir_security::settings::Settings;
 use weir_security::{Action, Authorizer, Resource, Session};
 
 /// Time to wait for the first committed entry of a new leader.
@@ -45,6 +47,8 @@ pub struct Engine {
     pub unpacker: Unpacker,
     /// Connections to other brokers.
     pub remote: Arc<dyn Remote>,
+    /// Settings in use, which change while the broker runs.
+    pub settings: watch::Receiver<Arc<Settings>>,
     authorizer: Arc<dyn Authorizer>,
 }
 
@@ -145,6 +149,7 @@ impl Engine {
         driver: Driver,
         metrics: Arc<Metrics>,
         remote: Arc<dyn Remote>,
+        settings: watch::Receiver<Arc<Settings>>,
         authorizer: Arc<dyn Authorizer>,
     ) -> Self {
         Self {
@@ -152,6 +157,7 @@ impl Engine {
             driver,
             metrics,
             remote,
+            settings,
             authorizer,
             budget: Budget::default(),
             unpacker: Unpacker::default(),

@@ -5,6 +5,7 @@
 #![warn(missing_docs)]
 
 mod admin;
+pub mod audit;
 mod blocking;
 mod broker;
 pub mod budget;

@@ -5,6 +5,7 @@ mod series;
 
 pub use series::Description;
 
+use crate::audit::Audit;
 use crate::seldom::Seldom;
 use crate::status::BrokerStatus;
 use partitions::PartitionGauges;
@@ -28,6 +29,8 @@ pub struct Metrics {
     pub rejected: IntCounterVec,
     /// What is logged seldom, though it may come with every message.
     pub seldom: Seldom,
+    /// The audit log.
+    pub audit: Audit,
     /// Messages that failed too often, by topic and what became of them.
     pub dead_letters: IntCounterVec,
     /// Batches whose records cannot be decoded, by outcome.
@@ -236,6 +239,7 @@ impl Default for Metrics {
             ),
             disk_full: gauge(&r, "weir_disk_full", "1 while the disk is full and refuses messages"),
             renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Size of quarantined stores"),
+            audit: Audit::default(),
             seldom: Default::default(),
             series: r,
         }

@@ -57,14 +57,14 @@ impl Broker {
     }
 
     /// Opens a stream of batches of a connection. Each batch is authorized for its session.
-    pub fn produce(&self, connection: Arc<Connection>) -> (Producer, Outcomes) {
+    pub fn produce(&self, session: &Session, connection: Arc<Connection>) -> (Producer, Outcomes) {
         let (to, outcomes) = mpsc::unbounded_channel();
         let in_flight = InFlight::default();
         self.engine.metrics.open_streams.inc();
         let producer = Producer {
             engine: self.engine.clone(),
-            unread: self.engine.budget.outcomes(connection.clone()),
-            connection,
+            unread: self.engine.budget.outcomes(connection),
+            session: session.clone(),
             to,
             in_flight: in_flight.clone(),
         };
@@ -165,7 +165,7 @@ type InFlight = Arc<Mutex<HashMap<u64, Pending>>>;
 /// Sending end of a stream of batches.
 pub struct Producer {
     engine: Engine,
-    connection: Arc<Connection>,
+    session: Session,
     /// budget of the outcomes
     unread: Answers,
     to: mpsc::UnboundedSender<Ack>,
@@ -183,7 +183,7 @@ impl Producer {
             () = self.to.closed() => return false,
         };
         let accepted = match batch {
-            Ok(batch) => self.engine.accept(&self.connection.session, batch).await,
+            Ok(batch) => self.engine.accept(&self.session, batch).await,
             Err(error) => Err(error),
         };
         match accepted {
@@ -258,7 +258,8 @@ mod tests {
         };
         let mut unread = Vec::new();
         for _ in 0..10 {
-            let (producer, outcomes) = Broker::new(engine.clone()).produce(connection.clone());
+            let (producer, outcomes) =
+                Broker::new(engine.clone()).produce(&Session::default(), connection.clone());
             let batch = unknown.clone();
             tokio::spawn(async move { while producer.submit(0, Ok(batch.clone())).await {} });
             unread.push(outcomes);

@@ -16,6 +16,7 @@ use futures::future::{BoxFuture, ready};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use weir_core::effects::Effects;
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId, SubscriptionId};
 use weir_core::limits::Limits;
@@ -24,6 +25,7 @@ use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpe
 use weir_core::node::Node;
 use weir_core::storage::Store;
 use weir_records::{self as records, Compression, Record};
+use weir_security::settings::Settings;
 use weir_security::{Authorizer, PermitAll};
 use weir_store::mem::MemStore;
 
@@ -79,7 +81,8 @@ pub(crate) async fn start_with(authorizer: Arc<dyn Authorizer>) -> Engine {
     let (node, view) = open(&store, Limits::default(), 7, Clock::new());
     let (driver, metrics) = (Driver::default(), Arc::new(Metrics::default()));
     driver::start(&driver, node, store, view.clone(), metrics.clone(), Alone).unwrap();
-    when_ready(Engine::new(view, driver, metrics, Arc::new(Alone), authorizer)).await
+    when_ready(Engine::new(view, driver, metrics, Arc::new(Alone), open_settings(), authorizer))
+        .await
 }
 
 /// Opens the data of a broker. Forms a cluster if the store is empty.
@@ -147,4 +150,9 @@ impl Engine {
         let limit = crate::forward::Limit::Topic;
         crate::forward::append(self, "default/t", 0, batch, limit).await.unwrap();
     }
+}
+
+/// Settings without security that never change.
+fn open_settings() -> watch::Receiver<Arc<Settings>> {
+    watch::channel(Arc::new(Settings::open())).1
 }

@@ -42,6 +42,7 @@ use weir_peer::introductions::Introductions;
 use weir_peer::peers::Peers;
 use weir_peer::remote::RemoteBrokers;
 use weir_peer::service::{self, PeerService};
+use weir_security::settings::Settings;
 use weir_security::{Authorizer, PermitAll};
 use weir_store::rocks::RocksStore;
 
@@ -118,7 +119,9 @@ pub async fn start_with(
     let introductions = Arc::new(Introductions::new(name, cluster, formation.others(), known));
     let remote = Arc::new(RemoteBrokers::new(formation));
     let (view, driver) = start_core(&config, &identity, store, &introductions, metrics.clone())?;
-    let engine = Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), authorizer);
+    let settings = tokio::sync::watch::channel(Arc::new(Settings::open())).1;
+    let engine =
+        Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings, authorizer);
     let api = weir_engine::Broker::new(engine.clone());
     let context = GrpcContext::new(api.clone(), logging::set_filter);
     let _ = for_peers.set(service::PeerContext {
@@ -249,6 +252,8 @@ fn spawn_monitors(
     vital::spawn("blob garbage collection", garbage);
     vital::spawn("the disk-space monitor", reserve.watch(driver(), store(), metrics()));
     vital::spawn("the store monitor", data_dir::watch(store(), metrics(), can_replace));
+    let audited = metrics();
+    vital::spawn("the audit log", async move { audited.audit.write_counts().await });
     let earlier = data_dir::watch_renamed(data.to_owned(), metrics());
     vital::spawn("the monitor of earlier stores", earlier);
 }

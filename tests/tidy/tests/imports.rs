@@ -18,6 +18,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("security", ""),
     ("stderr", ""),
     ("tidy", ""),
+    ("tls", ""),
     ("proto", "records"),
     ("store", "core"),
     ("engine", "core records security stderr"),

@@ -9,7 +9,6 @@ use weir_proto::{limits, v1};
 use weir_rpc::declare;
 use weir_rpc::names::{full_name, topic_name};
 use weir_rpc::status::OrStatus as _;
-use weir_security::Session;
 
 fn delete(
     request: v1::DeleteRequest,
@@ -29,13 +28,6 @@ fn snapshot(request: v1::SnapshotRequest) -> Result<TakeSnapshot, Error> {
     }
     full_name(&request.name)?;
     Ok(TakeSnapshot { subscription, name: request.name })
-}
-
-impl GrpcContext {
-    /// The session of a request.
-    fn session<T>(&self, request: &Request<T>) -> Session {
-        self.connection(request).session.clone()
-    }
 }
 
 /// Response with the version of the metadata that contains a change.

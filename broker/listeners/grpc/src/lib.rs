@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use weir_engine::Broker;
 use weir_engine::budget::{Answers, Connection};
+use weir_security::Session;
 
 /// Replaces the filter of the logs; returns why a filter is refused.
 pub type SetLogFilter = fn(&str) -> Result<(), String>;
@@ -47,6 +48,12 @@ impl GrpcContext {
     /// Connection of a request, for its share of the memory budget.
     fn connection<T>(&self, request: &tonic::Request<T>) -> Arc<Connection> {
         request.extensions().get().unwrap_or(&self.local).clone()
+    }
+
+    /// Session of a request.
+    fn session<T>(&self, request: &tonic::Request<T>) -> Session {
+        let origin = &self.connection(request).origin;
+        if origin.peer.is_some() { Session::anonymous(origin.clone()) } else { Session::default() }
     }
 
     /// Memory budget for the messages in answers to a request.

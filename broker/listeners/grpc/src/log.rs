@@ -3,10 +3,9 @@
 use crate::GrpcContext;
 use futures::Stream;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
-use weir_engine::budget::{Answers, Connection};
+use weir_engine::budget::Answers;
 use weir_engine::error::Error;
 use weir_engine::fetch::{Fetched, Position};
 use weir_engine::model::LogBatch;
@@ -16,6 +15,7 @@ use weir_rpc::answer::{self, EncodedAnswer};
 use weir_rpc::bounds;
 use weir_rpc::names::any_topic_name;
 use weir_rpc::status::{self, OrStatus as _};
+use weir_security::Session;
 
 /// Longest wait of a fetch, in ms.
 const WAIT_MS_MAX: u32 = 30_000;
@@ -53,7 +53,7 @@ fn position(request: &v1::FetchRequest) -> Result<Position, Error> {
 /// ahead.
 struct Follow {
     context: GrpcContext,
-    connection: Arc<Connection>,
+    session: Session,
     answers: Answers,
     from: Position,
     limits: (usize, Duration),
@@ -61,8 +61,8 @@ struct Follow {
 
 impl Follow {
     async fn fetch(&mut self) -> Result<EncodedAnswer, Error> {
-        let Self { context, connection, answers, from, limits } = self;
-        let fetched = context.broker.fetch(&connection.session, from, *limits, answers).await;
+        let Self { context, session, answers, from, limits } = self;
+        let fetched = context.broker.fetch(session, from, *limits, answers).await;
         let (fetched, held) = fetched?;
         from.offset = fetched.batches.last().map_or(from.offset, LogBatch::end_offset);
         Ok(EncodedAnswer::new(&response(fetched), held))
@@ -82,12 +82,12 @@ impl GrpcContext {
         request: Request<v1::FetchRequest>,
         wait: Option<Duration>,
     ) -> Result<Follow, Error> {
-        let (connection, answers) = (self.connection(&request), self.answers(&request));
+        let (session, answers) = (self.session(&request), self.answers(&request));
         let request = request.into_inner();
         let requested = Duration::from_millis(request.wait_ms.min(WAIT_MS_MAX).into());
         let limits = (bounds::fetch_bytes(request.bytes_max)?, wait.unwrap_or(requested));
         let from = position(&request)?;
-        Ok(Follow { context: self.clone(), connection, answers, from, limits })
+        Ok(Follow { context: self.clone(), session, answers, from, limits })
     }
 }
 
@@ -108,7 +108,7 @@ impl Log for GrpcContext {
         request: Request<v1::FetchRequest>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
         let mut follow = self.follow(request, Some(STREAM_WAIT)).or_status()?;
-        let session = &follow.connection.session;
+        let session = &follow.session;
         // the stream ends if the topic is re-created
         follow.from.topic_id = self.check_position(session, &follow.from).await.or_status()?;
         let stream = futures::stream::unfold(Some(follow), |follow| async { follow?.next().await });
@@ -119,12 +119,12 @@ impl Log for GrpcContext {
         &self,
         request: Request<v1::ListOffsetsRequest>,
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
-        let connection = self.connection(&request);
+        let session = self.session(&request);
         let v1::ListOffsetsRequest { topic, partition, time_ms, topic_id } = request.into_inner();
         let topic = any_topic_name(&topic).or_status()?;
         let partition = bounds::partition(partition).or_status()?;
         let of = Position { topic, topic_id, partition, offset: 0 };
-        let offsets = self.offsets(&connection.session, &of, time_ms).await.or_status()?;
+        let offsets = self.offsets(&session, &of, time_ms).await.or_status()?;
         Ok(Response::new(v1::ListOffsetsResponse {
             start_offset: offsets.start,
             high_watermark: offsets.high_watermark,

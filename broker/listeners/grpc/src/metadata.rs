@@ -147,13 +147,13 @@ impl Metadata for GrpcContext {
         &self,
         request: Request<v1::GetMetadataRequest>,
     ) -> Result<Response<v1::GetMetadataResponse>, Status> {
-        let connection = self.connection(&request);
-        let answers = self.budget().metadata(connection.clone());
+        let session = self.session(&request);
+        let answers = self.budget().metadata(self.connection(&request));
         let v1::GetMetadataRequest { topics: wanted, page_token } = request.into_inner();
         let behind = Behind::parse(&page_token).or_status()?;
         let wanted = bounds::topics(&wanted).or_status()?;
         let held = answers.take(ANSWER_BYTES_MAX).await;
-        let cluster = &self.cluster(&connection.session).or_status()?;
+        let cluster = &self.cluster(&session).or_status()?;
         let head = v1::GetMetadataResponse {
             cluster_id: cluster.id().to_owned(),
             version: cluster.version(),
@@ -176,13 +176,13 @@ impl Metadata for GrpcContext {
         &self,
         request: Request<v1::DescribeRequest>,
     ) -> Result<Response<v1::DescribeResponse>, Status> {
-        let connection = self.connection(&request);
-        let answers = self.budget().status(connection.clone());
+        let session = self.session(&request);
+        let answers = self.budget().status(self.connection(&request));
         let v1::DescribeRequest { topics, page_token } = request.into_inner();
         let from = StatusPosition::parse(&page_token).or_status()?;
         let topics = bounds::topics(&topics).or_status()?;
         let held = answers.take(ANSWER_BYTES_MAX).await;
-        let cluster = &self.cluster(&connection.session).or_status()?;
+        let cluster = &self.cluster(&session).or_status()?;
         let (partitions, next) = describe_page(cluster, &topics, from, ANSWER_BYTES_MAX).await;
         let next_page_token = next.map_or(String::new(), StatusPosition::token);
         let page =

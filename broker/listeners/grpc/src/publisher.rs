@@ -32,8 +32,7 @@ impl Publisher for GrpcContext {
         &self,
         request: Request<v1::PublishRequest>,
     ) -> Result<Response<v1::PublishResponse>, Status> {
-        let connection = self.connection(&request);
-        let session = &connection.session;
+        let session = &self.session(&request);
         let request = request.into_inner();
         if request.messages.is_empty() {
             let text = "messages must not be empty";
@@ -92,7 +91,7 @@ impl Publisher for GrpcContext {
         &self,
         request: Request<Streaming<v1::PublishBatch>>,
     ) -> Result<Response<AckStream>, Status> {
-        let (producer, outcomes) = self.produce(self.connection(&request));
+        let (producer, outcomes) = self.produce(&self.session(&request), self.connection(&request));
         tokio::spawn(submit(producer, request.into_inner()));
         let next = async |mut outcomes: Outcomes| Some((outcomes.next().await?, outcomes));
         let answers = futures::stream::unfold(outcomes, next);
@@ -103,16 +102,13 @@ impl Publisher for GrpcContext {
         &self,
         request: Request<v1::CancelScheduledRequest>,
     ) -> Result<Response<v1::CancelScheduledResponse>, Status> {
-        let connection = self.connection(&request);
+        let session = self.session(&request);
         let v1::CancelScheduledRequest { topic, partition, offset, topic_id } =
             request.into_inner();
         let partition = bounds::partition(partition).or_status()?;
         let (topic, offset) =
             (topic_name(&topic).or_status()?, bounds::offset(offset).or_status()?);
-        self.schedules
-            .cancel(&connection.session, &topic, topic_id, partition, offset)
-            .await
-            .or_status()?;
+        self.schedules.cancel(&session, &topic, topic_id, partition, offset).await.or_status()?;
         Ok(Response::new(v1::CancelScheduledResponse {}))
     }
 
@@ -120,10 +116,9 @@ impl Publisher for GrpcContext {
         &self,
         request: Request<v1::AllocateProducerIdsRequest>,
     ) -> Result<Response<v1::AllocateProducerIdsResponse>, Status> {
-        let connection = self.connection(&request);
+        let session = self.session(&request);
         let count = bounds::producer_ids(request.into_inner().count).or_status()?;
-        let first_id =
-            self.broker.allocate_producer_ids(&connection.session, count).await.or_status()?;
+        let first_id = self.broker.allocate_producer_ids(&session, count).await.or_status()?;
         Ok(Response::new(v1::AllocateProducerIdsResponse { first_id }))
     }
 }

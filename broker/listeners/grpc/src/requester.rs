@@ -28,11 +28,11 @@ impl Requester for GrpcContext {
         &self,
         request: Request<v1::InboxRequest>,
     ) -> Result<Response<Self::InboxStream>, Status> {
-        let (connection, budget) = (self.connection(&request), self.answers(&request));
+        let (session, budget) = (self.session(&request), self.answers(&request));
         let (sender, mut answers) = mpsc::channel(UNREAD_MAX);
         let (to, within) = (sender.clone(), budget.clone());
         let receive = move |reply| enqueue(&to, &within, reply);
-        let inbox = self.inboxes.open(&connection.session, receive).or_status()?;
+        let inbox = self.inboxes.open(&session, receive).or_status()?;
         let first = v1::InboxMessage { address: inbox.address(), message: None };
         let held = budget.take(answer::wire_bytes(&first)).await;
         let _ = sender.try_send(EncodedAnswer::new(&first, held));
@@ -47,14 +47,14 @@ impl Requester for GrpcContext {
         &self,
         request: Request<v1::ReplyRequest>,
     ) -> Result<Response<v1::ReplyResponse>, Status> {
-        let connection = self.connection(&request);
+        let session = self.session(&request);
         let v1::ReplyRequest { address, message } = request.into_inner();
         let message = message
             .ok_or_else(|| Error::new(ErrorKind::Empty, "the message is missing"))
             .or_status()?;
         let message: v1::Message = record(message).into();
         check_size(&message).or_status()?;
-        self.inboxes.reply(&connection.session, address, message.into()).await.or_status()?;
+        self.inboxes.reply(&session, address, message.into()).await.or_status()?;
         Ok(Response::new(v1::ReplyResponse {}))
     }
 }

@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
-use weir_engine::budget::Connection;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::forward::Published;
 use weir_engine::model::{OffsetRange, Return};
@@ -24,6 +23,7 @@ use weir_rpc::bounds;
 use weir_rpc::declare;
 use weir_rpc::names::{any_name, any_topic_name, topic_name};
 use weir_rpc::status::{self, OrStatus as _};
+use weir_security::Session;
 
 /// Longest wait of a pull call.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -133,12 +133,12 @@ impl GrpcContext {
     /// Decides whether the caller may consume a subscription. The syntax of names is checked first.
     fn permit(
         &self,
-        connection: &Connection,
+        session: &Session,
         subscription: (&str, u64),
         topic: (&str, u64),
         partition: Option<u32>,
     ) -> Result<Permitted, Error> {
-        self.subscriptions.permit(&connection.session, place(subscription, topic, partition)?)
+        self.subscriptions.permit(session, place(subscription, topic, partition)?)
     }
 }
 
@@ -150,7 +150,7 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<Streaming<v1::PullRequest>>,
     ) -> Result<Response<Self::StreamingPullStream>, Status> {
-        let (connection, answers) = (self.connection(&request), self.answers(&request));
+        let (session, answers) = (self.session(&request), self.answers(&request));
         let mut requests = request.into_inner();
         let unopened = |text| status::of(Error::new(ErrorKind::InvalidOpen, text));
         let mut first = requests.message().await?.ok_or_else(|| unopened("the stream is empty"))?;
@@ -159,7 +159,7 @@ impl Subscriber for GrpcContext {
         bounds::pull(&first).or_status()?;
         let place = self
             .permit(
-                &connection,
+                &session,
                 (&open.subscription, open.subscription_id),
                 (&open.topic, open.topic_id),
                 open.partition,
@@ -205,13 +205,13 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::PullMessagesRequest>,
     ) -> Result<Response<v1::PullMessagesResponse>, Status> {
-        let (connection, answers) = (self.connection(&request), self.answers(&request));
+        let (session, answers) = (self.session(&request), self.answers(&request));
         let request = request.into_inner();
         let max = bounds::messages(request.messages_max).or_status()?;
         bounds::consumer(&request.consumer).or_status()?;
         let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
         let named = self
-            .permit(&connection, (&request.subscription, 0), (&request.topic, 0), Some(0))
+            .permit(&session, (&request.subscription, 0), (&request.topic, 0), Some(0))
             .or_status()?;
         let partitions = match request.partition {
             Some(partition) => {
@@ -263,7 +263,7 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::AcknowledgeRequest>,
     ) -> Result<Response<v1::AcknowledgeResponse>, Status> {
-        let connection = self.connection(&request);
+        let session = self.session(&request);
         let v1::AcknowledgeRequest {
             subscription,
             partition,
@@ -275,7 +275,7 @@ impl Subscriber for GrpcContext {
         bounds::settlement_call(&offsets, &[], &[]).or_status()?;
         let subscription = (&*subscription, subscription_id);
         let place =
-            self.permit(&connection, subscription, (&topic, topic_id), partition).or_status()?;
+            self.permit(&session, subscription, (&topic, topic_id), partition).or_status()?;
         let acknowledged =
             self.subscriptions.acknowledge(&place, ranges(offsets)).await.or_status()?;
         Ok(Response::new(v1::AcknowledgeResponse { acknowledged }))
@@ -285,7 +285,7 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::AcknowledgeWithPublishRequest>,
     ) -> Result<Response<v1::AcknowledgeWithPublishResponse>, Status> {
-        let connection = self.connection(&request);
+        let session = self.session(&request);
         let request = request.into_inner();
         let offset = bounds::offset(request.offset).or_status()?;
         let what = if request.give_back {
@@ -309,16 +309,14 @@ impl Subscriber for GrpcContext {
         };
         let place = self
             .permit(
-                &connection,
+                &session,
                 (&request.subscription, request.subscription_id),
                 (&request.topic, request.topic_id),
                 request.partition,
             )
             .or_status()?;
-        let outcome = self
-            .subscriptions
-            .acknowledge_with_publish(&connection.session, &place, offset, what)
-            .await;
+        let outcome =
+            self.subscriptions.acknowledge_with_publish(&session, &place, offset, what).await;
         let response = match outcome.or_status()? {
             AckOutcome::Published(Published { partition, base_offset }) => {
                 v1::AcknowledgeWithPublishResponse { partition, base_offset, already: false }
@@ -334,13 +332,13 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::NackRequest>,
     ) -> Result<Response<v1::NackResponse>, Status> {
-        let connection = self.connection(&request);
+        let session = self.session(&request);
         let v1::NackRequest { subscription, partition, offsets, topic, topic_id, subscription_id } =
             request.into_inner();
         bounds::settlement_call(&[], &offsets, &[]).or_status()?;
         let subscription = (&*subscription, subscription_id);
         let place =
-            self.permit(&connection, subscription, (&topic, topic_id), partition).or_status()?;
+            self.permit(&session, subscription, (&topic, topic_id), partition).or_status()?;
         self.subscriptions.adjust(&place, nacks(offsets), Vec::new()).await.or_status()?;
         Ok(Response::new(v1::NackResponse {}))
     }
@@ -349,7 +347,7 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::ExtendDeadlineRequest>,
     ) -> Result<Response<v1::ExtendDeadlineResponse>, Status> {
-        let connection = self.connection(&request);
+        let session = self.session(&request);
         let v1::ExtendDeadlineRequest {
             subscription,
             partition,
@@ -361,7 +359,7 @@ impl Subscriber for GrpcContext {
         bounds::settlement_call(&[], &[], &offsets).or_status()?;
         let subscription = (&*subscription, subscription_id);
         let place =
-            self.permit(&connection, subscription, (&topic, topic_id), partition).or_status()?;
+            self.permit(&session, subscription, (&topic, topic_id), partition).or_status()?;
         self.subscriptions.adjust(&place, Vec::new(), extensions(offsets)).await.or_status()?;
         Ok(Response::new(v1::ExtendDeadlineResponse {}))
     }
@@ -370,7 +368,7 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::SeekRequest>,
     ) -> Result<Response<v1::SeekResponse>, Status> {
-        let connection = self.connection(&request);
+        let session = self.session(&request);
         use v1::seek_request::To;
         let request = request.into_inner();
         let place = place(
@@ -395,8 +393,7 @@ impl Subscriber for GrpcContext {
             To::Earliest(_) => Target::Earliest,
             To::Latest(_) => Target::Latest,
         };
-        let offset =
-            self.subscriptions.seek(&connection.session, place, target).await.or_status()?;
+        let offset = self.subscriptions.seek(&session, place, target).await.or_status()?;
         Ok(Response::new(v1::SeekResponse { offset }))
     }
 }

@@ -5,11 +5,10 @@ use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, HeaderValue};
 use axum::response::Response;
 use axum::routing::get;
-use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};
 use weir_engine::Broker;
 use weir_net::Brief;
-use weir_security::Session;
+use weir_security::{Channel, Origin, Session};
 
 /// Serves `/metrics`, `/livez` and `/readyz`. A broker without an identity is alive, but not ready.
 /// `disk_space` returns the free bytes and the size of the disk.
@@ -27,7 +26,9 @@ pub async fn serve(
                 broker.metrics().set_disk(free, size);
             }
             // scrapers are not distinguished by their addresses
-            let session = Session::anonymous("http", Ipv4Addr::UNSPECIFIED.into());
+            let (listener, channel) = ("metrics".into(), Channel::Plain);
+            let origin = Origin { protocol: "http", listener, peer: None, channel };
+            let session = Session::anonymous(Arc::new(origin));
             match broker.render_metrics(&session).await {
                 Ok(page) => text(StatusCode::OK, page),
                 Err(denied) => text(StatusCode::FORBIDDEN, format!("{}\n", denied.message)),

@@ -31,7 +31,7 @@ use tokio::time::{Instant, Sleep};
 use tonic::transport::server::Connected;
 use weir_engine::budget::{self, Connection};
 use weir_engine::metrics::Metrics;
-use weir_security::Session;
+use weir_security::{Channel, Origin};
 
 /// First bytes that every HTTP/2 client sends: the preface and the header of its first frame.
 const BEGINNING_BYTES: usize = 24 + 9;
@@ -167,12 +167,10 @@ impl Guard {
         while let Some(closing) = self.make_place(address).ok()? {
             let _ = tokio::time::timeout(CLOSING_MAX, closing.closed.notified()).await;
         }
-        let session = if address.is_unspecified() {
-            Session::local("grpc")
-        } else {
-            Session::anonymous("grpc", address)
-        };
-        let (connection, closing) = (Arc::new(Connection::of(session)), Arc::<Closing>::default());
+        let peer = (!address.is_unspecified()).then_some(address);
+        let channel = if peer.is_some() { Channel::Plain } else { Channel::Unix(None) };
+        let origin = Origin { protocol: "grpc", peer, channel, ..Origin::default() };
+        let (connection, closing) = (Arc::new(Connection::of(origin)), Arc::<Closing>::default());
         let mut places = self.places();
         places.accepted += 1;
         let number = places.accepted;

@@ -15,7 +15,7 @@ use weir_engine::publish::Batch;
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_records::{Compression, Record, decode, encode};
-use weir_security::Session;
+use weir_security::{Channel, Origin, Session};
 
 const FETCH_BYTES: usize = 1 << 20;
 const FETCH_WAIT: Duration = Duration::from_secs(1);
@@ -30,6 +30,7 @@ async fn answer(
     let (command, topic, rest) = (words.next(), words.next(), words.next());
     let (Some(topic), Some(rest)) = (topic, rest) else { return Err(invalid()) };
     let (topic, topic_id, partition) = (format!("default/{topic}"), 0, 0);
+    let session = Session::anonymous(connection.origin.clone());
     match command {
         Some("PUB") => {
             let value = Some(rest.as_bytes().to_vec().into());
@@ -37,7 +38,7 @@ async fn answer(
             let data = encode(&[record], Compression::None, None)
                 .map_err(|why| Error::new(ErrorKind::InvalidRecords, why))?;
             let batch = Batch { topic, topic_id, partition, data };
-            let appended = broker.publish(&connection.session, batch).await?;
+            let appended = broker.publish(&session, batch).await?;
             Ok(appended.base_offset.to_string())
         }
         Some("GET") => {
@@ -45,8 +46,7 @@ async fn answer(
             let from = Position { topic, topic_id, partition, offset };
             let answers = broker.budget().answers(connection.clone());
             let limits = (FETCH_BYTES, FETCH_WAIT);
-            let (fetched, _held) =
-                broker.fetch(&connection.session, &from, limits, &answers).await?;
+            let (fetched, _held) = broker.fetch(&session, &from, limits, &answers).await?;
             let records = fetched.batches.first().and_then(|batch| decode(&batch.data).ok());
             let first = records.unwrap_or_default().into_iter().next().unwrap_or_default();
             Ok(String::from_utf8_lossy(&first.value.unwrap_or_default()).into_owned())
@@ -56,8 +56,9 @@ async fn answer(
 }
 
 async fn serve(broker: Broker, mut stream: TcpStream) -> std::io::Result<()> {
-    let session = Session::anonymous("lines", stream.peer_addr()?.ip());
-    let connection = Arc::new(Connection::of(session));
+    let (peer, channel) = (Some(stream.peer_addr()?.ip()), Channel::Plain);
+    let origin = Origin { protocol: "lines", peer, channel, ..Origin::default() };
+    let connection = Arc::new(Connection::of(origin));
     let (input, mut output) = stream.split();
     let mut lines = BufReader::new(input).lines();
     while let Some(line) = lines.next_line().await? {

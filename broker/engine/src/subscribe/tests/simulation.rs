@@ -574,7 +574,7 @@ impl World {
             String::from_utf8_lossy(offset).parse().unwrap()
         };
         let dead_once: BTreeSet<u64> = dead.iter().map(origin).collect();
-        assert_eq!(self.oracle.missing(&dead_once), [], "messages are lost");
+        assert_eq!(self.oracle.missing(&dead_once), [0u64; 0], "messages are lost");
         let results = broker.records("default/results").await;
         let of = |result: &Record| *result.value.as_ref().unwrap().first_chunk().unwrap();
         let results_once: BTreeSet<u64> = results.iter().map(of).map(u64::from_be_bytes).collect();

@@ -1,0 +1,91 @@
+//! A caller, and the connection on which it calls.
+
+use crate::principal::{Principal, PrincipalKind};
+use crate::settings::DEFAULT_LISTENER;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// A client certificate that the TLS handshake has verified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientCertificate {
+    /// Distinguished name in the form of RFC 4514.
+    pub subject: String,
+    /// URIs among its alternative names.
+    pub uris: Vec<String>,
+    /// End of its validity, ms since the epoch.
+    pub not_after_ms: u64,
+}
+
+/// The transport of a connection, and what it proves about the caller.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Channel {
+    /// A call within the broker's process.
+    #[default]
+    InProcess,
+    /// The Unix socket, with the caller's user id if it is not that of the broker.
+    Unix(Option<u32>),
+    /// A client listener without TLS.
+    Plain,
+    /// A client listener with TLS.
+    Tls(Option<ClientCertificate>),
+    /// The peer port or the admin port, with the broker or the operator that its certificate names.
+    /// `None` is a connection without TLS, which only a cluster that is not secured accepts.
+    Internal(Option<Principal>),
+}
+
+/// What is known about a connection before any request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// Protocol of the listener, such as `grpc`.
+    pub protocol: &'static str,
+    /// Name of the listener.
+    pub listener: Arc<str>,
+    /// Address of the caller; `None` within this process and on a Unix socket.
+    pub peer: Option<IpAddr>,
+    /// The transport.
+    pub channel: Channel,
+}
+
+impl Default for Origin {
+    /// Origin of a call within this process.
+    fn default() -> Self {
+        let listener = DEFAULT_LISTENER.into();
+        Self { protocol: "inproc", listener, peer: None, channel: Channel::InProcess }
+    }
+}
+
+/// An authenticated caller. Cloning does not allocate.
+#[derive(Clone, Debug)]
+pub struct Session {
+    /// Identity of the caller.
+    pub principal: Principal,
+    /// Its connection.
+    pub origin: Arc<Origin>,
+    /// Namespace of the names that the caller writes without one.
+    pub namespace: Arc<str>,
+}
+
+impl Default for Session {
+    /// Session of a caller within this process.
+    fn default() -> Self {
+        Self::new(Principal::new(PrincipalKind::Local, "local"), Arc::default())
+    }
+}
+
+impl Session {
+    /// Creates a session that does not expire.
+    pub fn new(principal: Principal, origin: Arc<Origin>) -> Self {
+        let namespace = principal.namespace.clone().unwrap_or_else(|| "default".into());
+        Self { principal, origin, namespace }
+    }
+
+    /// Session of a broker that acts for itself or for another broker.
+    pub fn broker() -> Self {
+        Self::new(Principal::new(PrincipalKind::Broker, "broker"), Arc::default())
+    }
+
+    /// Session of a caller that has not proved its identity.
+    pub fn anonymous(origin: Arc<Origin>) -> Self {
+        Self::new(Principal::new(PrincipalKind::Anonymous, "anonymous"), origin)
+    }
+}

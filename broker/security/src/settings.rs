@@ -1,0 +1,246 @@
+//! The file `broker.yaml`: the settings that a running broker reloads. The operator and
+//! `weir serve` write it. Omitted fields have secure values; a broker without the file has
+//! [`Settings::open`].
+
+use crate::action::Action;
+use crate::principal::Subject;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// Name of the listener at the broker's `--client-listen` address.
+pub const DEFAULT_LISTENER: &str = "grpc";
+
+/// Contents of `broker.yaml`. Relative paths start at the folder of that file, and `{broker}` in a
+/// path is replaced by the name of the broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Settings {
+    /// Any text. The broker reports it once these settings and all their files are in use.
+    pub revision: String,
+    /// TLS of the peer port and the admin port. Without it they accept every caller.
+    pub internal: Option<Internal>,
+    /// Listeners for clients.
+    pub listeners: Vec<Listener>,
+    /// Which client certificates are accepted. Without it, clients are not asked for one.
+    pub client_certificates: Option<ClientCertificates>,
+    /// Grants that need no AccessPolicy, and whether grants are enforced.
+    pub authorization: Authorization,
+    /// Limits of throughput and connections.
+    pub quotas: Quotas,
+    /// Endpoints to which subscriptions may push.
+    pub push: Push,
+    /// Whether the audit log records successful authentications.
+    pub audit_sessions: bool,
+}
+
+impl Settings {
+    /// Settings without TLS, authentication and authorization.
+    pub fn open() -> Self {
+        let listener = Listener {
+            name: DEFAULT_LISTENER.to_owned(),
+            tls: TlsMode::Off,
+            authentication: vec![Mechanism::Anonymous],
+            ..Default::default()
+        };
+        Self {
+            listeners: vec![listener],
+            authorization: Authorization { mode: AuthorizationMode::Off, ..Default::default() },
+            push: Push { unrestricted: true, ..Default::default() },
+            ..Default::default()
+        }
+    }
+
+    /// Finds a listener by its name.
+    pub fn listener(&self, name: &str) -> Option<&Listener> {
+        self.listeners.iter().find(|listener| listener.name == name)
+    }
+}
+
+/// PEM files of a certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct CertificateFiles {
+    /// The certificate, followed by intermediate ones.
+    pub chain: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+}
+
+/// Mutual TLS between the brokers and the operator.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Internal {
+    /// Step of the migration to TLS.
+    #[serde(default)]
+    pub mode: InternalMode,
+    /// SPIFFE trust domain that all certificates of this cluster name.
+    pub trust_domain: String,
+    /// PEM file of the internal CAs.
+    pub bundle: PathBuf,
+    /// Certificate of this broker.
+    pub certificate: CertificateFiles,
+}
+
+/// Steps in which running brokers change to mutual TLS. All must take one before any takes the
+/// next.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum InternalMode {
+    /// Accepts connections with and without TLS, and connects without.
+    Accepted,
+    /// Accepts both, and connects with TLS.
+    Preferred,
+    /// Uses only TLS.
+    #[default]
+    Required,
+}
+
+/// A port for clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Listener {
+    /// Unique name.
+    pub name: String,
+    /// Its protocol.
+    pub protocol: Protocol,
+    /// Port at the IP address of `--client-listen`; 0 for a free one. Default: the port of
+    /// `--client-listen`.
+    pub port: Option<u16>,
+    /// `host:port` at which clients reach each broker, by its name. Default: `--advertise-host` and
+    /// the port.
+    pub advertise: BTreeMap<String, String>,
+    /// Whether clients use TLS.
+    pub tls: TlsMode,
+    /// Certificate that clients see; required unless TLS is off.
+    pub certificate: Option<CertificateFiles>,
+    /// Accepted kinds of credentials.
+    pub authentication: Vec<Mechanism>,
+    /// Whether tokens and passwords are accepted without TLS.
+    pub allow_plaintext_credentials: bool,
+    /// Namespace of names without one. Default: that of the caller.
+    pub namespace: Option<String>,
+}
+
+/// Protocol of a listener.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Protocol {
+    /// The API `weir.v1`.
+    #[default]
+    Grpc,
+}
+
+/// Whether the clients of a listener use TLS.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum TlsMode {
+    /// All do.
+    #[default]
+    Required,
+    /// Each client chooses, during a migration.
+    Optional,
+    /// None does.
+    Off,
+}
+
+/// A kind of credential.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Mechanism {
+    /// A token of a ServiceAccount.
+    ServiceAccount,
+    /// A token of an OpenID Connect issuer.
+    Oidc,
+    /// A client certificate.
+    Certificate,
+    /// The password of a StreamUser, proved with SCRAM.
+    Scram,
+    /// The password of a StreamUser, sent as it is.
+    Plain,
+    /// No credential.
+    Anonymous,
+}
+
+/// Verification of client certificates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct ClientCertificates {
+    /// PEM file of their CAs and of the revocation lists of these CAs.
+    pub bundle: PathBuf,
+    /// Rules for the principal of a certificate; the first that matches applies.
+    pub mappings: Vec<CertificateMapping>,
+}
+
+/// Maps the subjects of client certificates to principals.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CertificateMapping {
+    /// Regular expression for the whole subject, such as `CN=([a-z0-9-]+),OU=shop`.
+    #[serde(rename = "match")]
+    pub pattern: String,
+    /// Name of the principal, such as `user:shop/$1`.
+    pub principal: String,
+}
+
+/// Grants that need no AccessPolicy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Authorization {
+    /// What happens to a request without a grant.
+    pub mode: AuthorizationMode,
+    /// What ServiceAccounts may do in their own namespace.
+    pub same_namespace: Vec<Action>,
+    /// Who may do everything.
+    pub administrators: Vec<Subject>,
+}
+
+/// What happens to a request without a grant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum AuthorizationMode {
+    /// It is refused.
+    #[default]
+    Enforce,
+    /// It is served and recorded.
+    Audit,
+    /// It is served.
+    Off,
+}
+
+/// Quotas of the whole cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Quotas {
+    /// Quota of each principal.
+    pub default: Quota,
+    /// Quota that all principals of a namespace share.
+    pub namespaces: BTreeMap<String, Quota>,
+    /// Replacements for fields of `default`; the first whose subject contains a principal applies.
+    pub overrides: Vec<(Subject, Quota)>,
+}
+
+/// Limits of a principal or a namespace; `None` is unlimited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Quota {
+    /// Bytes published each second.
+    pub publish_bytes_per_second: Option<u64>,
+    /// Bytes read or delivered each second.
+    pub read_bytes_per_second: Option<u64>,
+    /// Calls that publish or read, each second.
+    pub requests_per_second: Option<u64>,
+    /// Connections to one broker.
+    pub connections: Option<u64>,
+    /// Open streams at one broker.
+    pub streams: Option<u64>,
+}
+
+/// Endpoints to which subscriptions may push, besides the Services of their own namespace.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Push {
+    /// Hosts, or patterns such as `*.example.org`.
+    pub allowed: Vec<String>,
+    /// DNS domain of the Kubernetes cluster, such as `cluster.local`.
+    pub cluster_domain: String,
+    /// Allows every endpoint, also loopback addresses.
+    pub unrestricted: bool,
+}

@@ -1,0 +1,16 @@
+//! Certificates and TLS for brokers, the operator and clients: issuing and checking certificates,
+//! configurations of rustls, and connections between the members of a cluster. Functions that
+//! depend on the time take it as an argument, in ms since the epoch.
+
+#![warn(missing_docs)]
+
+mod certificate;
+pub mod config;
+pub mod dial;
+mod error;
+mod identity;
+pub mod internal;
+
+pub use certificate::Certificate;
+pub use error::Error;
+pub use identity::{Identity, Leaf};

@@ -1,0 +1,149 @@
+//! Applies files of manifests.
+
+use super::DEAD_MISSING;
+use crate::Output;
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use weir_broker::outln;
+use weir_client::{Client, Error};
+use weir_crds::{ValidatedSubscription, ValidatedTopic, manifest};
+use weir_proto::v1;
+
+/// Arguments of `apply`.
+#[derive(clap::Args)]
+#[command(after_help = "Examples:
+  weir topic apply -f examples/orders.yaml
+  weir topic apply -f examples
+  cat examples/orders.yaml | weir topic apply -f -
+If a file or resource is invalid, the others are still applied, and the exit code is 1.")]
+pub(crate) struct Apply {
+    /// Manifest files, folders with manifest files, or - for standard input.
+    #[arg(short, long, required = true)]
+    pub(super) file: Vec<PathBuf>,
+}
+
+/// Applies a validated topic, and returns the version of the metadata that contains it.
+pub(crate) async fn apply_topic(client: &Client, topic: &ValidatedTopic) -> anyhow::Result<u64> {
+    let request = v1::ApplyTopicRequest {
+        name: topic.name.clone(),
+        spec: Some(topic.spec),
+        ..Default::default()
+    };
+    let applied = client.admin().await?.apply_topic(request).await.map_err(Error::from)?;
+    Ok(applied.into_inner().version)
+}
+
+/// Applies a validated subscription.
+pub(crate) async fn apply_subscription(
+    client: &Client,
+    subscription: &ValidatedSubscription,
+) -> anyhow::Result<()> {
+    let (name, spec) = (subscription.name.clone(), Some(subscription.spec.clone()));
+    let request = v1::ApplySubscriptionRequest { name, spec, ..Default::default() };
+    client.admin().await?.apply_subscription(request).await.map_err(Error::from)?;
+    Ok(())
+}
+
+/// Time within which a change reaches all brokers that follow the metadata.
+const KNOWN_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// Returns the declarations of manifests, and the errors that were found in them.
+fn read(files: &[PathBuf]) -> (manifest::Declared, Vec<String>) {
+    let (mut declared, mut errors, mut wrong) = Default::default();
+    for file in files {
+        if file == Path::new("-") {
+            let (name, input) = (Path::new("standard input"), std::io::stdin());
+            manifest::read_from(name, input, &mut declared, &mut errors);
+        } else if !file.is_dir() {
+            manifest::read_file(file, &mut declared, &mut errors);
+        } else if let Err(error) = manifest::read_folder(file, &mut declared, &mut errors) {
+            Vec::push(&mut wrong, format!("{}: {error}", file.display()));
+        }
+    }
+    wrong.extend(errors.iter().map(ToString::to_string));
+    (declared, wrong)
+}
+
+/// Returns the number of replicas for a topic that should have `wanted` of them: as many, or with
+/// fewer brokers the largest odd number. An even number would not tolerate more failures.
+pub(crate) fn replicas_on(brokers: usize, wanted: u32) -> u32 {
+    match u32::try_from(brokers).unwrap_or(u32::MAX).max(1) {
+        enough if enough >= wanted => wanted,
+        few if few.is_multiple_of(2) => few - 1,
+        few => few,
+    }
+}
+
+pub(super) async fn apply_files(
+    client: &Client,
+    files: &[PathBuf],
+    output: Output,
+) -> anyhow::Result<()> {
+    let (declared, mut wrong) = read(files);
+    let manifest::Declared { topics, subscriptions, origins } = declared;
+    if wrong.is_empty() && topics.is_empty() && subscriptions.is_empty() {
+        anyhow::bail!("the files of -f contain no Topic and no Subscription");
+    }
+    let (mut applied, mut version) = (Vec::new(), 0);
+    let mut took = |kind: &str, name: &str, done: anyhow::Result<()>| match done {
+        Ok(()) => {
+            applied.push(json!({"kind": kind, "name": name}));
+            if output == Output::Json { Ok(()) } else { outln!("{kind} {name} applied") }
+        }
+        Err(error) => {
+            let what = format!("{kind} {name}");
+            let at = origins
+                .get(&what)
+                .map_or(String::new(), |(file, line)| format!("{}:{line}: ", file.display()));
+            wrong.push(format!("{at}{what}: {error:#}"));
+            Ok(())
+        }
+    };
+    let brokers = client.cluster().metadata.brokers.iter().filter(|b| b.phase == "active").count();
+    for mut topic in topics {
+        if !topic.has_explicit_replicas && brokers < topic.spec.replicas as usize {
+            topic.spec.replicas = replicas_on(brokers, topic.spec.replicas);
+            let v1::TopicSpec { replicas, .. } = topic.spec;
+            output.note(format_args!(
+                "topic {} gets replicas: {replicas} (active brokers: {brokers})",
+                topic.name
+            ));
+        }
+        let done = apply_topic(client, &topic).await.map(|applied| version = version.max(applied));
+        took("topic", &topic.name, done)?;
+    }
+    for subscription in &subscriptions {
+        took("subscription", &subscription.name, apply_subscription(client, subscription).await)?;
+    }
+    if output == Output::Json {
+        outln!("{}", json!({"applied": applied, "wrong": wrong}))?;
+    }
+    let known = client.refresh_to(version, KNOWN_WITHIN).await.unwrap_or_else(|_| client.cluster());
+    for ValidatedSubscription { name, spec } in &subscriptions {
+        let dead = &spec.dead_letter_topic;
+        if !dead.is_empty() && known.topic(dead).is_none() {
+            output.note(format_args!(
+                "subscription {name}: dead-letter topic {dead} does not exist; {DEAD_MISSING}"
+            ));
+        }
+    }
+    match wrong.as_slice() {
+        [] => Ok(()),
+        [one] => anyhow::bail!("{one}"),
+        many => anyhow::bail!("{} errors:\n{}", many.len(), many.join("\n")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_cluster_gets_as_many_replicas_as_tolerate_failures() {
+        for (brokers, wanted, replicas) in
+            [(0, 3, 1), (1, 3, 1), (2, 3, 1), (3, 3, 3), (4, 5, 3), (9, 3, 3), (2, 2, 2)]
+        {
+            assert_eq!(replicas_on(brokers, wanted), replicas, "{wanted} on {brokers}");
+        }
+    }
+}

@@ -1,0 +1,357 @@
+//! `weir subscription`.
+
+use super::apply::{Apply, apply_files};
+use super::{DEAD_MISSING, Listed};
+use crate::{Output, args, counted};
+use clap::Subcommand;
+use serde_json::json;
+use weir_broker::outln;
+use weir_client::{Client, Error, full_name};
+use weir_proto::v1;
+
+/// Argument for an existing subscription.
+#[derive(clap::Args)]
+pub(crate) struct SubscriptionName {
+    /// Name of the subscription.
+    #[arg(value_parser = args::name)]
+    name: String,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Subscription {
+    /// Lists all subscriptions.
+    List(Listed),
+    /// Prints a subscription with its position and backlog in each partition.
+    Describe(SubscriptionName),
+    /// Creates or changes the topics and subscriptions of manifest files.
+    Apply(Apply),
+    /// Deletes a subscription with its position and its snapshots.
+    Delete(SubscriptionName),
+    /// Moves the position of a subscription in all partitions. Messages after the new position are
+    /// delivered, also if they were acknowledged; earlier messages are skipped.
+    #[command(group(clap::ArgGroup::new("place").required(true).args(["to", "to_snapshot"])))]
+    #[command(after_help = "Examples:
+  weir subscription seek mail --to earliest
+  weir subscription seek mail --to-snapshot before-upgrade
+TO is earliest, latest, an offset, a time such as 2026-01-31T08:00:00Z,
+or a time in ms since the epoch (a number from 1000000000000 on).
+A time in the future is refused, because all messages would be skipped.")]
+    Seek {
+        #[command(flatten)]
+        of: SubscriptionName,
+        /// New position.
+        #[arg(long, value_parser = args::to, allow_hyphen_values = true)]
+        to: Option<weir_client::consumer::From>,
+        /// Snapshot whose position and acknowledgements are restored.
+        #[arg(long, value_parser = args::part)]
+        to_snapshot: Option<String>,
+    },
+    /// Stores the current position and acknowledgements of a subscription under a name, for a later
+    /// seek. The records after the position are retained until the snapshot is deleted.
+    #[command(after_help = "Example: weir subscription snapshot mail before-upgrade")]
+    Snapshot {
+        #[command(flatten)]
+        of: SubscriptionName,
+        /// Name of the snapshot.
+        #[arg(value_parser = args::part)]
+        snapshot: String,
+        /// Delete the snapshot instead.
+        #[arg(long)]
+        delete: bool,
+    },
+    /// Lists the snapshots of a subscription with the size of the records that they retain.
+    Snapshots(SubscriptionName),
+    /// Returns the dead letters of a subscription to the topic from which they came.
+    #[command(after_help = "Example: weir subscription redrive recommendation --max 10")]
+    Redrive {
+        #[command(flatten)]
+        of: SubscriptionName,
+        /// Largest number of dead letters to return. Default: all.
+        #[arg(long, default_value_t = u64::MAX, hide_default_value = true)]
+        #[arg(value_parser = args::count)]
+        max: u64,
+    },
+}
+
+pub(crate) async fn subscription(
+    client: &Client,
+    command: Subscription,
+    output: Output,
+) -> anyhow::Result<()> {
+    match command {
+        Subscription::List(Listed { all }) => list(&client.cluster(), all, output)?,
+        Subscription::Describe(SubscriptionName { name }) => {
+            describe_subscription(client, &name, output).await?
+        }
+        Subscription::Apply(apply) => apply_files(client, &apply.file, output).await?,
+        Subscription::Delete(SubscriptionName { name }) => {
+            let request = v1::DeleteRequest { name: name.clone(), ..Default::default() };
+            client.admin().await?.delete_subscription(request).await.map_err(Error::from)?;
+            let json = json!({"name": full_name(&name), "deleted": true});
+            output.done(format_args!("subscription {name} deleted"), json)?;
+        }
+        Subscription::Seek { of: SubscriptionName { name }, to, to_snapshot } => {
+            match (to, to_snapshot) {
+                (_, Some(snapshot)) => {
+                    weir_client::subscriber::seek_to_snapshot(client, &name, &snapshot).await?
+                }
+                (Some(to), None) => weir_client::subscriber::seek(client, &name, to).await?,
+                (None, None) => unreachable!("clap requires one"),
+            }
+            output.done(
+                format_args!("{name} moved"),
+                json!({"name": full_name(&name), "moved": true}),
+            )?;
+        }
+        Subscription::Snapshot { of: SubscriptionName { name }, snapshot, delete } => {
+            let mut admin = client.admin().await?;
+            let request =
+                v1::SnapshotRequest { subscription: name.clone(), name: snapshot.clone() };
+            let (answer, done) = match delete {
+                true => (admin.delete_snapshot(request).await, "deleted"),
+                false => (admin.take_snapshot(request).await, "taken"),
+            };
+            answer.map_err(Error::from)?;
+            let full = full_name(&name);
+            let json = json!({"subscription": full, "snapshot": snapshot, (done): true});
+            output.done(format_args!("snapshot {snapshot} of {name} {done}"), json)?;
+        }
+        Subscription::Snapshots(SubscriptionName { name }) => {
+            list_snapshots(client, &name, output).await?
+        }
+        Subscription::Redrive { of: SubscriptionName { name }, max } => {
+            let done = crate::redrive::redrive(client, &name, max).await?;
+            let json = json!({"name": full_name(&name), "putBack": done.count, "left": done.left});
+            let text = format!("{} of {name} redriven", counted(done.count, "dead letter"));
+            output.done(text, json)?;
+            if output != Output::Json {
+                done.left.iter().for_each(|left| output.note(format_args!("not redriven: {left}")));
+            }
+            anyhow::ensure!(
+                done.left.is_empty(),
+                "{} of {name} could not be redriven",
+                counted(done.left.len() as u64, "dead letter")
+            );
+        }
+    }
+    Ok(())
+}
+
+fn list(cluster: &weir_client::Cluster, all: bool, output: Output) -> anyhow::Result<()> {
+    let listed = cluster.metadata.subscriptions.iter().filter(|s| all || !s.internal);
+    let list: Vec<&v1::Subscription> = listed.collect();
+    if output == Output::Json {
+        let topic = |s: &v1::Subscription| s.spec.as_ref().map(|x| x.topic.clone());
+        let one = |s: &&v1::Subscription| json!({"name": s.name, "topic": topic(s)});
+        outln!("{}", serde_json::Value::Array(list.iter().map(one).collect()))?;
+        return Ok(());
+    }
+    outln!("{:<40} TOPIC", "NAME")?;
+    for s in &list {
+        outln!("{:<40} {}", s.name, s.spec.as_ref().map_or("", |x| &x.topic))?;
+    }
+    Ok(())
+}
+
+/// Returns the status of the partitions that a subscription reads.
+pub(crate) async fn read_by(
+    client: &Client,
+    subscription: &v1::Subscription,
+) -> Result<Vec<v1::PartitionStatus>, Error> {
+    // An empty list would select all topics.
+    if subscription.topics.is_empty() {
+        Ok(Vec::new())
+    } else {
+        client.describe(&subscription.topics).await
+    }
+}
+
+async fn list_snapshots(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
+    let cluster = client.cluster();
+    let full = full_name(name);
+    let found = cluster.subscription(&full);
+    let found = found.ok_or_else(|| Error::no_subscription(name))?;
+    let statuses = read_by(client, found).await?;
+    let mut rows = Vec::new();
+    for snapshot in cluster.metadata.subscriptions.iter().filter(|s| s.snapshot_of == found.id) {
+        let mine = statuses
+            .iter()
+            .flat_map(|p| p.subscriptions.iter().filter(|s| s.subscription == snapshot.name));
+        let (messages, bytes) = mine.fold((0u64, 0u64), |(m, b), s| {
+            (m.saturating_add(s.backlog), b.saturating_add(s.backlog_bytes))
+        });
+        rows.push((snapshot.snapshot.clone(), messages, bytes));
+    }
+    if output == Output::Json {
+        let row = |r: &(String, u64, u64)| json!({"name": r.0, "holds": r.1, "holdsBytes": r.2});
+        outln!("{}", serde_json::Value::Array(rows.iter().map(row).collect()))?;
+        return Ok(());
+    }
+    outln!("{:<40} {:>12} {:>12}", "NAME", "HOLDS", "ABOUT")?;
+    for (name, messages, bytes) in rows {
+        outln!("{name:<40} {messages:>12} {:>12}", indicatif::HumanBytes(bytes).to_string())?;
+    }
+    Ok(())
+}
+
+/// Returns the fields of a subscription's spec except the names of topics.
+fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
+    let push = spec.push.as_ref();
+    json!({
+        "mode": mode_of(spec), "priorities": spec.priorities,
+        "filter": (!spec.filter.is_empty()).then_some(&spec.filter),
+        "routingKeys": spec.routing_keys,
+        "messagesPerSecond": spec.messages_per_second, "bytesPerSecond": spec.bytes_per_second,
+        "burst": spec.burst_messages, "ackDeadlineMs": spec.ack_deadline_ms,
+        "minBackoffMs": spec.backoff_min_ms, "maxBackoffMs": spec.backoff_max_ms,
+        "maxInFlight": spec.in_flight_max, "maxInFlightPerConsumer": spec.in_flight_consumer_max,
+        "maxDeliveries": spec.deliveries_max, "pushEndpoint": push.map(|p| &p.endpoint),
+        "pushConcurrency": push.and_then(|p| p.concurrency),
+        "pushTimeoutMs": push.and_then(|p| p.timeout_ms),
+    })
+}
+
+/// Returns a mode as it is written in manifests.
+fn mode_of(spec: &v1::SubscriptionSpec) -> &'static str {
+    match spec.mode() {
+        v1::SubscriptionMode::Exclusive => "exclusive",
+        v1::SubscriptionMode::Failover => "failover",
+        v1::SubscriptionMode::Shared => "shared",
+        v1::SubscriptionMode::KeyShared => "keyShared",
+    }
+}
+
+/// Returns the fields of a subscription's spec except its topic, one line each. Fields without a
+/// value are omitted.
+fn spec_lines(spec: &v1::SubscriptionSpec) -> Vec<(&'static str, String)> {
+    let time =
+        |ms: u64| humantime::format_duration(std::time::Duration::from_millis(ms)).to_string();
+    let bytes = |bytes: u64| indicatif::HumanBytes(bytes).to_string();
+    let rate = [
+        spec.messages_per_second.map(|n| format!("{n} messages/s")),
+        spec.bytes_per_second.map(|n| format!("{}/s", bytes(n))),
+        spec.burst_messages.map(|n| format!("bursts of {n} messages")),
+    ];
+    let in_flight = [
+        spec.in_flight_max.map(|n| format!("at most {n} in each partition")),
+        spec.in_flight_consumer_max.map(|n| format!("at most {n} of each consumer")),
+    ];
+    // The first backoff is doubled. If it is 0, all are, and the longest one has no effect.
+    let backoff = match (spec.backoff_min_ms, spec.backoff_max_ms) {
+        (0, _) => "at once".to_owned(),
+        (first, None) => format!("after {}", time(first)),
+        (first, Some(most)) => {
+            format!("after {}, doubled each time up to {}", time(first), time(most))
+        }
+    };
+    let listed =
+        |parts: &[Option<String>]| parts.iter().flatten().cloned().collect::<Vec<_>>().join(", ");
+    let dead = match spec.dead_letter_topic.as_str() {
+        "" => "dropped".to_owned(),
+        topic => format!("moved to {topic}"),
+    };
+    let push = spec.push.as_ref().map_or(String::new(), |push| {
+        let one = push.concurrency.map(|n| format!("{n} at a time in each partition"));
+        let within = push.timeout_ms.map(|ms| format!("answered within {}", time(ms)));
+        listed(&[Some(push.endpoint.clone()), one, within])
+    });
+    let mode = format!("{}{}", mode_of(spec), if spec.priorities { ", by priority" } else { "" });
+    let lines = [
+        ("mode", mode),
+        ("filter", spec.filter.replace(['\n', '\r'], " ")),
+        ("routing keys", spec.routing_keys.join(", ")),
+        ("rate", listed(&rate)),
+        ("ack deadline", spec.ack_deadline_ms.map_or(String::new(), time)),
+        ("redelivery", backoff),
+        ("in flight", listed(&in_flight)),
+        (
+            "dead letters",
+            spec.deliveries_max
+                .map_or(String::new(), |n| format!("after {n} failed deliveries, {dead}")),
+        ),
+        ("push", push),
+    ];
+    lines.into_iter().filter(|(_, text)| !text.is_empty()).collect()
+}
+
+/// Returns the partitions that a subscription reads, with its position in each.
+async fn positions(
+    client: &Client,
+    subscription: &v1::Subscription,
+) -> Result<Vec<(v1::PartitionStatus, v1::SubscriptionStatus)>, Error> {
+    let with_position = |p: v1::PartitionStatus| {
+        let own = p.subscriptions.iter().find(|s| s.subscription == subscription.name);
+        own.cloned().map(|own| (p, own))
+    };
+    Ok(read_by(client, subscription).await?.into_iter().filter_map(with_position).collect())
+}
+
+async fn describe_subscription(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
+    let cluster = client.cluster();
+    let full = full_name(name);
+    let found = cluster.subscription(&full);
+    let found = found.ok_or_else(|| Error::no_subscription(name))?;
+    let spec = found.spec.clone().unwrap_or_default();
+    let topic = spec.topic.clone();
+    let rows = positions(client, found).await?;
+    let many = weir_proto::is_pattern(&topic);
+    let now_ms = crate::publish::now_ms();
+    let age = |s: &v1::SubscriptionStatus| {
+        s.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest as i64).max(0))
+    };
+    let backlog: u64 = rows.iter().map(|(_, s)| s.backlog).sum();
+    let bytes: u64 = rows.iter().map(|(_, s)| s.backlog_bytes).sum();
+    let dead = spec.dead_letter_topic.as_str();
+    let dead_missing = !dead.is_empty() && cluster.topic(dead).is_none();
+    if output == Output::Json {
+        let row = |(p, s): &(v1::PartitionStatus, v1::SubscriptionStatus)| {
+            json!({"topic": p.topic, "partition": p.partition, "position": s.position,
+                "end": p.high_watermark, "backlog": s.backlog, "backlogBytes": s.backlog_bytes,
+                "ackedAbove": s.acked_above, "oldestUnackedMs": age(s)})
+        };
+        let partitions: Vec<_> = rows.iter().map(row).collect();
+        let mut json = json!({"name": full, "topic": topic, "backlog": backlog,
+            "backlogBytes": bytes, "partitions": partitions,
+            "deadLetterTopic": (!dead.is_empty()).then_some(dead),
+            "deadLetterTopicExists": (!dead.is_empty()).then_some(!dead_missing)});
+        if let (Some(json), serde_json::Value::Object(spec)) =
+            (json.as_object_mut(), spec_json(&spec))
+        {
+            json.extend(spec);
+        }
+        outln!("{json}")?;
+        return Ok(());
+    }
+    outln!(
+        "{full} reads {topic}, {} behind, about {}",
+        counted(backlog, "message"),
+        indicatif::HumanBytes(bytes)
+    )?;
+    for (what, text) in spec_lines(&spec) {
+        outln!("  {what:<12} {text}")?;
+    }
+    if dead_missing {
+        outln!("dead-letter topic {dead} does not exist; {DEAD_MISSING}")?;
+    }
+    outln!(
+        "{:>9} {:>12} {:>12} {:>10} {:>11} OLDEST",
+        "PARTITION",
+        "POSITION",
+        "END",
+        "BACKLOG",
+        "ACKED ABOVE"
+    )?;
+    for (p, s) in &rows {
+        let (partition, end) = (p.partition, p.high_watermark);
+        let topic = if many { p.topic.as_str() } else { "" };
+        let oldest = indicatif::HumanDuration(std::time::Duration::from_millis(age(s) as u64));
+        let oldest = s.oldest_ms.map_or("-".to_owned(), |_| oldest.to_string());
+        outln!(
+            "{partition:>9} {:>12} {end:>12} {:>10} {:>11} {oldest:<14} {topic}",
+            s.position,
+            s.backlog,
+            s.acked_above
+        )?;
+    }
+    Ok(())
+}

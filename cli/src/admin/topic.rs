@@ -1,0 +1,125 @@
+//! `weir topic`.
+
+use super::Listed;
+use super::apply::{Apply, apply_files};
+use crate::{Output, args};
+use clap::Subcommand;
+use serde_json::json;
+use weir_broker::outln;
+use weir_client::{Client, Error, full_name};
+use weir_proto::v1;
+
+/// Argument for an existing topic.
+#[derive(clap::Args)]
+pub(crate) struct TopicName {
+    /// Name of the topic.
+    #[arg(value_parser = args::topic)]
+    name: String,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Topic {
+    /// Lists all topics.
+    List(Listed),
+    /// Prints a topic with its partitions.
+    Describe(TopicName),
+    /// Creates or changes the topics and subscriptions of manifest files.
+    Apply(Apply),
+    /// Deletes a topic with its records, its subscriptions and their snapshots.
+    Delete(TopicName),
+}
+
+fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json::Value {
+    let spec = topic.spec.unwrap_or_default();
+    let partitions = topic.partitions.iter();
+    let partition = |p: &v1::Partition| {
+        let mut json = json!({"partition": p.partition, "leader": p.leader, "replicas": p.replicas,
+            "settled": p.settled});
+        if let Some(s) = statuses.iter().find(|s| s.group == p.group) {
+            json["inSync"] = in_sync(s).into();
+            json["term"] = s.term.into();
+            json["startOffset"] = s.start_offset.into();
+            json["highWatermark"] = s.high_watermark.into();
+            json["logBytes"] = s.log_bytes.into();
+        }
+        json
+    };
+    json!({"name": topic.name, "partitions": spec.partitions, "replicas": spec.replicas,
+        "retentionMs": spec.retention_ms, "retentionBytes": spec.retention_bytes,
+        "durability": if spec.quorum_memory { "quorumMemory" } else { "quorumSync" },
+        "assignment": partitions.map(partition).collect::<Vec<_>>()})
+}
+
+fn in_sync(status: &v1::PartitionStatus) -> Vec<u64> {
+    status.replicas.iter().filter(|r| r.in_sync && r.voter).map(|r| r.broker).collect()
+}
+
+pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> anyhow::Result<()> {
+    let cluster = client.cluster();
+    match command {
+        Topic::List(Listed { all }) => {
+            let listed: Vec<&v1::Topic> =
+                cluster.metadata.topics.iter().filter(|t| all || !t.internal).collect();
+            if output == Output::Json {
+                outln!(
+                    "{}",
+                    serde_json::Value::Array(listed.iter().map(|t| topic_json(t, &[])).collect())
+                )?;
+                return Ok(());
+            }
+            outln!("{:<40} {:>10} {:>8}", "NAME", "PARTITIONS", "REPLICAS")?;
+            for topic in listed {
+                let spec = topic.spec.unwrap_or_default();
+                outln!("{:<40} {:>10} {:>8}", topic.name, spec.partitions, spec.replicas)?;
+            }
+        }
+        Topic::Describe(TopicName { name }) => {
+            let topic = cluster.topic(&name).ok_or_else(|| Error::no_topic(&name))?;
+            let statuses = client.describe(std::slice::from_ref(&topic.name)).await?;
+            if output == Output::Json {
+                outln!("{}", topic_json(topic, &statuses))?;
+                return Ok(());
+            }
+            outln!("{}", topic.name)?;
+            outln!(
+                "{:>9} {:>7} {:<12} {:<12} {:>12} {:>12} {:>11} MOVING",
+                "PARTITION",
+                "LEADER",
+                "REPLICAS",
+                "IN SYNC",
+                "START",
+                "END",
+                "SIZE"
+            )?;
+            for p in &topic.partitions {
+                let list =
+                    |ids: &[u64]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
+                let status = statuses.iter().find(|s| s.group == p.group);
+                let offset = |get: fn(&v1::PartitionStatus) -> u64| {
+                    status.map_or("-".into(), |s| get(s).to_string())
+                };
+                outln!(
+                    "{:>9} {:>7} {:<12} {:<12} {:>12} {:>12} {:>11} {}",
+                    p.partition,
+                    if p.leader == 0 { "none".to_owned() } else { p.leader.to_string() },
+                    list(&p.replicas),
+                    status.map_or("-".into(), |s| list(&in_sync(s))),
+                    offset(|s| s.start_offset),
+                    offset(|s| s.high_watermark),
+                    status.map_or("-".into(), |s| indicatif::HumanBytes(s.log_bytes).to_string()),
+                    if p.settled { "no" } else { "yes" }
+                )?;
+            }
+        }
+        Topic::Apply(apply) => apply_files(client, &apply.file, output).await?,
+        Topic::Delete(TopicName { name }) => {
+            let request = v1::DeleteRequest { name: name.clone(), ..Default::default() };
+            client.admin().await?.delete_topic(request).await.map_err(Error::from)?;
+            output.done(
+                format_args!("topic {name} deleted"),
+                json!({"name": full_name(&name), "deleted": true}),
+            )?;
+        }
+    }
+    Ok(())
+}

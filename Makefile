@@ -76,7 +76,7 @@ fuzz: deps rocksdb ## fuzz each decoder of untrusted bytes with libFuzzer, from 
 soak: build ## run load, faults and checks for MINUTES (2); draw memory, open files and disk usage into OUT (soak/)
 	OUT=$(abspath $(or $(OUT),soak)) $(TEST) --test system -- --ignored --nocapture soak::
 
-memory: deps rocksdb ## measure a broker's memory with slow readers and large batches, and the latency of other clients
+memory: build ## measure a broker's memory with slow readers and large batches, and the latency of other clients
 	$(TEST) --test system -- --nocapture memory::
 
 away: build ## stop a broker for AWAY seconds (90) under full load; measure the time until it is in sync, and disk sizes

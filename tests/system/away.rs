@@ -75,7 +75,7 @@ async fn a_broker_that_was_stopped_under_full_load_is_in_sync_again_while_the_lo
     };
     make_topic_of(&client, "load", spec).await;
     in_sync(&client, "load", 3).await;
-    let mut load = Command::new(cluster::WEIR);
+    let mut load = Command::new(cluster::program());
     load.args(["bench", "produce", "--topic", "load", "--size", "1024", "--records", "1000000000"]);
     load.env("WEIR_SERVER", &cluster.servers).stdout(Stdio::null()).stderr(Stdio::null());
     let _load = Process(load.spawn().unwrap());

@@ -1,6 +1,7 @@
 //! The command line as users and scripts run it, against an embedded broker with a folder of
 //! manifests.
 
+use crate::cluster::program;
 use crate::lines::{COMMANDS, PATH};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -8,8 +9,6 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-
-const WEIR: &str = env!("CARGO_BIN_EXE_weir");
 
 struct Served {
     child: Child,
@@ -19,7 +18,7 @@ struct Served {
 
 impl Served {
     fn start(data: &Path, manifests: &Path) -> Self {
-        let mut serve = Command::new(WEIR);
+        let mut serve = Command::new(program());
         serve
             .args(["serve", "--listen", "127.0.0.1:0", "-o", "json", "--data"])
             .arg(data)
@@ -40,7 +39,7 @@ impl Served {
 
     /// Runs a command. Returns exit code, standard output and standard error.
     fn run(&self, args: &[&str], input: impl AsRef<[u8]>) -> (i32, String, String) {
-        let mut command = Command::new(WEIR);
+        let mut command = Command::new(program());
         command.args(args).env("WEIR_SERVER", &self.server);
         let mut child = command
             .stdin(Stdio::piped())
@@ -454,7 +453,7 @@ fn published_lines_may_contain_any_bytes_except_a_line_feed() {
 fn manifests_are_read_from_files_folders_and_standard_input() {
     let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let served = Served::start(data.path(), manifests.path());
-    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/orders.yaml");
+    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/orders.yaml");
     let (code, applied, said) = served.run(&["topic", "apply", "-f", example], "");
     assert_eq!((code, applied.matches(" applied").count()), (0, 3), "{applied} {said}");
     assert!(
@@ -501,7 +500,7 @@ fn the_manifest_in_the_readme_works_unchanged() {
     let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let served = Served::start(data.path(), manifests.path());
     let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md")).unwrap();
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../README.md")).unwrap();
     let block = page.split("\n```").find(|block| block.contains("\nkind: Subscription\n")).unwrap();
     let (code, applied, said) =
         served.run(&["subscription", "apply", "-f", "-", "-o", "json"], block);
@@ -606,7 +605,7 @@ struct Open {
 
 impl Open {
     fn start(served: &Served, args: &[&str]) -> Self {
-        let mut command = Command::new(WEIR);
+        let mut command = Command::new(program());
         command.args(args).env("WEIR_SERVER", &served.server);
         let mut child = command
             .stdin(Stdio::piped())
@@ -765,7 +764,7 @@ fn a_port_that_is_not_for_clients_is_reported_with_its_service_and_the_right_por
 /// Returns the row of docs/cli.md for the output of a command.
 fn documented(command: &str) -> String {
     let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md")).unwrap();
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md")).unwrap();
     let row = page
         .lines()
         .find(|l| l.split('|').nth(1).is_some_and(|c| c.contains(&format!("`{command}`"))));
@@ -962,7 +961,7 @@ fn has(value: &Value, part: &Value) -> bool {
 /// Runs a command whose standard output is this file. Returns exit code and standard error.
 fn writes_to(server: &str, args: &[&str], path: &str) -> (i32, String) {
     let file = std::fs::OpenOptions::new().write(true).open(path).unwrap();
-    let mut command = Command::new(WEIR);
+    let mut command = Command::new(program());
     command.args(args).env("WEIR_SERVER", server).env("WEIR_LOG", "warn");
     command.stdin(Stdio::piped()).stdout(file).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
@@ -1009,7 +1008,7 @@ fn output_that_cannot_be_written_is_an_error_of_every_command() {
     }
     // a command does not fail if only standard error cannot be written
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let mut command = Command::new(WEIR);
+    let mut command = Command::new(program());
     command
         .args(["publish", "dead", "--file", file])
         .env("WEIR_SERVER", &served.server)
@@ -1027,7 +1026,7 @@ fn a_command_whose_output_pipe_is_closed_exits_silently() {
         &["cluster", "status"],
         &["topic", "list", "-o", "json"],
     ] {
-        let mut weir = Command::new(WEIR);
+        let mut weir = Command::new(program());
         weir.args(args)
             .env("WEIR_SERVER", &served.server)
             .stdin(Stdio::null())

@@ -7,8 +7,8 @@ use crate::cluster;
 use crate::cluster::power::Power;
 use crate::cluster::writer::{Writer, check};
 use crate::cluster::{
-    Cluster, Down, PATIENCE, WEIR, in_sync, make_subscription, make_topic, make_topic_of, pid_of,
-    read_all, refreshed, replaced_stores, until, weir,
+    Cluster, Down, PATIENCE, in_sync, make_subscription, make_topic, make_topic_of, pid_of,
+    program, read_all, refreshed, replaced_stores, until, weir,
 };
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -420,7 +420,7 @@ async fn fault_12_publishers_are_refused_while_a_majority_of_the_disks_is_full()
         }
         // Acknowledgements wait, too, while their reserve is used up. A consumer that leaves
         // meanwhile returns its messages to the next one, which waits if there are none.
-        let consume = ["5", WEIR, "--server", &cluster.servers, "consume", "--subscription"];
+        let consume = ["5", program(), "--server", &cluster.servers, "consume", "--subscription"];
         let next = Command::new("timeout").args(consume).args(["reader", "--max", "3"]).output();
         Err(format!("{position:?}, {next:?}"))
     })
@@ -574,7 +574,7 @@ fn fault_12_a_disk_that_is_too_small_is_refused_with_its_path() {
     let Some(small) = Small::mount(folder.path().to_owned(), DISK_MIB_MIN - 1) else { return };
     let at = folder.path().to_str().unwrap();
     for brokers in ["1", "3"] {
-        let mut serve = Command::new(WEIR);
+        let mut serve = Command::new(program());
         serve
             .args(["serve", "--listen", "127.0.0.1:0", "--brokers", brokers, "--data", at])
             .env("RUST_BACKTRACE", "0");

@@ -2,7 +2,9 @@
 //! far more than their size, and some refuse every message, so that dead letters are created and
 //! redriven. Its memory must stay within its budgets, and another client must be served meanwhile.
 
-use crate::cluster::{Cluster, PATIENCE, WEIR, make_topic, make_topic_of, pid_of, spec, subscribe};
+use crate::cluster::{
+    Cluster, PATIENCE, make_topic, make_topic_of, pid_of, program, spec, subscribe,
+};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
@@ -255,7 +257,7 @@ async fn refuse_all(
 /// Redrives dead letters with repeated runs of `weir subscription redrive`, and counts them.
 async fn redrive_all(servers: String, redriven: Arc<AtomicU64>, stop: Arc<AtomicBool>) {
     while !stop.load(Ordering::Relaxed) && redriven.load(Ordering::Relaxed) < REDRIVEN_MAX {
-        let mut redrive = tokio::process::Command::new(WEIR);
+        let mut redrive = tokio::process::Command::new(program());
         redrive.args(["subscription", "redrive", "refused", "-o", "json"]);
         // without a limit it would not end, because new dead letters arrive
         redrive.args(["--max", &REFUSED.to_string()]);

@@ -181,7 +181,7 @@ async fn metadata_of_thousands_of_topics_and_subscriptions_reaches_clients_with_
         }
     }
     for (kind, count) in [("topic", TOPICS), ("subscription", SUBSCRIPTIONS)] {
-        let list = Process::new(env!("CARGO_BIN_EXE_weir"))
+        let list = Process::new(crate::cluster::program())
             .args(["--server", &address, kind, "list"])
             .output()
             .unwrap();

@@ -72,7 +72,7 @@ async fn run_terminated_consumer(cluster: &Cluster) {
         line.expect("the metric is there").parse::<u64>().unwrap()
     };
     until_is("earlier consumers have left", 0, &streams).await;
-    let mut consume = Command::new(cluster::WEIR);
+    let mut consume = Command::new(cluster::program());
     consume.args(["consume", "--subscription", "s"]).env("WEIR_SERVER", &cluster.servers);
     let mut consume = consume.stdout(Stdio::null()).spawn().unwrap();
     let end = Instant::now() + PATIENCE;

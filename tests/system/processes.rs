@@ -2,7 +2,7 @@
 //! checker reads all records at the end.
 
 use crate::cluster::writer::{Writer, check};
-use crate::cluster::{Cluster, PATIENCE, WEIR, in_sync, make_topic, subscribe, until};
+use crate::cluster::{Cluster, PATIENCE, in_sync, make_topic, program, subscribe, until};
 use std::collections::HashMap;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -175,7 +175,7 @@ async fn an_embedded_broker_keeps_messages_and_cursors_across_a_restart() {
 
 fn run(cluster: &Cluster, args: &[&str], input: &str) -> String {
     use std::io::Write as _;
-    let mut command = Command::new(WEIR);
+    let mut command = Command::new(program());
     command
         .args(args)
         .env("WEIR_SERVER", &cluster.servers)

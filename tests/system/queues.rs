@@ -2,8 +2,8 @@
 //! failovers, filters, rate limits, and request and reply.
 
 use crate::cluster::{
-    Cluster, PATIENCE, WEIR, backlog, make_topic, read_all, refreshed, spec, subscribe, until_is,
-    weir,
+    Cluster, PATIENCE, backlog, make_topic, program, read_all, refreshed, spec, subscribe,
+    until_is, weir,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -208,7 +208,7 @@ async fn a_redrive_returns_each_letter_once_from_the_present_and_former_dead_let
     for position in &opened.positions {
         running.push(Subscriber::open(&client, position, Default::default()).await.unwrap());
     }
-    let refused = Command::new(WEIR)
+    let refused = Command::new(program())
         .args(["subscription", "redrive", "s"])
         .env("WEIR_SERVER", &cluster.servers)
         .output()

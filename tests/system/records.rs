@@ -5,8 +5,8 @@ use crate::cluster;
 use crate::cluster::endpoint::endpoint;
 use crate::cluster::power::Power;
 use crate::cluster::{
-    Cluster, PATIENCE, WEIR, delete_subscription, make_topic, make_topic_of, read_all, refreshed,
-    spec, start, subscribe, until, until_is,
+    Cluster, PATIENCE, delete_subscription, make_topic, make_topic_of, program, read_all,
+    refreshed, spec, start, subscribe, until, until_is,
 };
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -150,7 +150,7 @@ async fn every_reader_skips_and_reports_batches_that_cannot_be_decoded() {
     let consume = |from: &[&str], output: &str| {
         let arguments = [&["consume", "--max", "3", "-o", output], from].concat();
         let printed =
-            Command::new(WEIR).args(["--server", &cluster.servers]).args(arguments).output();
+            Command::new(program()).args(["--server", &cluster.servers]).args(arguments).output();
         let printed = printed.unwrap();
         assert!(printed.status.success());
         let lines = |bytes: &[u8]| {
@@ -350,7 +350,7 @@ async fn batches_that_cannot_be_decoded_are_moved_unchanged_to_the_dead_letter_t
     assert_eq!(places, [1, 4, 5, 7, 8]);
     assert!(dead.iter().all(|m| header(m, "weir-dead-subscription") == "default/s"));
     // they would become dead letters again, so they are not redriven, and the command reports it
-    let output = Command::new(WEIR)
+    let output = Command::new(program())
         .args(["subscription", "redrive", "s"])
         .env("WEIR_SERVER", &cluster.servers)
         .output()

@@ -361,7 +361,7 @@ async fn fault_10_a_single_broker_with_a_damaged_state_names_the_remedy() {
     let tables = files(&down.data.path().join("db"), "sst");
     tables.iter().for_each(|table| flip(table));
     assert!(!tables.is_empty(), "no table was damaged");
-    let mut serve = std::process::Command::new(cluster::WEIR);
+    let mut serve = std::process::Command::new(cluster::program());
     serve.args(["serve", "--listen", "127.0.0.1:0", "--data"]).arg(down.data.path());
     let refused = serve.output().unwrap();
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
@@ -376,7 +376,7 @@ async fn fault_09_a_single_broker_without_its_log_does_not_start_until_the_loss_
     let log = files(&down.data.path().join("db"), "log").pop().unwrap();
     halve(&log);
     let serve = |more: &[(&str, &str)]| {
-        let mut serve = std::process::Command::new(cluster::WEIR);
+        let mut serve = std::process::Command::new(cluster::program());
         serve.args(["serve", "--listen", "127.0.0.1:0", "--data"]).arg(down.data.path());
         serve.envs(more.iter().copied()).output().unwrap()
     };

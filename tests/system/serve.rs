@@ -2,6 +2,7 @@
 //! reported as one clear error.
 
 use crate::cluster;
+use crate::cluster::program;
 use crate::cluster::runs;
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
@@ -13,8 +14,6 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use weir_proto::v1::SetLogLevelRequest;
 use weir_proto::v1::admin_client::AdminClient;
-
-const WEIR: &str = env!("CARGO_BIN_EXE_weir");
 
 /// Limit for steps that usually take moments, also on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -28,7 +27,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 fn serve(data: &Path, more: &[&str]) -> Command {
-    let mut serve = Command::new(WEIR);
+    let mut serve = Command::new(program());
     serve.args(["serve", "-o", "json"]).args(more).env("WEIR_LOG", "warn");
     if !more.contains(&"--data") {
         serve.arg("--data").arg(data);
@@ -66,7 +65,7 @@ impl Serving {
     }
 
     fn weir(&self, args: &[&str]) -> (bool, String) {
-        let out = Command::new(WEIR)
+        let out = Command::new(program())
             .args(args)
             .env("WEIR_SERVER", self.all("client").join(","))
             .output()

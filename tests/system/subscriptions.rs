@@ -2,7 +2,7 @@
 //! and messages are pulled by stream or by single calls.
 
 use crate::cluster::{
-    Cluster, PATIENCE, WEIR, backlog, make_subscription, make_topic, start, subscribe, weir,
+    Cluster, PATIENCE, backlog, make_subscription, make_topic, program, start, subscribe, weir,
 };
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
@@ -409,7 +409,7 @@ async fn a_seek_without_a_place_is_refused_and_the_first_moment_of_all_is_a_plac
     weir(&cluster, &["subscription", "seek", "s", "--to", FIRST]);
     assert_eq!(position().await, 0);
     // if it started at the end, it would print a message that is published while it runs
-    let mut consume = std::process::Command::new(WEIR);
+    let mut consume = std::process::Command::new(program());
     consume.args(["consume", "--topic", "t", "--from", FIRST, "--max", "1", "-o", "json"]);
     let consume = consume.env("WEIR_SERVER", &cluster.servers).stdout(std::process::Stdio::piped());
     let mut consume = consume.spawn().unwrap();

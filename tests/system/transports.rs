@@ -1,6 +1,6 @@
 //! Transports between client and broker: a Unix socket, the same process, and TLS.
 
-use crate::cluster::{PATIENCE, WEIR, make_topic, spec, subscribe};
+use crate::cluster::{PATIENCE, make_topic, program, spec, subscribe};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -94,7 +94,7 @@ impl Drop for Served {
 }
 
 fn serve(folder: &Path, name: &str, socket: &Path) -> Served {
-    let mut command = Command::new(WEIR);
+    let mut command = Command::new(program());
     command.args([
         "serve",
         "-o",
@@ -135,7 +135,7 @@ async fn a_broker_on_the_same_machine_is_reached_by_its_socket_also_after_it_was
         let address = cluster.metadata.brokers[0].client_address.parse().unwrap();
         assert_eq!(connections(address), 0, "it went over TCP");
         let listed =
-            Command::new(WEIR).args(["--server", &server, "topic", "list"]).output().unwrap();
+            Command::new(program()).args(["--server", &server, "topic", "list"]).output().unwrap();
         assert!(String::from_utf8_lossy(&listed.stdout).contains("default/t"), "{listed:?}");
         let twin = said(serve(folder.path(), "two", &socket));
         assert!(twin.contains("cannot listen on") && twin.contains("weir.sock"), "{twin}");
@@ -191,7 +191,7 @@ async fn https_speaks_tls_and_trusts_what_the_system_trusts() {
         .serve_with_incoming(tokio_stream::wrappers::TcpListenerStream::new(listener));
     tokio::spawn(serving);
     let list = |trusted: &Path| {
-        let mut command = Command::new(WEIR);
+        let mut command = Command::new(program());
         command.args(["--server", &server, "topic", "list"]).env("SSL_CERT_FILE", trusted);
         tokio::task::spawn_blocking(move || command.output().unwrap())
     };

@@ -10,7 +10,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use weir_client::consumer::{From, Message, read_partition};
 use weir_client::transport::Transport;
@@ -21,7 +21,15 @@ use weir_proto::v1::admin_client::AdminClient;
 /// Bound for waiting for conditions that usually hold within moments, also on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
-pub(crate) const WEIR: &str = env!("CARGO_BIN_EXE_weir");
+/// Path of the program `weir`: in `WEIR_BIN_DIR`, or where cargo has built it with this test.
+pub(crate) fn program() -> &'static str {
+    static PATH: LazyLock<PathBuf> = LazyLock::new(|| {
+        let beside = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();
+        std::env::var_os("WEIR_BIN_DIR").map_or_else(beside, PathBuf::from).join("weir")
+    });
+    assert!(PATH.exists(), "{} is missing: run `make build` first", PATH.display());
+    PATH.to_str().unwrap()
+}
 
 /// Only one cluster runs at a time, because failover times are measured.
 static TURN: Mutex<()> = Mutex::new(());
@@ -158,7 +166,7 @@ fn send(pid: &str, signal: &str) {
 
 /// Returns the command `weir serve` for a folder.
 fn serve(data: &Path, brokers: u32) -> Command {
-    let mut serve = Command::new(WEIR);
+    let mut serve = Command::new(program());
     serve.args(["serve", "-o", "json", "--brokers", &brokers.to_string()]);
     serve.arg("--data").arg(data).env("WEIR_LOG", "warn").stdout(Stdio::piped());
     serve
@@ -418,8 +426,9 @@ pub(crate) async fn backlog(client: &Client, subscription: &str, topics: &[&str]
 
 /// Returns the output of the command line, which must succeed.
 pub(crate) fn weir(cluster: &Cluster, args: &[&str]) -> String {
-    let run =
-        || Command::new(WEIR).args(args).env("WEIR_SERVER", &cluster.servers).output().unwrap();
+    let run = || {
+        Command::new(program()).args(args).env("WEIR_SERVER", &cluster.servers).output().unwrap()
+    };
     let mut output = run();
     // the killed broker may have been the metadata leader, so the command is repeated
     let end = Instant::now() + PATIENCE;

@@ -2,7 +2,7 @@
 //! router, and can cut the links between brokers, slow them down or lose packets. It needs root,
 //! and removes the namespaces at its end.
 
-use super::WEIR;
+use super::program;
 use std::process::{Child, Command, Stdio};
 
 /// Variable that is set when the test already runs in the namespace of the router.
@@ -99,7 +99,7 @@ impl Net {
             "netns",
             "exec",
             &self.namespace(at),
-            WEIR,
+            program(),
             "__broker",
             "--name",
             &format!("weir-{at}"),

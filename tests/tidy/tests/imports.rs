@@ -17,6 +17,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("reference", ""),
     ("security", ""),
     ("stderr", ""),
+    ("system-tests", ""),
     ("tidy", ""),
     ("tls", ""),
     ("proto", "records"),

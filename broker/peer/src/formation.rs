@@ -3,7 +3,7 @@
 //! activate it. A broker with an empty disk joins an existing cluster under a new id; without one
 //! it waits.
 
-use crate::dial::{self, hello};
+use crate::dial::{self, Target, hello};
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use weir_core::machine::metadata::state::{Broker, MetadataState};
 use weir_core::storage::StoreError;
 use weir_engine::error::{Error, ErrorKind};
 use weir_proto::v1;
+use weir_tls::dial::Dialer;
 
 /// Longest cluster id, in bytes; brokers generate ids of 36 bytes.
 const CLUSTER_ID_BYTES_MAX: usize = 128;
@@ -41,6 +42,8 @@ pub type SaveIdentity = Box<dyn Fn(&Identity) -> Result<(), StoreError> + Send +
 pub struct Formation {
     /// This broker, as it registers with others.
     pub me: Broker,
+    /// Connects to other brokers.
+    pub dialer: Dialer,
     peers: Vec<(String, String)>,
     /// id of the cluster that this broker is configured for; empty if none is configured or known
     expected: String,
@@ -120,9 +123,10 @@ impl Formation {
         expected: String,
         identity: Identity,
         save: SaveIdentity,
+        dialer: Dialer,
     ) -> Self {
         let identity = Mutex::new(identity);
-        Self { me, peers, expected, save, identity, changed: Notify::new() }
+        Self { me, dialer, peers, expected, save, identity, changed: Notify::new() }
     }
 
     /// Names and peer addresses of the other brokers, as configured at start.
@@ -237,7 +241,9 @@ impl Formation {
             }
             let mut hellos = Vec::new();
             for (name, address) in &others {
-                if let Ok(hello) = hello(address, &self.me.name, &now.cluster_id).await {
+                let target = Target::named(name, address);
+                if let Ok(hello) = hello(&self.dialer, target, &self.me.name, &now.cluster_id).await
+                {
                     if hello.active {
                         known.insert(BrokerId(hello.broker_id), address.clone());
                     }
@@ -246,11 +252,14 @@ impl Formation {
             }
             let right =
                 |h: &v1::HelloResponse| self.expected.is_empty() || h.cluster_id == self.expected;
-            if let Some((_, address, hello)) = hellos.iter().find(|(_, _, h)| h.active && right(h))
+            if let Some((name, address, hello)) =
+                hellos.iter().find(|(_, _, h)| h.active && right(h))
             {
                 if hello.cluster_id == now.cluster_id {
                     self.activate(&hello.cluster_id)?;
-                } else if let Err(error) = self.join(address, &hello.cluster_id).await {
+                } else if let Err(error) =
+                    self.join(Target::named(name, address), &hello.cluster_id).await
+                {
                     let why = format!("{error:#}");
                     if why != refused {
                         tracing::info!(%error, "cannot join the cluster yet; retrying");
@@ -301,22 +310,25 @@ impl Formation {
         }
         let state = bytes::Bytes::from(initial_state(&cluster_id, &brokers).encode_to_vec());
         let request = v1::FormRequest { cluster_id: cluster_id.clone(), state: state.clone() };
-        for (_, address, _) in &others {
-            dial::connect(address).await?.prepare(request.clone()).await?;
+        for (name, address, _) in &others {
+            dial::connect(&self.dialer, Target::named(name, address))
+                .await?
+                .prepare(request.clone())
+                .await?;
         }
         self.prepare(&cluster_id, state)?;
         self.activate(&cluster_id)?;
         tracing::info!(cluster = cluster_id, brokers = brokers.len(), "formed a cluster");
-        for (_, address, _) in &others {
+        for (name, address, _) in &others {
             // a broker that misses this call asks later, and learns that the cluster exists
-            if let Ok(mut peer) = dial::connect(address).await {
+            if let Ok(mut peer) = dial::connect(&self.dialer, Target::named(name, address)).await {
                 let _ = peer.activate(request.clone()).await;
             }
         }
         Ok(())
     }
 
-    async fn join(&self, address: &str, cluster_id: &str) -> anyhow::Result<()> {
+    async fn join(&self, member: Target<'_>, cluster_id: &str) -> anyhow::Result<()> {
         let request = v1::JoinRequest {
             name: self.me.name.clone(),
             client_address: self.me.client_address.clone(),
@@ -329,7 +341,7 @@ impl Formation {
             version: self.me.version.clone(),
             feature_level_max: self.me.feature_level_max,
         };
-        let answer = dial::connect(address).await?.join(request).await?.into_inner();
+        let answer = dial::connect(&self.dialer, member).await?.join(request).await?.into_inner();
         tracing::info!(cluster = answer.cluster_id, broker = answer.broker_id, "joined");
         let v1::JoinResponse { cluster_id, broker_id } = answer;
         self.keep(Identity { cluster_id, broker_id, active: true, state: bytes::Bytes::new() })?;
@@ -352,6 +364,7 @@ mod tests {
             String::new(),
             Identity::default(),
             Box::new(|_| Ok(())),
+            Dialer::default(),
         );
         let state = |brokers: &[Broker]| initial_state("c", brokers);
         let prepare = |state: &MetadataState| formation.prepare("c", state.encode_to_vec().into());

@@ -3,13 +3,15 @@
 //! later. An unknown peer is accepted once a known member, or a broker at one of the configured
 //! addresses, confirms it. It can then be answered, and the metadata follows.
 
-use crate::dial::hello;
+use crate::dial::{Target, hello};
+use crate::formation::Formation;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::{MetadataState, Phase};
 use weir_proto::v1;
+use weir_tls::dial::Dialer;
 
 /// Shortest interval between two rounds of questions to members.
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -18,6 +20,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 pub struct Introductions {
     name: String,
     cluster_id: String,
+    pub(crate) dialer: Dialer,
     /// names and addresses of the other brokers, as configured at start
     peers: Vec<(String, String)>,
     known: Mutex<HashMap<BrokerId, String>>,
@@ -25,15 +28,16 @@ pub struct Introductions {
 }
 
 impl Introductions {
-    /// `name` is this broker, `peers` are the configured names and addresses of the others, `known`
-    /// are brokers that it found while joining.
-    pub fn new(
-        name: String,
-        cluster_id: String,
-        peers: Vec<(String, String)>,
-        known: HashMap<BrokerId, String>,
-    ) -> Self {
-        Self { name, cluster_id, peers, known: Mutex::new(known), asked: Default::default() }
+    /// `known` are the brokers that this one found while it joined.
+    pub fn new(formation: &Formation, known: HashMap<BrokerId, String>) -> Self {
+        Self {
+            name: formation.me.name.clone(),
+            cluster_id: formation.identity().cluster_id,
+            dialer: formation.dialer.clone(),
+            peers: formation.others(),
+            known: Mutex::new(known),
+            asked: Default::default(),
+        }
     }
 
     /// Address of a confirmed broker.
@@ -74,9 +78,10 @@ impl Introductions {
             .chain(self.peers.iter().map(|(_, address)| address.clone()))
             .filter(|a| !a.is_empty())
             .collect();
-        let answers = addresses
-            .iter()
-            .map(async |address| (address, hello(address, &self.name, &self.cluster_id).await));
+        let answers = addresses.iter().map(async |address| {
+            let target = Target { name: None, address };
+            (address, hello(&self.dialer, target, &self.name, &self.cluster_id).await)
+        });
         for (address, answer) in futures::future::join_all(answers).await {
             let Ok(answer) = answer else { continue };
             if !answer.active || answer.cluster_id != self.cluster_id {

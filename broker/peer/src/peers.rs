@@ -3,15 +3,16 @@
 
 mod wire;
 
-use crate::dial::connect;
+use crate::dial::{Target, connect};
 use crate::introductions::Introductions;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
 use weir_core::effects::{
     Asleep, DamagedReplica, Effects, Envelope, LeaderAnnouncement, PeerMessage, Pulse,
 };
@@ -22,7 +23,9 @@ use weir_engine::driver::PeerSender;
 use weir_engine::error::ErrorKind;
 use weir_engine::view::BrokerView;
 use weir_proto::v1;
+use weir_proto::v1::peer_client::PeerClient;
 use weir_rpc::status;
+use weir_tls::internal::Member;
 use wire::{damaged_to_wire, direct_to_wire, leader_to_wire, pulse_to_wire, to_wire};
 
 pub use wire::from_frame;
@@ -31,6 +34,8 @@ pub use wire::from_frame;
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 /// First backoff before reconnecting.
 const WAIT_MIN: Duration = Duration::from_millis(50);
+/// Longest backoff before reconnecting.
+const WAIT_MAX: Duration = Duration::from_millis(400);
 /// Duration after which the address of a stream counts as correct.
 const WORKED_AFTER: Duration = Duration::from_secs(5);
 /// Size at which a frame is sent, in bytes.
@@ -248,7 +253,8 @@ impl Link {
             let address = named.clone().or_else(|| self.introductions.address(self.to));
             let Some(address) = address else { return };
             let begun = Instant::now();
-            match self.exchange(&address, &mut frames).await {
+            let target = Target { name: member.map(|b| &*b.name), address: &address };
+            match self.connect_and_exchange(target, &mut frames).await {
                 Ok(()) => return,
                 Err(error) => {
                     if named.is_none() {
@@ -267,14 +273,54 @@ impl Link {
                 failed += 1;
             }
             tokio::time::sleep(wait).await;
-            wait = (wait * 2).min(Duration::from_millis(400));
+            wait = (wait * 2).min(WAIT_MAX);
             // queued messages are outdated: Raft sends again
             frames.clear();
         }
     }
 
-    async fn exchange(&self, address: &str, frames: &mut Queue) -> anyhow::Result<()> {
-        let mut client = connect(address).await?;
+    /// Sends frames until the queue is closed. When the certificates change, the stream moves to a
+    /// new connection without losing or reordering a frame.
+    async fn connect_and_exchange(
+        &self,
+        target: Target<'_>,
+        frames: &mut Queue,
+    ) -> anyhow::Result<()> {
+        let mut changes = self.introductions.dialer.changes();
+        let mut next = Some(connect(&self.introductions.dialer, target).await?);
+        while let Some(client) = next {
+            next = self.exchange(client, frames, self.successor(target, &mut changes)).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for other certificates, and returns a connection with them that the peer has accepted.
+    async fn successor(
+        &self,
+        target: Target<'_>,
+        changes: &mut watch::Receiver<Option<Member>>,
+    ) -> PeerClient<Channel> {
+        let _ = changes.changed().await; // this link holds a sender
+        loop {
+            // in TLS 1.3, a client learns only from its first call that it was refused
+            if let Ok(mut client) = connect(&self.introductions.dialer, target).await
+                && client.hello(v1::HelloRequest::default()).await.is_ok()
+            {
+                return client;
+            }
+            tokio::time::sleep(WAIT_MAX).await;
+        }
+    }
+
+    /// Sends frames on one connection. Returns its successor once the peer has received them all,
+    /// or `None` if the queue is closed.
+    async fn exchange(
+        &self,
+        mut client: PeerClient<Channel>,
+        frames: &mut Queue,
+        successor: impl Future<Output = PeerClient<Channel>>,
+    ) -> anyhow::Result<Option<PeerClient<Channel>>> {
+        let mut successor = std::pin::pin!(successor);
         let (sender, receiver) = mpsc::channel(8);
         // sent first: otherwise acknowledgements over this stream could be missed later
         let incarnation = self.view.incarnation.load(Ordering::Acquire);
@@ -287,9 +333,14 @@ impl Link {
             let frame = tokio::select! {
                 biased;
                 ended = &mut call => { ended?; anyhow::bail!("the peer ended the stream") }
+                next = &mut successor => {
+                    let last = v1::PeerFrame { continued: true, ..Default::default() };
+                    tokio::join!(call, async move { sender.send(last).await }).0?;
+                    return Ok(Some(next));
+                }
                 frame = frames.next() => frame,
             };
-            let Some(mut frame) = frame else { return Ok(()) };
+            let Some(mut frame) = frame else { return Ok(None) };
             if self.view.incarnation.load(Ordering::Acquire) > 0 {
                 frame.incarnation_query = None; // outdated: its data would look older than it is
             }

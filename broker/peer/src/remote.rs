@@ -1,6 +1,6 @@
 //! Requests of the engine to other brokers, as calls to their peer ports.
 
-use crate::dial;
+use crate::dial::{self, Target};
 use crate::formation::Formation;
 use futures::future::BoxFuture;
 use std::collections::HashMap;
@@ -25,14 +25,24 @@ const CHANNELS_MAX: usize = 64;
 /// Connections to other brokers.
 pub struct RemoteBrokers {
     formation: Arc<Formation>,
-    /// by address
-    channels: Mutex<HashMap<String, Channel>>,
+    clients: Arc<Mutex<Clients>>,
 }
+
+/// Clients by the id and the address of their broker.
+type Clients = HashMap<(u64, String), PeerClient<Channel>>;
 
 impl RemoteBrokers {
     /// Creates the connections of the broker with this identity; each is opened on first use.
+    /// When the certificates change, each is closed after its open calls.
     pub fn new(formation: Arc<Formation>) -> Self {
-        Self { formation, channels: Mutex::default() }
+        let clients = Arc::<Mutex<Clients>>::default();
+        let (mut changes, open) = (formation.dialer.changes(), clients.clone());
+        tokio::spawn(async move {
+            while changes.changed().await.is_ok() {
+                open.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            }
+        });
+        Self { formation, clients }
     }
 
     /// First message of a call to a peer.
@@ -46,26 +56,23 @@ impl RemoteBrokers {
         }
     }
 
-    /// Returns a client of the peer port at an address.
-    fn client(&self, address: &str) -> Result<PeerClient<Channel>, Error> {
-        let channel = self.channel(address).map_err(|error| {
-            let text = format!("cannot reach the broker at {address}: {error}");
-            Error::new(ErrorKind::LeaderUnreachable, text)
-        });
-        channel.map(dial::client)
-    }
-
-    fn channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
-        let mut all = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(channel) = all.get(address) {
-            return Ok(channel.clone());
+    /// Returns a client of a broker's peer port.
+    fn client(&self, broker: &Broker) -> Result<PeerClient<Channel>, Error> {
+        let mut all = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let Broker { id, name, peer_address, .. } = broker;
+        let key = (*id, peer_address.clone());
+        if let Some(client) = all.get(&key) {
+            return Ok(client.clone());
         }
         if all.len() >= CHANNELS_MAX {
             all.clear(); // brokers come and go; connections in use are opened again
         }
-        let channel = dial::endpoint(address)?.connect_lazy();
-        all.insert(address.to_owned(), channel.clone());
-        Ok(channel)
+        let target = Target::named(name, peer_address);
+        let client = dial::connect_lazily(&self.formation.dialer, target).map_err(|error| {
+            let text = format!("cannot reach the broker at {peer_address}: {error}");
+            Error::new(ErrorKind::LeaderUnreachable, text)
+        })?;
+        Ok(all.entry(key).or_insert(client).clone())
     }
 }
 
@@ -86,8 +93,7 @@ fn refusal(status: &Status) -> Error {
 
 impl Remote for RemoteBrokers {
     fn forward(&self, leader: &Broker, batch: Forwarded) -> BoxFuture<'_, Result<u64, Error>> {
-        let (client, hello) =
-            (self.client(&leader.peer_address), self.hello_to(BrokerId(leader.id)));
+        let (client, hello) = (self.client(leader), self.hello_to(BrokerId(leader.id)));
         let Forwarded { topic, partition, batch, limit } = batch;
         let carried = limit == Limit::Carried;
         let request = v1::ForwardRequest { hello: Some(hello), topic, partition, batch, carried };
@@ -102,7 +108,7 @@ impl Remote for RemoteBrokers {
         controller: &Broker,
         command: Command,
     ) -> BoxFuture<'_, Result<Applied, Error>> {
-        let address = controller.peer_address.clone();
+        let (name, address) = (controller.name.clone(), controller.peer_address.clone());
         let hello = Some(self.hello_to(BrokerId(controller.id)));
         let request = v1::ProposeRequest { command: command.to_bytes(), hello };
         Box::pin(async move {
@@ -110,7 +116,9 @@ impl Remote for RemoteBrokers {
             let unreachable = |error: tonic::transport::Error| {
                 Error::new(ErrorKind::LeaderUnreachable, error.to_string())
             };
-            let mut client = dial::connect(&address).await.map_err(unreachable)?;
+            let target = Target::named(&name, &address);
+            let mut client =
+                dial::connect(&self.formation.dialer, target).await.map_err(unreachable)?;
             let answer = client.propose(request).await.map_err(|status| refusal(&status))?;
             let v1::ProposeResponse { number, version } = answer.into_inner();
             Ok(Applied { number, version })
@@ -123,7 +131,7 @@ impl Remote for RemoteBrokers {
         address: String,
         reply: Record,
     ) -> BoxFuture<'_, Result<(), Error>> {
-        let (client, hello) = (self.client(&to.peer_address), self.hello_to(BrokerId(to.id)));
+        let (client, hello) = (self.client(to), self.hello_to(BrokerId(to.id)));
         let (hello, message) = (Some(hello), Some(reply.into()));
         let request = v1::PassReplyRequest { hello, address, message };
         Box::pin(async move {
@@ -132,8 +140,7 @@ impl Remote for RemoteBrokers {
     }
 
     fn committed(&self, leader: &Broker) -> BoxFuture<'_, Result<Vec<(RaftGroupId, u64)>, Error>> {
-        let (client, hello) =
-            (self.client(&leader.peer_address), self.hello_to(BrokerId(leader.id)));
+        let (client, hello) = (self.client(leader), self.hello_to(BrokerId(leader.id)));
         let request = v1::CommittedRequest { hello: Some(hello) };
         Box::pin(async move {
             let answer = client?.committed(request).await.map_err(|status| refusal(&status))?;
@@ -147,8 +154,7 @@ impl Remote for RemoteBrokers {
         leader: &Broker,
         subscription: SubscriptionId,
     ) -> BoxFuture<'_, Result<Vec<RaftGroupId>, Error>> {
-        let (client, hello) =
-            (self.client(&leader.peer_address), self.hello_to(BrokerId(leader.id)));
+        let (client, hello) = (self.client(leader), self.hello_to(BrokerId(leader.id)));
         let request = v1::PositionedRequest { hello: Some(hello), subscription: subscription.0 };
         Box::pin(async move {
             let answer = client?.positioned(request).await.map_err(|status| refusal(&status))?;

@@ -1,7 +1,8 @@
 //! Calls between brokers. Before a call changes anything, its sender is verified: it must name this
-//! cluster, itself as a member, and this broker.
+//! cluster, itself as a member, and this broker. With TLS, its certificate must have the name of
+//! that member.
 
-use crate::dial;
+use crate::dial::{self, Target};
 use crate::formation::Formation;
 use crate::introductions::{Introductions, members};
 use crate::peers;
@@ -17,6 +18,8 @@ use weir_core::machine::metadata::state::{Broker, Phase};
 use weir_core::node::Node;
 use weir_core::node::incarnation::Incarnation;
 use weir_engine::Engine;
+use weir_engine::audit::{Event, Kind, Outcome};
+use weir_engine::budget::Connection;
 use weir_engine::driver::Applied;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::forward::{self, Limit};
@@ -26,7 +29,7 @@ use weir_proto::v1;
 use weir_proto::v1::peer_server::Peer;
 use weir_rpc::declare;
 use weir_rpc::status::{self, OrStatus as _};
-use weir_security::Session;
+use weir_security::{Channel, Origin, Session};
 
 /// Time without messages, in ms, after which a broker can be replaced under its name.
 const SILENCE_MS: u64 = 2_000;
@@ -96,20 +99,52 @@ impl PeerService {
     }
 
     /// Returns the running broker if the sender of a call is a member.
-    async fn called_by(&self, hello: Option<v1::PeerHello>) -> Result<&PeerContext, Error> {
+    async fn called_by(
+        &self,
+        caller: &Caller,
+        hello: Option<v1::PeerHello>,
+    ) -> Result<&PeerContext, Error> {
         let context = self.running()?;
         let from = self.named(hello)?;
-        check_member(context, from).await?;
+        check_member(context, caller, from).await?;
         Ok(context)
     }
 }
 
+/// The connection of a call.
+struct Caller(Arc<Origin>);
+
+impl Caller {
+    fn of<T>(request: &Request<T>) -> Result<Self, Status> {
+        let connection = request.extensions().get::<Arc<Connection>>();
+        let unknown = || Error::new(ErrorKind::NotAPeer, "the call has no connection");
+        connection.map(|connection| Self(connection.origin.clone())).ok_or_else(unknown).or_status()
+    }
+
+    /// Refuses a caller whose certificate is not that of the broker `name`. The port decides
+    /// whether callers need a certificate.
+    fn check_name(&self, engine: &Engine, name: &str) -> Result<(), Error> {
+        let Channel::Internal(Some(principal)) = &self.0.channel else { return Ok(()) };
+        if principal.name.strip_prefix("broker:") == Some(name) {
+            return Ok(());
+        }
+        let reason = format!("{principal} cannot act as broker {name}");
+        let error = Error::new(ErrorKind::NotAPeer, reason.clone());
+        let event = Event::new(Kind::Peer, Outcome::Deny).at(&self.0);
+        engine.metrics.audit.record(Event { principal: principal.to_string(), reason, ..event });
+        Err(error)
+    }
+}
+
 /// Refuses a sender that is not, or no longer, a member of the cluster.
-async fn check_member(context: &PeerContext, from: BrokerId) -> Result<(), Error> {
+async fn check_member(context: &PeerContext, caller: &Caller, from: BrokerId) -> Result<(), Error> {
     let meta = context.view.metadata();
     // ids only grow: a missing one up to the newest was removed; a higher one may have joined since
     let refused = match meta.broker(from) {
-        Some(broker) => (broker.phase() == Phase::Lost).then_some(ErrorKind::Removed),
+        Some(broker) => {
+            caller.check_name(context, &broker.name)?;
+            (broker.phase() == Phase::Lost).then_some(ErrorKind::Removed)
+        }
         // a broker without metadata must accept its leader
         None if meta.brokers.is_empty() => None,
         None if from.0 <= meta.last_id => Some(ErrorKind::Removed),
@@ -120,13 +155,15 @@ async fn check_member(context: &PeerContext, from: BrokerId) -> Result<(), Error
     Err(Error::new(kind, format!("broker {from} is not a member of the cluster")))
 }
 
-/// Passes the messages of a peer to the core until the stream ends or the peer is removed.
+/// Passes the messages of a peer to the core until the stream ends or the peer is removed. Returns
+/// true if the stream continues on another connection.
 async fn receive_frames(
     context: &PeerContext,
+    caller: &Caller,
     from: BrokerId,
     incarnation: Incarnation,
     frames: &mut Streaming<v1::PeerFrame>,
-) -> Result<(), Status> {
+) -> Result<bool, Status> {
     let mut first = Some(PeerMessage::Incarnation(incarnation));
     while let Some(frame) = frames.message().await? {
         if frame.hello.is_some() {
@@ -136,11 +173,14 @@ async fn receive_frames(
             );
             return Err(status::of(again));
         }
-        check_member(context, from).await.or_status()?;
+        if frame.continued {
+            return Ok(true);
+        }
+        check_member(context, caller, from).await.or_status()?;
         let messages = first.take().into_iter().chain(peers::from_frame(frame)).collect();
         context.driver.receive(from, messages);
     }
-    Ok(())
+    Ok(false)
 }
 
 /// Returns the broker to which a request to join must be passed; `None` if it is this one, `here`.
@@ -163,8 +203,9 @@ fn no_controller(why: impl ToString) -> Error {
 
 /// Verifies a request to join: the broker at the given address must answer with the given name, and
 /// must not belong to a cluster.
-async fn check_joiner(own_name: &str, request: &v1::JoinRequest) -> Result<(), Error> {
-    let hello = dial::hello(&request.peer_address, own_name, &request.cluster_id).await;
+async fn check_joiner(own: &Formation, request: &v1::JoinRequest) -> Result<(), Error> {
+    let joiner = Target::named(&request.name, &request.peer_address);
+    let hello = dial::hello(&own.dialer, joiner, &own.me.name, &request.cluster_id).await;
     if hello.is_ok_and(|hello| hello.name == request.name && !hello.active) {
         return Ok(());
     }
@@ -229,10 +270,12 @@ impl Peer for PeerService {
         request: Request<v1::JoinRequest>,
     ) -> Result<Response<v1::JoinResponse>, Status> {
         let context = self.running().or_status()?;
-        let mut request = request.into_inner();
+        let (caller, mut request) = (Caller::of(&request)?, request.into_inner());
         let is_passed_on = request.passed_on.is_some();
         if is_passed_on {
-            self.called_by(request.passed_on.take()).await.or_status()?;
+            self.called_by(&caller, request.passed_on.take()).await.or_status()?;
+        } else {
+            caller.check_name(context, &request.name).or_status()?;
         }
         let cluster_id = self.formation.identity().cluster_id;
         if request.cluster_id != cluster_id {
@@ -243,15 +286,16 @@ impl Peer for PeerService {
         let (controller, here) = (context.view.controller(), context.view.broker);
         let meta = context.view.metadata();
         if let Some(controller) = next_for_join(controller, here, is_passed_on).or_status()? {
-            let address = meta.broker(controller).map(|b| b.peer_address.clone());
-            let address = address
+            let target = meta.broker(controller).map(|b| Target::named(&b.name, &b.peer_address));
+            let target = target
                 .ok_or_else(|| no_controller("the metadata group has no leader; retry"))
                 .or_status()?;
-            let mut peer = dial::connect(&address).await.map_err(no_controller).or_status()?;
+            let peer = dial::connect(&self.formation.dialer, target).await;
+            let mut peer = peer.map_err(no_controller).or_status()?;
             request.passed_on = Some(context.remote.hello_to(controller));
             return peer.join(request).await;
         }
-        check_joiner(&self.formation.me.name, &request).await.or_status()?;
+        check_joiner(&self.formation, &request).await.or_status()?;
         if let Some(old) = meta.broker_named(&request.name).filter(|b| b.phase() != Phase::Expected)
         {
             let id = BrokerId(old.id);
@@ -288,8 +332,9 @@ impl Peer for PeerService {
         &self,
         request: Request<v1::ProposeRequest>,
     ) -> Result<Response<v1::ProposeResponse>, Status> {
+        let caller = Caller::of(&request)?;
         let v1::ProposeRequest { command, hello } = request.into_inner();
-        let context = self.called_by(hello).await.or_status()?;
+        let context = self.called_by(&caller, hello).await.or_status()?;
         let command = Command::decode(command)
             .map_err(|e| Error::new(ErrorKind::InvalidCommand, e.to_string()))
             .or_status()?;
@@ -303,13 +348,17 @@ impl Peer for PeerService {
         request: Request<Streaming<v1::PeerFrame>>,
     ) -> Result<Response<v1::PeerDone>, Status> {
         let context = self.running().or_status()?.clone();
-        let mut frames = request.into_inner();
+        let (caller, mut frames) = (Caller::of(&request)?, request.into_inner());
         let first = frames.message().await?;
         let hello = first.and_then(|f| f.hello);
         let incarnation = Incarnation(hello.as_ref().map_or(0, |h| h.incarnation));
         let from = self.named(hello).or_status()?;
-        let received = receive_frames(&context, from, incarnation, &mut frames).await;
-        context.driver.lost_contact(from);
+        // the end of an impostor's stream must not cause elections
+        check_member(&context, &caller, from).await.or_status()?;
+        let received = receive_frames(&context, &caller, from, incarnation, &mut frames).await;
+        if !matches!(received, Ok(true)) {
+            context.driver.lost_contact(from);
+        }
         received?;
         Ok(Response::new(v1::PeerDone {}))
     }
@@ -318,8 +367,9 @@ impl Peer for PeerService {
         &self,
         request: Request<v1::ForwardRequest>,
     ) -> Result<Response<v1::ForwardResponse>, Status> {
+        let caller = Caller::of(&request)?;
         let v1::ForwardRequest { hello, topic, partition, batch, carried } = request.into_inner();
-        let context = self.called_by(hello).await.or_status()?;
+        let context = self.called_by(&caller, hello).await.or_status()?;
         let _budget = context.budget.forwarded.take(batch.len()).await;
         let limit = if carried { Limit::Carried } else { Limit::Topic };
         let base_offset =
@@ -331,8 +381,9 @@ impl Peer for PeerService {
         &self,
         request: Request<v1::PassReplyRequest>,
     ) -> Result<Response<v1::ReplyResponse>, Status> {
+        let caller = Caller::of(&request)?;
         let v1::PassReplyRequest { hello, address, message } = request.into_inner();
-        let context = self.called_by(hello).await.or_status()?;
+        let context = self.called_by(&caller, hello).await.or_status()?;
         let missing = || Error::new(ErrorKind::Empty, "the message is missing");
         let reply = message.ok_or_else(missing).or_status()?.into();
         context.inboxes.take_reply(&Session::broker(), &address, reply).or_status()?;
@@ -343,9 +394,10 @@ impl Peer for PeerService {
         &self,
         request: Request<v1::CommittedRequest>,
     ) -> Result<Response<v1::CommittedResponse>, Status> {
+        let caller = Caller::of(&request)?;
         let hello = request.into_inner().hello;
         let from = BrokerId(hello.as_ref().map_or(0, |h| h.broker_id));
-        let context = self.called_by(hello).await.or_status()?;
+        let context = self.called_by(&caller, hello).await.or_status()?;
         let committed =
             context.driver.inspect(move |node| node.committed_for(from)).await.or_status()?;
         let groups = committed
@@ -359,8 +411,9 @@ impl Peer for PeerService {
         &self,
         request: Request<v1::PositionedRequest>,
     ) -> Result<Response<v1::PositionedResponse>, Status> {
+        let caller = Caller::of(&request)?;
         let v1::PositionedRequest { hello, subscription } = request.into_inner();
-        let context = self.called_by(hello).await.or_status()?;
+        let context = self.called_by(&caller, hello).await.or_status()?;
         let read = move |node: &Node| node.positioned(SubscriptionId(subscription));
         let groups = context.driver.inspect(read).await.or_status()?;
         let groups = groups.into_iter().map(|group| group.0).collect();

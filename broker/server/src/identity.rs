@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use weir_core::machine::metadata::state::Broker;
 use weir_core::storage::StoreError;
-use weir_peer::dial::hello;
+use weir_peer::dial::{Target, hello};
 use weir_peer::formation::{Formation, Identity};
 use weir_store::keys::incarnations::IDENTITY;
 use weir_store::rocks::RocksStore;
+use weir_tls::dial::Dialer;
 
 /// Reads the identity of this broker from the store, and keeps it there.
 pub(crate) fn open(
@@ -17,6 +18,7 @@ pub(crate) fn open(
     peers: Vec<(String, String)>,
     expected: String,
     store: Arc<RocksStore>,
+    dialer: Dialer,
 ) -> Result<Formation, StoreError> {
     let found = store.own(IDENTITY)?;
     let identity = found.map(|bytes| Identity::decode(&*bytes)).transpose();
@@ -26,7 +28,7 @@ pub(crate) fn open(
         StoreError::Corrupt(what)
     })?;
     let save = move |identity: &Identity| store.put_own(IDENTITY, &identity.encode_to_vec());
-    Ok(Formation::new(me, peers, expected, identity.unwrap_or_default(), Box::new(save)))
+    Ok(Formation::new(me, peers, expected, identity.unwrap_or_default(), Box::new(save), dialer))
 }
 
 /// Returns a function that asks the other members whether they can replace the data of the broker
@@ -35,14 +37,17 @@ pub(crate) fn others_can_replace(
     peers: Vec<(String, String)>,
     name: String,
     data: PathBuf,
+    dialer: Dialer,
 ) -> CanReplace {
-    let asked = Arc::new((peers, name));
+    let asked = Arc::new((peers, name, dialer));
     Arc::new(move || {
         let (asked, cluster_id) = (asked.clone(), data_dir::cluster_id(&data));
         Box::pin(async move {
-            let (peers, name) = &*asked;
-            for (_, address) in peers.iter().filter(|(n, _)| n != name && !cluster_id.is_empty()) {
-                if let Ok(hello) = hello(address, name, &cluster_id).await
+            let (peers, name, dialer) = &*asked;
+            for (peer, address) in peers.iter().filter(|(n, _)| n != name && !cluster_id.is_empty())
+            {
+                if let Ok(hello) =
+                    hello(dialer, Target::named(peer, address), name, &cluster_id).await
                     && hello.active
                     && hello.cluster_id == cluster_id
                     && hello.caller_is_replaceable

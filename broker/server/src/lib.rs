@@ -96,13 +96,18 @@ pub async fn start_with(
     let shares =
         files::shares(files::raise(), config.connections_max).map_err(anyhow::Error::msg)?;
     let reserve = disk_space::DiskReserve::open(&config.data);
-    let can_replace =
-        identity::others_can_replace(peers.clone(), config.name.clone(), config.data.clone());
+    let dialer = weir_tls::dial::Dialer::default();
+    let can_replace = identity::others_can_replace(
+        peers.clone(),
+        config.name.clone(),
+        config.data.clone(),
+        dialer.clone(),
+    );
     let data_dir::Opened { store, rebuilt } =
         data_dir::open(&config.data, config.accept_loss, can_replace.clone()).await?;
     let expected = expected_cluster_id(&config);
     let me = own_entry(&config, [client, peer, admin]);
-    let formation = Arc::new(identity::open(me.clone(), peers, expected, store.clone())?);
+    let formation = Arc::new(identity::open(me.clone(), peers, expected, store.clone(), dialer)?);
     let (running, for_peers) = (Arc::new(OnceLock::new()), Arc::new(OnceLock::new()));
     let metrics = Arc::new(Metrics::default());
     report_recovery(&store, rebuilt, &metrics);
@@ -115,8 +120,7 @@ pub async fn start_with(
         .and_then(|()| data_dir::delete_renaming_reason(&config.data))
         .with_context(|| format!("cannot write to {}", config.data.display()))?;
     let weak_store = Arc::downgrade(&store);
-    let (name, cluster) = (me.name.clone(), identity.cluster_id.clone());
-    let introductions = Arc::new(Introductions::new(name, cluster, formation.others(), known));
+    let introductions = Arc::new(Introductions::new(&formation, known));
     let remote = Arc::new(RemoteBrokers::new(formation));
     let (view, driver) = start_core(&config, &identity, store, &introductions, metrics.clone())?;
     let settings = tokio::sync::watch::channel(Arc::new(Settings::open())).1;

@@ -24,13 +24,13 @@ const IMPORTS: &[(&str, &str)] = &[
     ("store", "core"),
     ("engine", "core records security stderr"),
     ("rpc", "core engine proto"),
-    ("peer", "core engine proto records rpc security"),
+    ("peer", "core engine proto records rpc security tls"),
     // listeners know neither the core, the store, the peers nor each other
     ("net", "engine security"),
     ("grpc", "engine proto records rpc security"),
     ("http", "engine net security"),
     ("webhook", "engine security"),
-    ("broker", "core engine grpc http net peer proto rpc security stderr store webhook"),
+    ("broker", "core engine grpc http net peer proto rpc security stderr store tls webhook"),
     // the operator and clients know brokers only by their wire protocol
     ("crds", "proto"),
     ("operator", "crds proto stderr"),

@@ -5,7 +5,10 @@
 #![warn(missing_docs)]
 
 mod action;
+pub mod certificate;
+pub mod jwt;
 mod principal;
+pub mod scram;
 mod session;
 pub mod settings;
 

@@ -1,8 +1,9 @@
 //! Clients, caches and settings that all reconcilers share.
 
 use crate::brokers::Brokers;
-use crate::reason::Reason;
-use k8s_openapi::api::core::v1::ObjectReference;
+use crate::reason::{Blocked, Reason};
+use crate::secrets::Secrets;
+use k8s_openapi::api::core::v1::{ObjectReference, Secret};
 use kube::Client;
 use kube::runtime::events::{Event, EventType, Recorder};
 use kube::runtime::reflector::Store;
@@ -35,6 +36,10 @@ pub struct Context {
     pub brokers: Brokers,
     /// Cache of all StreamClusters; it is set when their controller starts.
     pub clusters: OnceLock<Store<StreamCluster>>,
+    /// Cache of the Secrets that resources name.
+    pub secrets: Secrets,
+    /// ServiceAccount of the operator, `namespace:name`.
+    pub account: String,
     /// Writes events.
     pub recorder: Recorder,
     /// Settings from the command line.
@@ -53,6 +58,11 @@ impl Context {
     pub fn cluster(&self, namespace: &str, name: &str) -> Option<Arc<StreamCluster>> {
         let key = kube::runtime::reflector::ObjectRef::new(name).within(namespace);
         self.clusters.get()?.get(&key)
+    }
+
+    /// Returns a labelled Secret; see [`Secrets::read`].
+    pub async fn secret(&self, namespace: &str, name: &str) -> Result<Arc<Secret>, Blocked> {
+        self.secrets.read(&self.client, &self.account, namespace, name).await
     }
 
     /// Writes an event. It is a warning if an administrator has to act on its reason. A failure is

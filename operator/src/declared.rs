@@ -58,6 +58,9 @@ pub trait Declared:
     /// Types of conditions whose beginning causes an event, with the reason of the event.
     const EVENTS: &'static [(&'static str, Reason)] = &[];
 
+    /// The resources are reconciled when a labelled Secret changes.
+    const READS_SECRETS: bool = false;
+
     /// Returns the reference to the StreamCluster.
     fn cluster_ref(&self) -> Option<&ClusterRef>;
 
@@ -66,6 +69,17 @@ pub trait Declared:
 
     /// Validates the resource and converts its spec, with the defaults of its cluster.
     fn validate_in(&self, cluster: &StreamCluster) -> Result<Named<Self::Spec>, Blocked>;
+
+    /// Adds the contents of Secrets to a validated spec. `_applied` is the spec that the brokers
+    /// have from this resource.
+    fn dereference(
+        &self,
+        _context: &Context,
+        _wanted: &mut Self::Spec,
+        _applied: Option<&Self::Spec>,
+    ) -> impl Future<Output = Result<(), Blocked>> + Send {
+        async { Ok(()) }
+    }
 
     /// Finds the object with this full name in the brokers.
     fn find<'a>(snapshot: &'a Snapshot, name: &str) -> Option<Existing<'a, Self::Spec>>;
@@ -274,10 +288,12 @@ async fn apply_to_cluster<K: Declared>(
     context: &Context,
     located: &Located,
 ) -> Result<(Named<K::Spec>, Arc<Snapshot>), Blocked> {
-    let wanted = object.validate_in(&located.cluster)?;
+    let mut wanted = object.validate_in(&located.cluster)?;
     let uid = object.uid().unwrap_or_default();
     let snapshot = context.brokers.snapshot(&located.address).await.map_err(blocked)?;
     let existing = K::find(&snapshot, &wanted.name);
+    let applied = existing.as_ref().filter(|e| e.owner_uid == uid).and_then(|e| e.spec);
+    object.dereference(context, &mut wanted.spec, applied).await?;
     let is_applied = |e: &Existing<'_, K::Spec>| e.spec == Some(&wanted.spec) && e.owner_uid == uid;
     if existing.as_ref().is_some_and(is_applied) {
         return Ok((wanted, snapshot));
@@ -307,6 +323,9 @@ fn blocked(error: BrokerError) -> Blocked {
         BrokerError::Refused { reason, .. } if reason == "CONFLICT" => Reason::Conflict,
         BrokerError::Refused { reason, .. } if reason == "TOO_FEW_BROKERS" => Reason::TooFewBrokers,
         BrokerError::Refused { reason, .. } if reason == "NOT_FOUND" => Reason::TopicNotFound,
+        BrokerError::Refused { reason, .. } if reason == "FEATURE_NOT_ENABLED" => {
+            Reason::FeatureLevelTooLow
+        }
         BrokerError::Refused { .. } => Reason::Refused,
     };
     Blocked { reason, message: error.to_string() }

@@ -15,6 +15,7 @@ pub mod in_sync;
 pub mod locate;
 pub mod reason;
 pub mod retire;
+pub mod secrets;
 pub mod serve;
 pub mod subscription;
 pub mod topic;

@@ -3,6 +3,7 @@
 use crate::cluster::names::Names;
 use crate::conditions;
 use crate::context::Context;
+pub use crate::reason::Blocked;
 use crate::reason::Reason;
 use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
@@ -20,15 +21,6 @@ pub struct Located {
     pub cluster: Arc<StreamCluster>,
     /// Address of its Admin service, `host:port`.
     pub address: String,
-}
-
-/// Why a resource cannot be reconciled now, in the form of a condition.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Blocked {
-    /// Reason, for programs.
-    pub reason: Reason,
-    /// Message, for users.
-    pub message: String,
 }
 
 /// Returns the address of the Admin service that must confirm the deletion of a resource in

@@ -35,6 +35,10 @@ struct Options {
     /// Identity of this replica in the Lease.
     #[arg(long, env = "WEIR_POD_NAME", default_value = "weir-operator", value_parser = name)]
     name: String,
+    /// ServiceAccount of the operator, for messages that say how to give it access to Secrets.
+    #[arg(long, env = "WEIR_SERVICE_ACCOUNT", default_value = "weir-operator")]
+    #[arg(value_parser = name)]
+    service_account: String,
     /// DNS domain of the Kubernetes cluster.
     #[arg(long, env = "WEIR_DOMAIN", default_value = "cluster.local", value_parser = name)]
     domain: String,
@@ -178,6 +182,8 @@ async fn lead(client: &kube::Client, options: &Options, health: &Arc<Health>) ->
         client: client.clone(),
         brokers: Default::default(),
         clusters: OnceLock::new(),
+        secrets: Default::default(),
+        account: format!("{}:{}", options.namespace, options.service_account),
         recorder: Recorder::new(client.clone(), reporter),
         settings: Settings {
             image: options.image.clone(),

@@ -102,6 +102,14 @@ reasons! {
     ClusterUnreachable => "ClusterUnreachable",
     /// The StreamCluster does not allow the resource's namespace.
     NamespaceNotAllowed => "NamespaceNotAllowed",
+    /// A Secret that the resource names does not exist, or lacks the key.
+    SecretNotFound => "SecretNotFound",
+    /// A Secret that the resource names lacks the label that allows its use.
+    SecretNotLabelled => "SecretNotFound",
+    /// The operator may not use the Secrets of the resource's namespace.
+    NoSecretsAccess => "NoSecretsAccess",
+    /// The resource needs a feature level that the cluster has not reached.
+    FeatureLevelTooLow => "FeatureLevelTooLow",
     /// The spec is invalid.
     Invalid => "Refused",
     /// The brokers refused the spec.
@@ -116,6 +124,15 @@ reasons! {
     DeadLetterTopicMissing => "WeirDeadLetterTopicMissing",
     /// The brokers have not confirmed a deletion yet.
     DeletionWaits => "DeletionWaits",
+}
+
+/// Why a resource cannot be reconciled now, in the form of a condition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Blocked {
+    /// Reason, for programs.
+    pub reason: Reason,
+    /// Message, for users.
+    pub message: String,
 }
 
 #[cfg(test)]

@@ -165,7 +165,8 @@ pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
             health.has_seen_all();
         }
     };
-    tokio::join!(seen_all, drive("StreamCluster", clusters), topics, subscriptions);
+    let secrets = context.secrets.watch(&context.client);
+    tokio::join!(seen_all, drive("StreamCluster", clusters), topics, subscriptions, secrets);
 }
 
 fn conditions<K: Declared>(object: &K) -> &[Condition] {
@@ -179,10 +180,13 @@ fn run_declared<K: Declared>(
     health: &Arc<Health>,
 ) -> (Arc<Measured<K>>, impl Future<Output = ()> + use<K>) {
     let (client, any) = (context.client.clone(), watcher::Config::default());
-    let controller = Controller::new(Api::<K>::all(client.clone()), any.clone());
+    let mut controller = Controller::new(Api::<K>::all(client.clone()), any.clone());
     let store = controller.store();
     let measured = Measured::new(kind, health, store.clone());
     let running = measured.clone();
+    if K::READS_SECRETS {
+        controller = controller.reconcile_all_on(context.secrets.changes());
+    }
     let results = controller
         .with_config(Config::default().concurrency(RECONCILES_MAX))
         .watches(Api::<StreamCluster>::all(client), any, move |c| affected_by(&store, &c))

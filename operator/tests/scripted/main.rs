@@ -38,6 +38,8 @@ fn context(server: &Server, brokers: Brokers) -> Arc<Context> {
         client: client.clone(),
         brokers,
         clusters: OnceLock::new(),
+        secrets: Default::default(),
+        account: "weir:weir-operator".into(),
         recorder: Recorder::new(client, reporter),
         settings: Settings {
             image: "weir:test".into(),

@@ -171,6 +171,84 @@ groups:
           summary: "Weir broker clocks differ"
           description: "A clock differs from that of {{ $labels.pod }} by {{ $value | humanizeDuration }}."
           runbook_url: docs/runbook.md#weirclockskew
+      - alert: WeirCertificateNotRenewed
+        expr: max by (namespace, pod, listener) ((time() - weir_tls_not_before_seconds) / (weir_tls_not_after_seconds - weir_tls_not_before_seconds)) > 0.75
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir certificate was not renewed"
+          description: "The certificate {{ $labels.listener }} of {{ $labels.pod }} has used three quarters of its lifetime."
+          runbook_url: docs/runbook.md#weircertificatenotrenewed
+      - alert: WeirCertificateExpiresSoon
+        expr: min by (namespace, pod, listener) ((weir_tls_not_after_seconds - time()) / clamp_max((weir_tls_not_after_seconds - weir_tls_not_before_seconds) / 8, 259200)) < 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Weir certificate expires soon"
+          description: "The certificate {{ $labels.listener }} of {{ $labels.pod }} has expired, or expires within three days."
+          runbook_url: docs/runbook.md#weircertificateexpiressoon
+      - alert: WeirTlsReloadFails
+        expr: sum by (namespace, pod) (increase(weir_tls_reload_failures_total[30m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir broker refuses new certificates or settings"
+          description: "{{ $labels.pod }} could not load changed files, and kept the previous ones."
+          runbook_url: docs/runbook.md#weirtlsreloadfails
+      - alert: WeirTlsHandshakesFail
+        expr: sum by (namespace, weir_cluster) (rate(weir_tls_handshake_failures_total[5m])) > 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir TLS handshakes fail"
+          description: "More than one handshake a second has failed in cluster {{ $labels.weir_cluster }} for 15 minutes."
+          runbook_url: docs/runbook.md#weirtlshandshakesfail
+      - alert: WeirAuthenticationFails
+        expr: sum by (namespace, weir_cluster) (rate(weir_authentication_total{result="failed"}[5m])) > 0.1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir refuses credentials"
+          description: "Cluster {{ $labels.weir_cluster }} has refused credentials for 15 minutes."
+          runbook_url: docs/runbook.md#weirauthenticationfails
+      - alert: WeirExpiredTokensAccepted
+        expr: sum by (namespace, weir_cluster) (increase(weir_authentication_total{result="grace"}[30m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir accepts expired tokens"
+          description: "Cluster {{ $labels.weir_cluster }} accepts expired tokens because the API server or the operator is unavailable."
+          runbook_url: docs/runbook.md#weirexpiredtokensaccepted
+      - alert: WeirAccessDenied
+        expr: sum by (namespace, weir_cluster) (rate(weir_authorization_denied_total[5m])) > 0.1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir denies requests"
+          description: "Cluster {{ $labels.weir_cluster }} has denied requests without a grant for 15 minutes."
+          runbook_url: docs/runbook.md#weiraccessdenied
+      - alert: WeirAccessWouldBeDenied
+        expr: sum by (namespace, weir_cluster) (rate(weir_access_would_deny_total[30m])) > 0
+        for: 1h
+        labels:
+          severity: info
+        annotations:
+          summary: "Weir serves requests without a grant"
+          description: "Cluster {{ $labels.weir_cluster }} is in mode Audit, and serves requests that mode Enforce would deny."
+          runbook_url: docs/runbook.md#weiraccesswouldbedenied
+      - alert: WeirRevocationsDropped
+        expr: max by (namespace, weir_cluster) (increase(weir_revocations_dropped_total[30m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir has dropped revocations"
+          description: "The revocation list of cluster {{ $labels.weir_cluster }} is full."
+          runbook_url: docs/runbook.md#weirrevocationsdropped
       - alert: WeirDiskSlow
         expr: max by (namespace, pod) (weir_disk_slow) > 0
         for: 1m

@@ -2,6 +2,128 @@
 rule_files: [rules.yaml]
 evaluation_interval: 1m
 tests:
+  # security: in each case, the second certificate or cluster is healthy
+  - interval: 1m
+    input_series:
+      - {series: 'weir_tls_not_after_seconds{namespace="shop", pod="default-broker-0", listener="grpc"}', values: '1728000+0x90'}
+      - {series: 'weir_tls_not_before_seconds{namespace="shop", pod="default-broker-0", listener="grpc"}', values: '-6048000+0x90'}
+      - {series: 'weir_tls_not_after_seconds{namespace="shop", pod="default-broker-0", listener="good"}', values: '2592000+0x90'}
+      - {series: 'weir_tls_not_before_seconds{namespace="shop", pod="default-broker-0", listener="good"}', values: '-5184000+0x90'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirCertificateNotRenewed
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, pod: default-broker-0, listener: grpc}
+            exp_annotations:
+              summary: "Weir certificate was not renewed"
+              description: "The certificate grpc of default-broker-0 has used three quarters of its lifetime."
+              runbook_url: docs/runbook.md#weircertificatenotrenewed
+  - interval: 1m
+    input_series:
+      - {series: 'weir_tls_not_after_seconds{namespace="shop", pod="default-broker-0", listener="grpc"}', values: '172800+0x90'}
+      - {series: 'weir_tls_not_before_seconds{namespace="shop", pod="default-broker-0", listener="grpc"}', values: '-2419200+0x90'}
+      - {series: 'weir_tls_not_after_seconds{namespace="shop", pod="default-broker-0", listener="good"}', values: '172800+0x90'}
+      - {series: 'weir_tls_not_before_seconds{namespace="shop", pod="default-broker-0", listener="good"}', values: '-86400+0x90'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, pod: default-broker-0, listener: grpc}
+            exp_annotations:
+              summary: "Weir certificate expires soon"
+              description: "The certificate grpc of default-broker-0 has expired, or expires within three days."
+              runbook_url: docs/runbook.md#weircertificateexpiressoon
+  - interval: 1m
+    input_series:
+      - {series: 'weir_tls_reload_failures_total{namespace="shop", pod="default-broker-0", weir_cluster="default"}', values: '0+60x90'}
+      - {series: 'weir_tls_reload_failures_total{namespace="bank", pod="default-broker-0", weir_cluster="default"}', values: '5+0x90'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirTlsReloadFails
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, pod: default-broker-0}
+            exp_annotations:
+              summary: "Weir broker refuses new certificates or settings"
+              description: "default-broker-0 could not load changed files, and kept the previous ones."
+              runbook_url: docs/runbook.md#weirtlsreloadfails
+  - interval: 1m
+    input_series:
+      - {series: 'weir_tls_handshake_failures_total{namespace="shop", pod="default-broker-0", weir_cluster="default"}', values: '0+120x90'}
+      - {series: 'weir_tls_handshake_failures_total{namespace="bank", pod="default-broker-0", weir_cluster="default"}', values: '0+6x90'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirTlsHandshakesFail
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir TLS handshakes fail"
+              description: "More than one handshake a second has failed in cluster default for 15 minutes."
+              runbook_url: docs/runbook.md#weirtlshandshakesfail
+  - interval: 1m
+    input_series:
+      - {series: 'weir_authentication_total{namespace="shop", pod="default-broker-0", weir_cluster="default", result="failed"}', values: '0+60x90'}
+      - {series: 'weir_authentication_total{namespace="bank", pod="default-broker-0", weir_cluster="default", result="failed"}', values: '5+0x90'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirAuthenticationFails
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir refuses credentials"
+              description: "Cluster default has refused credentials for 15 minutes."
+              runbook_url: docs/runbook.md#weirauthenticationfails
+  - interval: 1m
+    input_series:
+      - {series: 'weir_authentication_total{namespace="shop", pod="default-broker-0", weir_cluster="default", result="grace"}', values: '0+60x90'}
+      - {series: 'weir_authentication_total{namespace="bank", pod="default-broker-0", weir_cluster="default", result="grace"}', values: '5+0x90'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirExpiredTokensAccepted
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir accepts expired tokens"
+              description: "Cluster default accepts expired tokens because the API server or the operator is unavailable."
+              runbook_url: docs/runbook.md#weirexpiredtokensaccepted
+  - interval: 1m
+    input_series:
+      - {series: 'weir_authorization_denied_total{namespace="shop", pod="default-broker-0", weir_cluster="default", action="Publish"}', values: '0+60x90'}
+      - {series: 'weir_authorization_denied_total{namespace="bank", pod="default-broker-0", weir_cluster="default", action="Publish"}', values: '5+0x90'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirAccessDenied
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir denies requests"
+              description: "Cluster default has denied requests without a grant for 15 minutes."
+              runbook_url: docs/runbook.md#weiraccessdenied
+  - interval: 1m
+    input_series:
+      - {series: 'weir_access_would_deny_total{namespace="shop", pod="default-broker-0", weir_cluster="default"}', values: '0+60x90'}
+      - {series: 'weir_access_would_deny_total{namespace="bank", pod="default-broker-0", weir_cluster="default"}', values: '5+0x90'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirAccessWouldBeDenied
+        exp_alerts:
+          - exp_labels: {severity: info, namespace: shop, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir serves requests without a grant"
+              description: "Cluster default is in mode Audit, and serves requests that mode Enforce would deny."
+              runbook_url: docs/runbook.md#weiraccesswouldbedenied
+  - interval: 1m
+    input_series:
+      - {series: 'weir_revocations_dropped_total{namespace="shop", pod="default-broker-0", weir_cluster="default"}', values: '0+60x90'}
+      - {series: 'weir_revocations_dropped_total{namespace="bank", pod="default-broker-0", weir_cluster="default"}', values: '5+0x90'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirRevocationsDropped
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir has dropped revocations"
+              description: "The revocation list of cluster default is full."
+              runbook_url: docs/runbook.md#weirrevocationsdropped
   # one of three brokers is no longer a target, and a container of another application with the same name does not answer
   - interval: 1m
     input_series:

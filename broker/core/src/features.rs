@@ -22,8 +22,12 @@ pub const LEVEL_ASSIGNMENTS: FeatureLevel = FeatureLevel(2);
 /// Names of topics may contain upper-case letters and underscores, as in Kafka.
 pub const LEVEL_KAFKA_NAMES: FeatureLevel = FeatureLevel(2);
 
+/// The metadata has policies, users, issuers, revocations, a cluster key, addresses of listeners,
+/// limits of topics and headers for push requests.
+pub const LEVEL_SECURITY: FeatureLevel = FeatureLevel(3);
+
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = FeatureLevel(2);
+pub const LEVEL_MAX: FeatureLevel = FeatureLevel(3);
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

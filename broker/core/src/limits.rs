@@ -24,7 +24,7 @@ pub struct Limits {
     /// They are small, but some visit all topics or subscriptions.
     pub checkpoint_entries: u64,
     /// Largest state at which a log without readers is truncated, bytes. A follower receives that
-    /// state in one message.
+    /// state in one message of at most 64 MiB. Policies and users alone may take 32 MiB.
     pub truncation_state_bytes_max: u64,
     /// Checkpoints kept of each group.
     pub checkpoints_max: usize,
@@ -67,7 +67,7 @@ impl Default for Limits {
             uncommitted_bytes_max: 64 << 20,
             checkpoint_bytes: 16 << 20,
             checkpoint_entries: 10_000,
-            truncation_state_bytes_max: 32 << 20,
+            truncation_state_bytes_max: 56 << 20,
             checkpoints_max: 64,
             tail_bytes_max: 96 << 20,
             rounds_max: 32,

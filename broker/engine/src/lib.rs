@@ -13,6 +13,7 @@ pub mod calls;
 pub mod catch_up;
 pub mod clock;
 pub mod cluster;
+mod cluster_key;
 pub mod driver;
 mod engine;
 pub mod error;

@@ -35,7 +35,10 @@ pub fn why_not_ready(view: &BrokerView) -> Option<String> {
             stalled / 1_000
         ));
     }
-    (!is_led(view)).then(|| "a partition held here has no leader".to_owned())
+    if !is_led(view) {
+        return Some("a partition held here has no leader".to_owned());
+    }
+    (!view.is_metadata_current()).then(|| "the metadata has not caught up".to_owned())
 }
 
 /// Returns true if every group with a replica here has a leader. Damaged groups without another

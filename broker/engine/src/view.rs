@@ -103,6 +103,7 @@ pub struct BrokerView {
     pub metadata: watch::Sender<Arc<Metadata>>,
     /// Whether the metadata is known to be outdated. The lock of `metadata` covers it.
     is_outdated: AtomicBool,
+    is_current: AtomicBool,
     /// Replicas here that could not be opened and that no other broker replaces; the broker serves
     /// without them.
     pub not_opened: HashSet<RaftGroupId>,
@@ -136,6 +137,7 @@ impl BrokerView {
             slowed: AtomicUsize::new(0),
             metadata,
             is_outdated: AtomicBool::new(false),
+            is_current: AtomicBool::new(false),
             not_opened,
             leaders: RwLock::default(),
             partitions: RwLock::default(),
@@ -219,10 +221,23 @@ impl BrokerView {
         Ok(metadata.clone())
     }
 
-    pub(crate) fn set_metadata(&self, metadata: Arc<Metadata>, is_outdated: bool) {
+    /// Returns true if metadata that is read from now on contains every change from before this
+    /// broker's start, so that its policies and credentials may be trusted. Receivers of
+    /// `metadata` are notified when the result changes.
+    pub fn is_metadata_current(&self) -> bool {
+        self.is_current.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_metadata(
+        &self,
+        metadata: Arc<Metadata>,
+        is_outdated: bool,
+        is_current: bool,
+    ) {
         self.metadata.send_modify(|current| {
             self.is_outdated.store(is_outdated, Ordering::Relaxed);
             *current = metadata;
+            self.is_current.store(is_current, Ordering::Release);
         });
     }
 

@@ -228,6 +228,19 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
         }
         Some(CommandKind::OpenRedrive(change)) => full_name(&change.subscription).map(drop),
         Some(CommandKind::SetPhase(_) | CommandKind::RaiseFeatureLevel(_)) => Ok(()),
+        Some(CommandKind::DeletePolicy(change) | CommandKind::DeleteUser(change)) => {
+            at_most(ErrorKind::InvalidName, "name", NAME_CHARS_MAX, change.name.clone()).map(drop)
+        }
+        Some(
+            CommandKind::ApplyPolicy(_)
+            | CommandKind::ApplyUser(_)
+            | CommandKind::ApplyIssuer(_)
+            | CommandKind::DeleteIssuer(_)
+            | CommandKind::BeginKeyFetch(_)
+            | CommandKind::SetIssuerKeys(_)
+            | CommandKind::Revoke(_)
+            | CommandKind::SetClusterKey(_),
+        ) => Ok(()),
         // of a newer version: the core refuses it with a reason of its own
         None => Ok(()),
         Some(

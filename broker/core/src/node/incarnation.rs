@@ -142,6 +142,13 @@ impl Guard {
         self.writing = Some((0, incarnation));
     }
 
+    /// Returns true if the metadata records the start of this process.
+    pub(super) fn is_start_recorded(&self, meta: &MetadataState) -> bool {
+        let recorded = Incarnation(meta.broker(self.me).map_or(0, |b| b.incarnation));
+        let has_started = self.takes_part() && self.own != Incarnation::default();
+        has_started && recorded.start() >= self.own.start()
+    }
+
     fn is_asking(&self) -> bool {
         matches!(self.standing, Standing::Asking | Standing::RolledBack { .. })
     }

@@ -75,6 +75,8 @@ pub struct Node {
     meta: Arc<Metadata>,
     /// See [`Self::has_outdated_metadata`].
     is_outdated: bool,
+    /// Whether the metadata is proved to contain all changes from before this broker's start.
+    has_caught_up: bool,
     /// Messages of groups that the metadata does not contain yet.
     early: VecDeque<(BrokerId, Envelope)>,
 
@@ -170,6 +172,7 @@ impl Node {
             last_tick_ms: now.mono_ms,
             meta: Arc::default(),
             is_outdated: false,
+            has_caught_up: false,
             early: VecDeque::new(),
             groups: BTreeMap::new(),
             damaged: BTreeMap::new(),
@@ -376,6 +379,9 @@ impl Node {
                 && !Arc::ptr_eq(&meta, self.meta.state())
             {
                 self.set_metadata(meta);
+            }
+            if id == METADATA_GROUP && !self.has_caught_up {
+                self.check_caught_up();
             }
         }
         parts

@@ -183,6 +183,23 @@ impl Node {
         self.is_outdated
     }
 
+    /// Returns true if the metadata contains every change that was committed before this broker's
+    /// start. Until then it may have grants that were withdrawn, even if it is not known to be
+    /// [outdated](Self::has_outdated_metadata).
+    pub fn has_current_metadata(&self) -> bool {
+        self.has_caught_up && !self.is_outdated
+    }
+
+    /// The proof is an applied entry that was proposed after the start: the record of that start,
+    /// or this broker's first entry as the leader.
+    pub(super) fn check_caught_up(&mut self) {
+        let leads = self.groups.get(&METADATA_GROUP).is_some_and(Replica::serves);
+        if leads || self.guard.is_start_recorded(&self.meta) {
+            self.has_caught_up = true;
+            self.out.metadata = Some(self.meta.state().clone());
+        }
+    }
+
     pub(super) fn check_metadata_age(&mut self) {
         let is_rebuilt =
             self.held_replica(METADATA_GROUP).is_some_and(|held| held.0 > self.meta.last_id);

@@ -254,7 +254,7 @@ impl CoreLoop {
             self.view.set_leader(group, leader, serving);
         }
         if effects.metadata.take().is_some() {
-            self.view.set_metadata(self.node.metadata().clone(), self.node.has_outdated_metadata());
+            self.publish_metadata();
         }
         self.peers.send(&mut effects);
         for (ticket, reply) in effects.replies {
@@ -266,6 +266,11 @@ impl CoreLoop {
         self.node.written(round);
         self.node.synced(round);
         true
+    }
+
+    fn publish_metadata(&self) {
+        let (node, metadata) = (&self.node, self.node.metadata().clone());
+        self.view.set_metadata(metadata, node.has_outdated_metadata(), node.has_current_metadata());
     }
 
     /// Answers a request. The caller may have stopped waiting.

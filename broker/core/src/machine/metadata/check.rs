@@ -5,6 +5,7 @@
 
 use super::command::{ApplySubscription, ApplyTopic, CommandKind, MetadataError};
 use super::names;
+use super::security::*;
 use super::state::{Broker, Phase};
 use crate::pattern;
 use std::collections::BTreeSet;
@@ -29,7 +30,36 @@ pub(super) fn check(kind: &CommandKind) -> Result<(), MetadataError> {
         CommandKind::ApplySubscription(change) => subscription(change),
         CommandKind::TakeSnapshot(change) => part(&change.name),
         CommandKind::Reassign(change) => distinct(&change.brokers),
+        CommandKind::ApplyPolicy(policy) => full_name(&policy.name).and_then(|()| size(policy)),
+        CommandKind::ApplyUser(user) => full_name(&user.name).and_then(|()| size(user)),
+        CommandKind::ApplyIssuer(issuer)
+        | CommandKind::SetIssuerKeys(SetIssuerKeys { issuer, .. }) => {
+            if issuer.kind() == IssuerKind::Unspecified {
+                return Err(invalid("an issuer needs a kind"));
+            }
+            part(&issuer.name).and_then(|()| size(issuer))
+        }
+        CommandKind::Revoke(change) => match &change.of {
+            Some(Revoked::ServiceAccountUid(text) | Revoked::Principal(text))
+                if (1..=REVOKED_BYTES_MAX).contains(&text.len()) =>
+            {
+                Ok(())
+            }
+            _ => Err(invalid(format!("revoke a uid or a name of 1 to {REVOKED_BYTES_MAX} bytes"))),
+        },
+        CommandKind::SetClusterKey(key) if key.secret.len() != ClusterKey::BYTES => {
+            Err(invalid(format!("the cluster key must have {} bytes", ClusterKey::BYTES)))
+        }
         _ => Ok(()),
+    }
+}
+
+fn size(object: &impl prost::Message) -> Result<(), MetadataError> {
+    match object.encoded_len() {
+        ..=OBJECT_BYTES_MAX => Ok(()),
+        bytes => {
+            Err(invalid(format!("the object has {bytes} bytes, more than {OBJECT_BYTES_MAX}")))
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 use super::check::check;
 use super::names;
 use super::placement::PlacementError;
+use super::security::*;
 use super::state::*;
 use crate::features::{FeatureLevel, LEVEL_BASE, UnknownRecord};
 use crate::machine::partition::producer::OWN_PRODUCERS;
@@ -158,7 +159,11 @@ pub struct RaiseFeatureLevel {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Command {
     /// The command itself; `None` if it is of a newer version.
-    #[prost(oneof = "CommandKind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16")]
+    #[prost(
+        oneof = "CommandKind",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
+                25, 26"
+    )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
     /// ignore new fields of a command that it knows.
@@ -215,6 +220,36 @@ pub enum CommandKind {
     /// See [`RaiseFeatureLevel`].
     #[prost(message, tag = "16")]
     RaiseFeatureLevel(RaiseFeatureLevel),
+    /// Creates or changes a policy.
+    #[prost(message, tag = "17")]
+    ApplyPolicy(Policy),
+    /// Deletes a policy.
+    #[prost(message, tag = "18")]
+    DeletePolicy(Delete),
+    /// Creates or changes a user.
+    #[prost(message, tag = "19")]
+    ApplyUser(User),
+    /// Deletes a user.
+    #[prost(message, tag = "20")]
+    DeleteUser(Delete),
+    /// Creates or changes an issuer of tokens.
+    #[prost(message, tag = "21")]
+    ApplyIssuer(Issuer),
+    /// Deletes the issuer with this name.
+    #[prost(string, tag = "22")]
+    DeleteIssuer(String),
+    /// See [`BeginKeyFetch`].
+    #[prost(message, tag = "23")]
+    BeginKeyFetch(BeginKeyFetch),
+    /// See [`SetIssuerKeys`].
+    #[prost(message, tag = "24")]
+    SetIssuerKeys(SetIssuerKeys),
+    /// Adds a revocation, or changes its end.
+    #[prost(message, tag = "25")]
+    Revoke(Revocation),
+    /// Sets the key of the cluster, unless it has one.
+    #[prost(message, tag = "26")]
+    SetClusterKey(ClusterKey),
 }
 
 impl Command {
@@ -332,6 +367,18 @@ impl MetadataState {
             CommandKind::Settled(c) => self.settle(c),
             CommandKind::AllocateProducers(count) => self.allocate_producers(*count),
             CommandKind::RaiseFeatureLevel(c) => self.raise_feature_level(FeatureLevel::new(c.to)),
+            CommandKind::ApplyPolicy(c) => self.security.apply_owned(c),
+            CommandKind::DeletePolicy(c) => self.security.delete_owned::<Policy>(c),
+            CommandKind::ApplyUser(c) => self.security.apply_owned(c),
+            CommandKind::DeleteUser(c) => self.security.delete_owned::<User>(c),
+            CommandKind::ApplyIssuer(c) => self.security.apply_issuer(c),
+            CommandKind::DeleteIssuer(name) => self.security.delete_issuer(name),
+            CommandKind::BeginKeyFetch(c) => self.security.begin_key_fetch(c),
+            CommandKind::SetIssuerKeys(c) => self.security.set_issuer_keys(c),
+            CommandKind::Revoke(c) => Ok(self.security.revoke(c)),
+            CommandKind::SetClusterKey(c) => {
+                Ok(self.security.set_cluster_key(c, self.next_producer_id))
+            }
         }
     }
 

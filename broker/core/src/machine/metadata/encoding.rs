@@ -1,5 +1,6 @@
 //! Encoding of the metadata in checkpoints: a protobuf message, so tags are stable.
 
+use super::security::{Security, StoredSecurity};
 use super::state::{Assignment, Broker, MetadataState, Subscription, Topic};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
@@ -27,6 +28,9 @@ struct Stored {
     deleted_groups: BTreeMap<u64, bool>,
     #[prost(uint32, tag = "10")]
     feature_level: u32,
+    /// Absent while it is empty, as it is below its feature level.
+    #[prost(message, optional, tag = "11")]
+    security: Option<StoredSecurity>,
 }
 
 impl MetadataState {
@@ -47,6 +51,7 @@ impl MetadataState {
             subscriptions: stored.subscriptions.into(),
             deleted_groups: stored.deleted_groups.into(),
             feature_level: stored.feature_level,
+            security: stored.security.unwrap_or_default().into(),
         })
     }
 
@@ -66,6 +71,7 @@ impl MetadataState {
             subscriptions: entries(&self.subscriptions),
             deleted_groups: entries(&self.deleted_groups),
             feature_level: self.feature_level,
+            security: (self.security != Security::default()).then(|| (&self.security).into()),
         };
         prost::Message::encode_to_vec(&stored)
     }

@@ -2,8 +2,9 @@
 //! until its level is decided here. An older broker would drop it without notice.
 
 use super::command::*;
+use super::security::*;
 use super::state::{Broker, Push, SubscriptionSpec, TopicSpec};
-use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA_NAMES};
+use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA_NAMES, LEVEL_SECURITY};
 
 impl CommandKind {
     /// The lowest feature level at which brokers apply this command as meant.
@@ -37,8 +38,61 @@ impl CommandKind {
                 voters_max: _,
                 replaced: _,
             }) => LEVEL_BASE,
+            Self::ApplyPolicy(policy) => of_policy(policy),
+            Self::ApplyUser(User { name: _, verifiers, owner_uid: _, generation: _ }) => {
+                verifiers.iter().map(of_verifier).fold(LEVEL_SECURITY, Ord::max)
+            }
+            Self::ApplyIssuer(issuer)
+            | Self::SetIssuerKeys(SetIssuerKeys { issuer, begun_ms: _ }) => of_issuer(issuer),
+            Self::DeletePolicy(Delete { name: _, owner_uid: _, release: _ })
+            | Self::DeleteUser(Delete { name: _, owner_uid: _, release: _ })
+            | Self::DeleteIssuer(_)
+            | Self::BeginKeyFetch(BeginKeyFetch { issuer: _, previous_ms: _, begun_ms: _ })
+            | Self::SetClusterKey(ClusterKey { secret: _, untagged_below: _ })
+            | Self::Revoke(Revocation {
+                of: None | Some(Revoked::ServiceAccountUid(_) | Revoked::Principal(_)),
+                until_ms: _,
+                at_ms: _,
+            }) => LEVEL_SECURITY,
         }
     }
+}
+
+fn of_policy(policy: &Policy) -> FeatureLevel {
+    let Policy { name: _, encoded_rules: _, owner_uid: _, generation: _ } = policy;
+    // All rules have one level, so they need not be decoded.
+    let Rule { subjects: _, actions: _, topics: _, subscriptions: _ } = Rule::default();
+    LEVEL_SECURITY
+}
+
+fn of_verifier(verifier: &Verifier) -> FeatureLevel {
+    let Verifier {
+        mechanism: _,
+        salt: _,
+        iterations: _,
+        stored_key: _,
+        server_key: _,
+        until_ms: _,
+    } = verifier;
+    LEVEL_SECURITY
+}
+
+fn of_issuer(issuer: &Issuer) -> FeatureLevel {
+    let Issuer {
+        name: _,
+        kind: _,
+        issuer: _,
+        audiences: _,
+        keys,
+        jwks_uri: _,
+        jwks_ca: _,
+        principal_claim: _,
+        groups_claim: _,
+        seen_ms: _,
+        outage_grace_ms: _,
+    } = issuer;
+    let keys = keys.iter().map(|IssuerKey { jwk: _, until_ms: _ }| LEVEL_SECURITY);
+    keys.fold(LEVEL_SECURITY, Ord::max)
 }
 
 fn of_broker(broker: &Broker) -> FeatureLevel {

@@ -3,14 +3,16 @@
 //! | file | owns |
 //! |---|---|
 //! | `state.rs`, `index.rs` | the state, and which subscriptions read which topics |
+//! | `security/` | the part of the state with policies, users, issuers and revocations |
 //! | `machine.rs`, `encoding.rs` | the entries of the log, and the state in checkpoints |
 //! | `command.rs`, `check.rs` | commands, and what is wrong with a command in any state |
 //! | `levels.rs` | the feature level of each command |
-//! | `brokers.rs`, `topics.rs`, `subscriptions.rs` | the effects of commands |
+//! | `brokers.rs`, `topics.rs`, `subscriptions.rs`, `access.rs` | the effects of commands |
 //! | `placement.rs` | the choice of brokers for replicas |
 //! | `plan.rs` | commands that the metadata leader proposes on its own |
 //! | `names.rs` | names of internal objects |
 
+mod access;
 mod brokers;
 mod check;
 pub mod command;
@@ -21,6 +23,7 @@ mod machine;
 pub mod names;
 pub mod placement;
 pub mod plan;
+pub mod security;
 pub mod state;
 mod subscriptions;
 mod topics;

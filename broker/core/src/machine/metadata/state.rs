@@ -4,6 +4,7 @@
 use crate::features::FeatureLevel;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, ReplicaPlacement};
 use crate::machine::metadata::names;
+use crate::machine::metadata::security::Security;
 use crate::pattern;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
@@ -367,6 +368,8 @@ pub struct MetadataState {
     pub deleted_groups: OrdMap<u64, bool>,
     /// Feature level of the cluster; 0 for the first level.
     pub feature_level: u32,
+    /// Policies, users, issuers and revocations; feature level 3.
+    pub security: Security,
 }
 
 impl MetadataState {

@@ -90,7 +90,7 @@ async fn no_consumer_attaches_while_the_metadata_is_outdated() {
     let place = subscriptions.permit(&Session::default(), partition).unwrap();
     let answers = engine.budget.answers(Default::default());
     for (is_outdated, refusal) in [(true, Some(ErrorKind::NotReady)), (false, None)] {
-        engine.view.set_metadata(engine.view.metadata(), is_outdated);
+        engine.view.set_metadata(engine.view.metadata(), is_outdated, !is_outdated);
         let attached = subscriptions.attach(&place, "c", Receives::Messages, &answers).await;
         assert_eq!(attached.err().map(|error| error.kind), refusal);
     }

@@ -48,6 +48,95 @@ spec:
                 items:
                   type: string
                 type: array
+              audit:
+                default:
+                  sessions: false
+                description: Contents of the audit log.
+                properties:
+                  sessions:
+                    default: false
+                    description: Also record successful authentications.
+                    type: boolean
+                type: object
+              authorization:
+                default:
+                  sameNamespace: []
+                description: Whether grants are enforced, and grants that need no AccessPolicy.
+                properties:
+                  administrators:
+                    description: Callers that may do everything.
+                    items:
+                      description: A caller or a set of callers. Set exactly one field.
+                      maxProperties: 1
+                      minProperties: 1
+                      properties:
+                        group:
+                          description: The members of a group, such as `oidc:corp:sre` or `system:authenticated`.
+                          maxLength: 500
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        namespace:
+                          description: All ServiceAccounts, StreamUsers and Subscriptions of a namespace.
+                          maxLength: 63
+                          nullable: true
+                          pattern: ^[a-z0-9-]+$
+                          type: string
+                        principal:
+                          description: Full name of a principal, such as `oidc:corp:ada`, `cert:CN=erp` or `anonymous`.
+                          maxLength: 500
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        serviceAccount:
+                          description: 'A ServiceAccount: `namespace/name`, or a name in the namespace of this resource.'
+                          maxLength: 317
+                          nullable: true
+                          pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                          type: string
+                        subscription:
+                          description: 'A Subscription: `namespace/name`, or a name in the namespace of this resource.'
+                          maxLength: 317
+                          nullable: true
+                          pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                          type: string
+                        user:
+                          description: 'A StreamUser: `namespace/name`, or a name in the namespace of this resource.'
+                          maxLength: 317
+                          nullable: true
+                          pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                          type: string
+                      type: object
+                    maxItems: 64
+                    type: array
+                  mode:
+                    description: What happens to a request without a grant.
+                    enum:
+                    - Enforce
+                    - Audit
+                    - 'Off'
+                    nullable: true
+                    type: string
+                  sameNamespace:
+                    default: []
+                    description: 'What ServiceAccounts may do in their own namespace. Default: nothing.'
+                    items:
+                      description: What a request does with a [`Resource`].
+                      enum:
+                      - Publish
+                      - Read
+                      - Consume
+                      - Seek
+                      - Describe
+                      - Manage
+                      - Administer
+                      type: string
+                    maxItems: 6
+                    type: array
+                    x-kubernetes-validations:
+                    - message: Administer applies to the cluster; use administrators
+                      rule: '!(''Administer'' in self)'
+                type: object
               brokers:
                 default: 3
                 description: Number of brokers, each a pod with its own volume. Three brokers tolerate the loss of one.
@@ -103,6 +192,176 @@ spec:
                   - name
                   type: object
                 type: array
+              listeners:
+                description: |-
+                  Ports for clients; changes need no restart. Default: `grpc` on port 7420, which requires TLS
+                  and a ServiceAccount token or a client certificate. A cluster that was created by a version
+                  without security stays open to its clients until this field is set.
+                items:
+                  description: A port for clients.
+                  properties:
+                    allowPlaintextCredentials:
+                      default: false
+                      description: Accept tokens and passwords without TLS, because a service mesh encrypts the connections.
+                      type: boolean
+                    authentication:
+                      default:
+                      - serviceAccount
+                      - certificate
+                      description: |-
+                        Accepted credentials: `serviceAccount`, `oidc`, `certificate`, `scram`, `plain`, or
+                        `anonymous` for none.
+                      items:
+                        description: A kind of credential.
+                        enum:
+                        - serviceAccount
+                        - oidc
+                        - certificate
+                        - scram
+                        - plain
+                        - anonymous
+                        type: string
+                      maxItems: 6
+                      type: array
+                      x-kubernetes-validations:
+                      - message: authentication is empty; write [anonymous] to admit callers without a credential
+                        rule: size(self) > 0
+                    exposure:
+                      description: A Service for each broker, for clients outside of Kubernetes.
+                      nullable: true
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: Annotations of the Services; `{ordinal}` in a value is replaced.
+                          type: object
+                        hosts:
+                          description: |-
+                            DNS names in the certificate, such as `b{ordinal}.weir.example.org`. Each broker advertises
+                            the first one, with its ordinal.
+                          items:
+                            maxLength: 253
+                            pattern: ^([-.a-z0-9]|[{]ordinal[}])+$
+                            type: string
+                          maxItems: 4
+                          minItems: 1
+                          type: array
+                          x-kubernetes-validations:
+                          - message: the first host must contain {ordinal}, because clients connect to each broker
+                            rule: size(self) > 0 && self[0].contains('{ordinal}')
+                        loadBalancerSourceRanges:
+                          description: 'Networks that may use the load balancers, such as `10.0.0.0/8`. Default: all.'
+                          items:
+                            type: string
+                          maxItems: 64
+                          type: array
+                        port:
+                          description: 'Port of these Services, which brokers advertise. Default: the port of the listener.'
+                          format: int32
+                          maximum: 65535.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        type:
+                          default: LoadBalancer
+                          description: 'Type of the Services: `LoadBalancer`, or `ClusterIP` behind a gateway that passes TLS on.'
+                          enum:
+                          - LoadBalancer
+                          - ClusterIP
+                          type: string
+                      required:
+                      - hosts
+                      type: object
+                    name:
+                      description: Name of the listener and of its port in Services.
+                      maxLength: 15
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                      x-kubernetes-validations:
+                      - message: the names grpc-peer, grpc-admin and metrics are reserved
+                        rule: '!(self in [''grpc-peer'', ''grpc-admin'', ''metrics''])'
+                    namespace:
+                      description: 'Namespace of names that clients write without one. Default: that of the caller.'
+                      maxLength: 63
+                      nullable: true
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    port:
+                      default: 7420
+                      description: Port of the brokers and of their Services.
+                      format: int32
+                      maximum: 65535.0
+                      minimum: 1024.0
+                      type: integer
+                      x-kubernetes-validations:
+                      - message: the ports 7421, 7422, 9464 and 9465 are reserved
+                        rule: '!(self in [7421, 7422, 9464, 9465])'
+                    protocol:
+                      default: grpc
+                      description: 'Protocol of its clients: `grpc`.'
+                      enum:
+                      - grpc
+                      type: string
+                    tls:
+                      default:
+                        mode: Required
+                      description: Encryption, and the certificate that clients see.
+                      properties:
+                        issuerRef:
+                          description: Issuer of cert-manager from which the operator requests the certificate.
+                          nullable: true
+                          properties:
+                            group:
+                              description: API group of an external issuer.
+                              nullable: true
+                              type: string
+                            kind:
+                              description: '`Issuer` (the default), `ClusterIssuer`, or the kind of an external issuer.'
+                              nullable: true
+                              type: string
+                            name:
+                              description: Name of the issuer.
+                              maxLength: 253
+                              pattern: ^[a-z0-9][-.a-z0-9]*$
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        mode:
+                          default: Required
+                          description: '`Required`, `Optional` (each client chooses), or `"Off"`, which needs its quotes in YAML.'
+                          enum:
+                          - Required
+                          - Optional
+                          - 'Off'
+                          type: string
+                        secretRef:
+                          description: Secret with `tls.crt`, `tls.key` and, unless the CA is public, `ca.crt`.
+                          nullable: true
+                          properties:
+                            name:
+                              description: Name of a Secret in the namespace of this resource.
+                              maxLength: 200
+                              pattern: ^[a-z0-9][-.a-z0-9]*$
+                              type: string
+                          required:
+                          - name
+                          type: object
+                      type: object
+                      x-kubernetes-validations:
+                      - message: set secretRef or issuerRef, not both
+                        rule: '!has(self.secretRef) || !has(self.issuerRef)'
+                  required:
+                  - name
+                  type: object
+                  x-kubernetes-validations:
+                  - message: credentials need TLS; set allowPlaintextCredentials if a service mesh encrypts the connections
+                    rule: self.tls.mode != 'Off' || self.allowPlaintextCredentials || self.authentication.all(m, m == 'anonymous')
+                maxItems: 8
+                type: array
+                x-kubernetes-validations:
+                - message: each listener needs its own name and its own port
+                  rule: self.all(a, self.exists_one(b, a.name == b.name || a.port == b.port))
               logLevel:
                 default: info
                 description: |-
@@ -112,6 +371,21 @@ spec:
                 minLength: 1
                 pattern: (?i)^(([a-z0-9_]+(::[a-z0-9_]+)*=)?(off|error|warn|info|debug|trace)(,\b|$))+$
                 type: string
+              monitoring:
+                default:
+                  namespaces: []
+                description: Access to the metrics of the brokers.
+                properties:
+                  namespaces:
+                    default: []
+                    description: Other namespaces that the NetworkPolicy admits to the metrics port; `*` for all.
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                type: object
               networkPolicy:
                 default:
                   enabled: true
@@ -119,12 +393,12 @@ spec:
                 properties:
                   enabled:
                     default: true
-                    description: |-
-                      Create a NetworkPolicy. If this is false, write your own: everybody who can connect to the
-                      admin port can delete topics.
+                    description: Create a NetworkPolicy. Without one, every pod can read the metrics.
                     type: boolean
                   from:
-                    description: 'Sources that may connect to the client port, as in `from` of a NetworkPolicy. Default: all.'
+                    description: |-
+                      Sources that may connect to listeners without `exposure`, as in `from` of a NetworkPolicy.
+                      Default: the cluster's namespace and `allowedNamespaces`.
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                       properties:
@@ -254,6 +528,175 @@ spec:
                     nullable: true
                     type: string
                 type: object
+              push:
+                default:
+                  allowed: []
+                description: Endpoints to which Subscriptions may push.
+                properties:
+                  allowed:
+                    default: []
+                    description: |-
+                      Hosts, or patterns such as `*.example.org`, besides the Services of a Subscription's own
+                      namespace.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                type: object
+              quotas:
+                default:
+                  default: {}
+                description: 'Limits of throughput and connections. Default: none.'
+                properties:
+                  default:
+                    default: {}
+                    description: Quota of each principal.
+                    properties:
+                      connections:
+                        description: Connections to one broker.
+                        maximum: 1000000.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      publishBytesPerSecond:
+                        description: Bytes published each second, such as `50Mi`.
+                        nullable: true
+                        pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                        x-kubernetes-int-or-string: true
+                      readBytesPerSecond:
+                        description: Bytes read or delivered each second, such as `200Mi`.
+                        nullable: true
+                        pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                        x-kubernetes-int-or-string: true
+                      requestsPerSecond:
+                        description: Calls that publish or read, each second, such as `5k`.
+                        nullable: true
+                        pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                        x-kubernetes-int-or-string: true
+                      streams:
+                        description: Open streams at one broker.
+                        maximum: 1000000.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                    type: object
+                  namespaces:
+                    additionalProperties:
+                      description: Limits; an omitted one is unlimited.
+                      properties:
+                        connections:
+                          description: Connections to one broker.
+                          maximum: 1000000.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        publishBytesPerSecond:
+                          description: Bytes published each second, such as `50Mi`.
+                          nullable: true
+                          pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                          x-kubernetes-int-or-string: true
+                        readBytesPerSecond:
+                          description: Bytes read or delivered each second, such as `200Mi`.
+                          nullable: true
+                          pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                          x-kubernetes-int-or-string: true
+                        requestsPerSecond:
+                          description: Calls that publish or read, each second, such as `5k`.
+                          nullable: true
+                          pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                          x-kubernetes-int-or-string: true
+                        streams:
+                          description: Open streams at one broker.
+                          maximum: 1000000.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                      type: object
+                    description: Quota that all principals of a namespace share, by its name.
+                    maxProperties: 256
+                    type: object
+                  overrides:
+                    description: Replacements for fields of `default`; the first that names a principal applies.
+                    items:
+                      description: Limits of some principals.
+                      properties:
+                        connections:
+                          description: Connections to one broker.
+                          maximum: 1000000.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        for:
+                          description: Principals each of which has these limits.
+                          maxProperties: 1
+                          minProperties: 1
+                          properties:
+                            group:
+                              description: The members of a group, such as `oidc:corp:sre` or `system:authenticated`.
+                              maxLength: 500
+                              minLength: 1
+                              nullable: true
+                              type: string
+                            namespace:
+                              description: All ServiceAccounts, StreamUsers and Subscriptions of a namespace.
+                              maxLength: 63
+                              nullable: true
+                              pattern: ^[a-z0-9-]+$
+                              type: string
+                            principal:
+                              description: Full name of a principal, such as `oidc:corp:ada`, `cert:CN=erp` or `anonymous`.
+                              maxLength: 500
+                              minLength: 1
+                              nullable: true
+                              type: string
+                            serviceAccount:
+                              description: 'A ServiceAccount: `namespace/name`, or a name in the namespace of this resource.'
+                              maxLength: 317
+                              nullable: true
+                              pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                              type: string
+                            subscription:
+                              description: 'A Subscription: `namespace/name`, or a name in the namespace of this resource.'
+                              maxLength: 317
+                              nullable: true
+                              pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                              type: string
+                            user:
+                              description: 'A StreamUser: `namespace/name`, or a name in the namespace of this resource.'
+                              maxLength: 317
+                              nullable: true
+                              pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                              type: string
+                          type: object
+                        publishBytesPerSecond:
+                          description: Bytes published each second, such as `50Mi`.
+                          nullable: true
+                          pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                          x-kubernetes-int-or-string: true
+                        readBytesPerSecond:
+                          description: Bytes read or delivered each second, such as `200Mi`.
+                          nullable: true
+                          pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                          x-kubernetes-int-or-string: true
+                        requestsPerSecond:
+                          description: Calls that publish or read, each second, such as `5k`.
+                          nullable: true
+                          pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                          x-kubernetes-int-or-string: true
+                        streams:
+                          description: Open streams at one broker.
+                          maximum: 1000000.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                      required:
+                      - for
+                      type: object
+                    maxItems: 256
+                    type: array
+                type: object
               resources:
                 description: |-
                   CPU and memory of each broker. Default: requests of 250m and 512Mi, and a memory limit of
@@ -293,6 +736,18 @@ spec:
                     description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                     type: object
                 type: object
+              serviceAccountTokens:
+                default:
+                  outageGrace: 4h
+                description: Tokens of the Kubernetes in which the brokers run.
+                properties:
+                  outageGrace:
+                    default: 4h
+                    description: How long expired tokens are accepted while the API server is unavailable, `0s` to `24h`.
+                    maxLength: 64
+                    pattern: ^([0-9]+(ms|s|m|h|d|w))+$
+                    type: string
+                type: object
               storage:
                 default:
                   size: 10Gi
@@ -318,6 +773,154 @@ spec:
                 x-kubernetes-validations:
                 - message: 'className cannot change: volumes cannot move between classes'
                   rule: has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)
+              tls:
+                default:
+                  rotation:
+                    leaf: 30d
+                    overlap: 7d
+                description: Client certificates, and the lifetimes of serving certificates.
+                properties:
+                  certificateMappings:
+                    description: Rules for the principal of a client certificate; the first that matches applies.
+                    items:
+                      description: Maps the subjects of client certificates to principals.
+                      properties:
+                        match:
+                          description: Regular expression for the whole subject, such as `CN=([a-z0-9-]+),OU=shop`.
+                          type: string
+                        principal:
+                          description: Name of the principal, such as `user:shop/$1`.
+                          type: string
+                      required:
+                      - match
+                      - principal
+                      type: object
+                    maxItems: 32
+                    type: array
+                  clientCAs:
+                    description: CAs of client certificates. Without one, clients are not asked for a certificate.
+                    items:
+                      description: A CA of client certificates.
+                      properties:
+                        secretRef:
+                          description: Secret with `ca.crt` and, optionally, revocation lists in `crl.pem`; at most 64 KiB.
+                          properties:
+                            name:
+                              description: Name of a Secret in the namespace of this resource.
+                              maxLength: 200
+                              pattern: ^[a-z0-9][-.a-z0-9]*$
+                              type: string
+                          required:
+                          - name
+                          type: object
+                      required:
+                      - secretRef
+                      type: object
+                    maxItems: 4
+                    type: array
+                  rotation:
+                    default:
+                      leaf: 30d
+                      overlap: 7d
+                    description: When serving certificates and their CA are replaced.
+                    properties:
+                      leaf:
+                        default: 30d
+                        description: Lifetime of a serving certificate, `1h` to `365d`. It is renewed after a third of it.
+                        maxLength: 64
+                        pattern: ^([0-9]+(ms|s|m|h|d|w))*[0-9]*[1-9][0-9]*(ms|s|m|h|d|w)([0-9]+(ms|s|m|h|d|w))*$
+                        type: string
+                      overlap:
+                        default: 7d
+                        description: Time that clients have to load a new CA before brokers use it, `0s` to `365d`.
+                        maxLength: 64
+                        pattern: ^([0-9]+(ms|s|m|h|d|w))+$
+                        type: string
+                    type: object
+                type: object
+              tokenIssuers:
+                description: Issuers of tokens besides the Kubernetes in which the brokers run.
+                items:
+                  description: An issuer of tokens besides the Kubernetes in which the brokers run.
+                  properties:
+                    audiences:
+                      description: 'The claim `aud` must contain one of them. Default: `status.audience`.'
+                      items:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      maxItems: 8
+                      type: array
+                    claims:
+                      default: {}
+                      description: Claims that name the caller, for `Oidc`.
+                      properties:
+                        groups:
+                          description: 'Claim that lists its groups. Default: no groups.'
+                          nullable: true
+                          type: string
+                        principal:
+                          description: 'Claim with the name of the caller. Default: `sub`.'
+                          nullable: true
+                          type: string
+                      type: object
+                    issuer:
+                      description: Value of the claim `iss`.
+                      maxLength: 500
+                      minLength: 1
+                      type: string
+                    jwks:
+                      description: Public keys of the issuer.
+                      properties:
+                        caSecretRef:
+                          description: 'Secret whose `ca.crt` verifies that URL. Default: the CAs of the system.'
+                          nullable: true
+                          properties:
+                            name:
+                              description: Name of a Secret in the namespace of this resource.
+                              maxLength: 200
+                              pattern: ^[a-z0-9][-.a-z0-9]*$
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        keys:
+                          description: The keys themselves, as the text of a JSON Web Key Set.
+                          maxLength: 65536
+                          nullable: true
+                          type: string
+                        uri:
+                          description: HTTPS URL from which the brokers fetch the keys.
+                          maxLength: 500
+                          nullable: true
+                          pattern: ^https://
+                          type: string
+                      type: object
+                      x-kubernetes-validations:
+                      - message: set either uri or keys
+                        rule: has(self.uri) != has(self.keys)
+                    kind:
+                      default: Oidc
+                      description: '`Oidc`, or `Kubernetes` for the ServiceAccounts of another Kubernetes.'
+                      enum:
+                      - Oidc
+                      - Kubernetes
+                      type: string
+                    name:
+                      description: Name of the issuer in principals, such as `corp` in `oidc:corp:ada`.
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                  required:
+                  - issuer
+                  - jwks
+                  - name
+                  type: object
+                maxItems: 30
+                type: array
+                x-kubernetes-validations:
+                - message: each issuer needs its own name
+                  rule: self.all(a, self.exists_one(b, a.name == b.name))
               topicDefaults:
                 default: {}
                 description: Values for Topics that do not set them.
@@ -368,6 +971,10 @@ spec:
                 description: Address for clients, `host:port`.
                 nullable: true
                 type: string
+              audience:
+                description: Audience that ServiceAccount tokens need for this cluster.
+                nullable: true
+                type: string
               brokers:
                 description: Number of broker pods.
                 format: int32
@@ -382,7 +989,8 @@ spec:
                 description: |-
                   `Ready`: all partitions have a leader. `Progressing`: brokers are added, drained or
                   replaced. `Degraded`: a partition lacks a leader or a replica. `UpgradeFinalized`: the
-                  brokers use everything that their version supports.
+                  brokers use everything that their version supports. `Secured`: all brokers require TLS,
+                  credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -513,6 +1121,94 @@ spec:
                 format: int32
                 nullable: true
                 type: integer
+              security:
+                description: Listeners, certificates and modes as the brokers report them.
+                nullable: true
+                properties:
+                  authorization:
+                    description: 'Mode of authorization: `Enforce`, `Audit` or `Off`.'
+                    nullable: true
+                    type: string
+                  brokersCurrent:
+                    default: 0
+                    description: Number of brokers that use the newest settings and certificates.
+                    format: int32
+                    type: integer
+                  internalNotAfter:
+                    description: Earliest expiry of the brokers' internal certificates.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  internalTls:
+                    description: |-
+                      Mutual TLS of the peer and admin ports: `Required`, or `Off`, `Accepted` and `Preferred`
+                      during a migration.
+                    nullable: true
+                    type: string
+                  listeners:
+                    default: []
+                    description: Listeners that accept connections.
+                    items:
+                      description: A listener as the brokers report it.
+                      properties:
+                        authentication:
+                          description: Accepted kinds of credentials.
+                          items:
+                            type: string
+                          type: array
+                        brokers:
+                          description: Number of brokers that serve it.
+                          format: int32
+                          type: integer
+                        fingerprint:
+                          description: SHA-256 of the certificate that expires first, in hexadecimal.
+                          nullable: true
+                          type: string
+                        name:
+                          description: Name of the listener.
+                          type: string
+                        notAfter:
+                          description: Expiry of that certificate.
+                          format: date-time
+                          nullable: true
+                          type: string
+                        port:
+                          description: Port of the listener.
+                          format: int32
+                          type: integer
+                        tls:
+                          description: '`Required`, `Optional` or `Off`.'
+                          type: string
+                      required:
+                      - authentication
+                      - brokers
+                      - name
+                      - port
+                      - tls
+                      type: object
+                    type: array
+                  rotation:
+                    default: []
+                    description: CAs that are being replaced.
+                    items:
+                      description: A CA that is being replaced.
+                      properties:
+                        ca:
+                          description: '`internal`, `serving`, or `listener/NAME` for the CA of a `secretRef` or an `issuerRef`.'
+                          type: string
+                        phase:
+                          description: '`Announce`, `Reissue`, `Drain` or `Forget`.'
+                          type: string
+                        waitsFor:
+                          description: What must happen before the next phase.
+                          type: string
+                      required:
+                      - ca
+                      - phase
+                      - waitsFor
+                      type: object
+                    type: array
+                type: object
               selector:
                 description: Label selector of the broker pods.
                 nullable: true

@@ -1,10 +1,14 @@
 //! StreamCluster: a cluster of brokers.
 
+pub mod access;
+pub mod listeners;
+pub mod security;
+
 use crate::{DURATION_PATTERN, DeletionPolicy, Retention, SIZE_PATTERN, VALUE_CHARS_MAX};
 use k8s_openapi::api::core::v1::{LocalObjectReference, ResourceRequirements, Toleration};
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::{CustomResource, KubeSchema};
+use kube::{CustomResource, KubeSchema, ResourceExt as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -73,6 +77,41 @@ pub struct StreamClusterSpec {
     /// Other namespaces whose Topics and Subscriptions may use this cluster; `*` for all.
     #[serde(default)]
     pub allowed_namespaces: Vec<String>,
+    /// Ports for clients; changes need no restart. Default: `grpc` on port 7420, which requires TLS
+    /// and a ServiceAccount token or a client certificate. A cluster that was created by a version
+    /// without security stays open to its clients until this field is set.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name || \
+        a.port == b.port))").message(listeners::NOT_UNIQUE))]
+    pub listeners: Vec<listeners::Listener>,
+    /// Client certificates, and the lifetimes of serving certificates.
+    #[serde(default)]
+    pub tls: listeners::Tls,
+    /// Issuers of tokens besides the Kubernetes in which the brokers run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 30))]
+    #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name))")
+        .message(access::SAME_ISSUER))]
+    pub token_issuers: Vec<access::TokenIssuer>,
+    /// Tokens of the Kubernetes in which the brokers run.
+    #[serde(default)]
+    pub service_account_tokens: access::ServiceAccountTokens,
+    /// Whether grants are enforced, and grants that need no AccessPolicy.
+    #[serde(default)]
+    pub authorization: access::Authorization,
+    /// Limits of throughput and connections. Default: none.
+    #[serde(default)]
+    pub quotas: access::Quotas,
+    /// Endpoints to which Subscriptions may push.
+    #[serde(default)]
+    pub push: access::PushRules,
+    /// Contents of the audit log.
+    #[serde(default)]
+    pub audit: access::Audit,
+    /// Access to the metrics of the brokers.
+    #[serde(default)]
+    pub monitoring: access::Monitoring,
     /// Pods that may connect to the brokers' ports.
     #[serde(default)]
     pub network_policy: NetworkPolicy,
@@ -102,6 +141,20 @@ pub struct StreamClusterSpec {
     #[serde(default = "info")]
     #[schemars(length(min = 1, max = 200), regex(pattern = LOG_FILTER_PATTERN))]
     pub log_level: String,
+}
+
+impl StreamClusterSpec {
+    /// Returns the listeners, or the default one if the spec lists none.
+    pub fn listeners_or_default(&self) -> Vec<listeners::Listener> {
+        if self.listeners.is_empty() { vec![Default::default()] } else { self.listeners.clone() }
+    }
+}
+
+impl StreamCluster {
+    /// Returns the audience that ServiceAccount tokens need for this cluster.
+    pub fn audience(&self) -> String {
+        format!("weir.dev/{}/{}", self.namespace().unwrap_or_default(), self.name_any())
+    }
 }
 
 /// Who finalizes an upgrade.
@@ -160,11 +213,11 @@ pub struct Placement {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct NetworkPolicy {
-    /// Create a NetworkPolicy. If this is false, write your own: everybody who can connect to the
-    /// admin port can delete topics.
+    /// Create a NetworkPolicy. Without one, every pod can read the metrics.
     #[serde(default = "yes")]
     pub enabled: bool,
-    /// Sources that may connect to the client port, as in `from` of a NetworkPolicy. Default: all.
+    /// Sources that may connect to listeners without `exposure`, as in `from` of a NetworkPolicy.
+    /// Default: the cluster's namespace and `allowedNamespaces`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub from: Vec<NetworkPolicyPeer>,
 }
@@ -198,7 +251,8 @@ pub struct StreamClusterStatus {
     pub observed_generation: Option<i64>,
     /// `Ready`: all partitions have a leader. `Progressing`: brokers are added, drained or
     /// replaced. `Degraded`: a partition lacks a leader or a replica. `UpgradeFinalized`: the
-    /// brokers use everything that their version supports.
+    /// brokers use everything that their version supports. `Secured`: all brokers require TLS,
+    /// credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -206,6 +260,11 @@ pub struct StreamClusterStatus {
     pub cluster_id: Option<String>,
     /// Address for clients, `host:port`.
     pub address: Option<String>,
+    /// Audience that ServiceAccount tokens need for this cluster.
+    pub audience: Option<String>,
+    /// Listeners, certificates and modes as the brokers report them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub security: Option<security::SecurityStatus>,
     /// Number of broker pods.
     pub brokers: Option<i32>,
     /// Number of broker pods that are ready.

@@ -12,6 +12,9 @@ pub mod duration;
 pub mod manifest;
 pub mod quantity;
 #[cfg(feature = "wire")]
+mod settings;
+pub mod subject;
+#[cfg(feature = "wire")]
 mod wire;
 #[cfg(feature = "wire")]
 mod wording;

@@ -110,6 +110,9 @@ impl StreamClusterSpec {
     pub fn validate(&self) -> Result<(), Invalid> {
         self.topic_defaults.validate()?;
         self.finalize_after_ms()?;
+        self.settings(names::NAMESPACE_DEFAULT)?;
+        self.outage_grace_ms()?;
+        self.validate_issuers()?;
         log_filter::check(&self.log_level).map_err(|e| invalid("spec.logLevel", e))
     }
 

@@ -17,6 +17,8 @@ pub fn crd_files() -> Vec<(String, String)> {
         let mut value = serde_json::to_value(crd).expect("a definition is JSON");
         tidy(&mut value);
         let yaml = serde_yaml_ng::to_string(&value).expect("a definition is YAML");
+        // kubectl and Helm read YAML 1.1, in which this word is a boolean
+        let yaml = yaml.replace("- Off\n", "- 'Off'\n");
         let head = "# Generated from crds/src by `make generate`; do not edit.\n";
         out.push((format!("crds/{name}.yaml"), format!("{head}{yaml}")));
         // Helm installs this folder before all templates, and never upgrades or deletes its files

@@ -1,20 +1,21 @@
-//! Clients of the brokers' Admin and Metadata services, and the operator's view of their state.
+//! Clients of the brokers' services, and the operator's view of their state.
 
+use crate::channels::Channels;
 use crate::in_sync::{self, LastInSync};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use thiserror::Error;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::metadata_client::MetadataClient;
+use weir_proto::v1::security_client::SecurityClient;
 use weir_proto::{pages, v1};
+use weir_tls::internal::Member;
 
-/// Timeout of a call.
-const CALL_MAX: Duration = Duration::from_secs(5);
-/// Timeout for one page of a broker's partitions.
+/// Timeout for one page of a broker's partitions, and for its security report.
 const DESCRIBE_MAX: Duration = Duration::from_secs(2);
 /// Age after which a snapshot is taken again.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(2);
@@ -118,7 +119,7 @@ type Kept = Option<(Instant, Arc<Snapshot>)>;
 pub struct Brokers {
     /// if set, all calls go to this address
     always: Option<String>,
-    channels: Arc<Mutex<HashMap<String, Channel>>>,
+    channels: Arc<Mutex<HashMap<String, Arc<Channels>>>>,
     // one lock for each cluster, so that concurrent reconciliations share one snapshot
     snapshots: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<Kept>>>>>,
     last_in_sync: Arc<Mutex<HashMap<String, Arc<LastInSync>>>>,
@@ -147,27 +148,70 @@ impl Brokers {
         Self { always: Some(address.to_owned()), ..Self::default() }
     }
 
-    fn channel(&self, address: &str) -> Result<Channel, BrokerError> {
+    fn channels(&self, cluster: &str) -> Arc<Channels> {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(channel) = channels.get(address) {
-            return Ok(channel.clone());
-        }
-        let to = self.always.as_deref().unwrap_or(address);
-        let endpoint =
-            Endpoint::from_shared(format!("http://{to}")).map_err(|e| unreachable(address, e))?;
-        let channel = endpoint
-            .connect_timeout(Duration::from_secs(2))
-            .timeout(CALL_MAX)
-            .http2_keep_alive_interval(Duration::from_secs(5))
-            .keep_alive_timeout(Duration::from_secs(5))
-            .connect_lazy();
-        channels.insert(address.to_owned(), channel.clone());
-        Ok(channel)
+        channels.entry(cluster.to_owned()).or_default().clone()
     }
 
-    /// Returns an Admin client.
-    pub fn admin(&self, address: &str) -> Result<AdminClient<Channel>, BrokerError> {
-        Ok(AdminClient::new(self.channel(address)?))
+    /// Sets the operator's certificate for a cluster; `None` connects without TLS. Calls wait
+    /// until it is set.
+    pub fn set_member(&self, cluster: &str, member: Option<Member>) {
+        self.channels(cluster).set_member(member);
+    }
+
+    /// Returns the operator's certificate for a cluster.
+    pub fn member(&self, cluster: &str) -> Option<Member> {
+        self.channels(cluster).member()
+    }
+
+    async fn channel(&self, cluster: &str, address: &str) -> Result<Channel, BrokerError> {
+        let to = self.always.as_deref().unwrap_or(address);
+        self.channels(cluster).get(address, to).await.map_err(|why| unreachable(address, why))
+    }
+
+    /// Makes a call to `address`, which is that of `cluster` or of one of its brokers.
+    pub async fn call_at<T, R: Future<Output = Result<tonic::Response<T>, Status>>>(
+        &self,
+        cluster: &str,
+        address: &str,
+        call: impl FnOnce(Channel) -> R,
+    ) -> Result<T, BrokerError> {
+        let answer = call(self.channel(cluster, address).await?).await;
+        answer.map(tonic::Response::into_inner).map_err(|status| refused(address, status))
+    }
+
+    /// Makes a call to the Security service.
+    pub async fn security<T, F, R>(&self, address: &str, call: F) -> Result<T, BrokerError>
+    where
+        F: FnOnce(SecurityClient<Channel>) -> R,
+        R: Future<Output = Result<tonic::Response<T>, Status>>,
+    {
+        self.call_at(address, address, |channel| call(SecurityClient::new(channel))).await
+    }
+
+    /// Asks brokers, given by name and admin address, what they have loaded. Returns the reports of
+    /// those that respond, by name. A version without security is reported as open.
+    pub async fn reports(
+        &self,
+        cluster: &str,
+        brokers: Vec<(String, String)>,
+    ) -> BTreeMap<String, v1::SecurityReport> {
+        let ask = brokers.into_iter().map(|(name, address)| async move {
+            let call = self.call_at(cluster, &address, |channel| async {
+                SecurityClient::new(channel).get_security(v1::GetSecurityRequest {}).await
+            });
+            let report = match tokio::time::timeout(DESCRIBE_MAX, call).await.ok()? {
+                Err(BrokerError::Refused { code: Code::Unimplemented, .. }) => v1::SecurityReport {
+                    broker: name.clone(),
+                    internal_mode: "Off".to_owned(),
+                    authorization_mode: "Off".to_owned(),
+                    ..Default::default()
+                },
+                other => other.ok()?,
+            };
+            (report.broker == name).then_some((name, report))
+        });
+        futures::future::join_all(ask).await.into_iter().flatten().collect()
     }
 
     /// Makes a call to the Admin service and discards the snapshot of the cluster.
@@ -176,9 +220,9 @@ impl Brokers {
         F: FnOnce(AdminClient<Channel>) -> R,
         R: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        let answer = call(self.admin(address)?).await.map_err(|status| refused(address, status))?;
+        let answer = self.call_at(address, address, |to| call(AdminClient::new(to))).await?;
         self.forget(address);
-        Ok(answer.into_inner())
+        Ok(answer)
     }
 
     /// Discards the snapshot of a cluster, so that the next one is current.
@@ -210,8 +254,12 @@ impl Brokers {
         Ok(snapshot)
     }
 
-    async fn metadata(&self, address: &str) -> Result<v1::GetMetadataResponse, BrokerError> {
-        let client = MetadataClient::new(self.channel(address)?);
+    async fn metadata(
+        &self,
+        cluster: &str,
+        address: &str,
+    ) -> Result<v1::GetMetadataResponse, BrokerError> {
+        let client = MetadataClient::new(self.channel(cluster, address).await?);
         let page = |request| {
             let mut client = client.clone();
             async move { Ok(client.get(request).await?.into_inner()) }
@@ -220,7 +268,7 @@ impl Brokers {
     }
 
     async fn take_snapshot(&self, address: &str) -> Result<Snapshot, BrokerError> {
-        let mut metadata = self.metadata(address).await?;
+        let mut metadata = self.metadata(address, address).await?;
         if metadata.brokers.is_empty() {
             return Err(unreachable(address, "the broker is still joining"));
         }
@@ -238,14 +286,14 @@ impl Brokers {
             }
             let leader =
                 leader.ok_or_else(|| unreachable(address, "the metadata has no leader"))?;
-            metadata = self.metadata(&leader).await?;
+            metadata = self.metadata(address, &leader).await?;
             if metadata.answered_by != metadata.controller {
                 return Err(unreachable(&leader, "the metadata's leader is changing"));
             }
         }
         let addresses = metadata.brokers.iter().map(|b| &b.admin_address).filter(|a| !a.is_empty());
         let ask = addresses.map(async |a| {
-            let client = MetadataClient::new(self.channel(a).ok()?);
+            let client = MetadataClient::new(self.channel(address, a).await.ok()?);
             let page = |request| {
                 let mut client = client.clone();
                 async move {

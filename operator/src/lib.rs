@@ -5,6 +5,7 @@
 
 pub mod apply;
 pub mod brokers;
+mod channels;
 pub mod cluster;
 pub mod conditions;
 pub mod context;

@@ -15,6 +15,7 @@ use weir_proto::v1;
 /// is returned.
 pub(super) async fn apply_config(
     context: &Context,
+    address: &str,
     seen: &Seen,
     config: &ConfigMap,
 ) -> Result<Option<String>, ClusterError> {
@@ -27,7 +28,7 @@ pub(super) async fn apply_config(
     if let (Some(old), Some(new)) = (before.as_ref().and_then(level), level(&config))
         && old != new
     {
-        refusal = change_log_level(context, seen, &new).await;
+        refusal = change_log_level(context, address, seen, &new).await;
         if refusal.is_some() {
             config.data.get_or_insert_default().insert("log".to_owned(), old);
         }
@@ -38,22 +39,28 @@ pub(super) async fn apply_config(
 
 /// Changes the log level of running brokers. Other brokers read it when they start. Returns the
 /// first refusal.
-async fn change_log_level(context: &Context, seen: &Seen, filter: &str) -> Option<String> {
+async fn change_log_level(
+    context: &Context,
+    address: &str,
+    seen: &Seen,
+    filter: &str,
+) -> Option<String> {
     let brokers = seen.snapshot.iter().flat_map(|s| &s.metadata.brokers);
-    let calls = brokers.map(|broker| change_log_level_of(context, broker, filter));
+    let calls = brokers.map(|broker| change_log_level_of(context, address, broker, filter));
     futures::future::join_all(calls).await.into_iter().flatten().next()
 }
 
 async fn change_log_level_of(
     context: &Context,
+    address: &str,
     broker: &v1::Broker,
     filter: &str,
 ) -> Option<String> {
     let request = v1::SetLogLevelRequest { filter: filter.to_owned() };
-    let call = |mut admin: v1::admin_client::AdminClient<_>| async move {
-        admin.set_log_level(request).await
+    let call = |channel| async move {
+        v1::admin_client::AdminClient::new(channel).set_log_level(request).await
     };
-    match context.brokers.call(&broker.admin_address, call).await {
+    match context.brokers.call_at(address, &broker.admin_address, call).await {
         Ok(_) => None,
         Err(error @ BrokerError::Refused { .. }) => Some(format!("{}: {error}", broker.name)),
         Err(error) => {

@@ -83,6 +83,7 @@ async fn reconcile_once(
         context.brokers.forget_cluster(&names.admin_address(&context.settings.domain));
         return Ok(Action::await_change());
     }
+    context.brokers.set_member(&names.admin_address(&context.settings.domain), None);
     if cluster.spec.paused {
         return paused(&cluster, &context).await;
     }
@@ -113,7 +114,7 @@ async fn carry_out(
         plan.report_blocked(Reason::Invalid, &invalid.to_string());
     }
     let children = build::children(cluster, names, &plan.wanted, &context.settings);
-    if let Some(refusal) = apply_children(context, cluster, seen, &children).await? {
+    if let Some(refusal) = apply_children(context, cluster, names, seen, &children).await? {
         plan.report_blocked(Reason::Refused, &format!("spec.logLevel: {refusal}"));
     }
     // a volume that cannot grow must not block the other steps
@@ -238,6 +239,7 @@ fn own_status(cluster: &StreamCluster) -> StreamClusterStatus {
 async fn apply_children(
     context: &Context,
     cluster: &StreamCluster,
+    names: &Names,
     seen: &Seen,
     children: &Children,
 ) -> Result<Option<String>, ClusterError> {
@@ -247,7 +249,8 @@ async fn apply_children(
         apply::apply(client, budget).await.map_err(kube("applying the PodDisruptionBudget"))?;
     }
     apply::apply(client, account).await.map_err(kube("applying the ServiceAccount"))?;
-    let refusal = config::apply_config(context, seen, config).await?;
+    let address = names.admin_address(&context.settings.domain);
+    let refusal = config::apply_config(context, &address, seen, config).await?;
     for service in services {
         apply::apply(client, service).await.map_err(kube("applying a Service"))?;
     }

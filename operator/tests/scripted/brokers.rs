@@ -146,6 +146,7 @@ impl Scripted {
     /// Serves a single broker that is always active.
     pub(crate) async fn lonely(server: &Server) -> (Self, Brokers) {
         let (scripted, brokers) = Self::serve(server).await;
+        brokers.set_member(crate::ADDRESS, None);
         {
             let mut state = scripted.state();
             state.expect("default-broker-0");

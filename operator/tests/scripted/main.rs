@@ -471,6 +471,7 @@ async fn the_deletion_of_a_topic_is_blocked_while_its_cluster_does_not_respond()
     let server = Server::with(&[(TOPIC, object)]);
     delete(&server, TOPIC);
     let context = context(&server, Brokers::at("127.0.0.1:1"));
+    context.brokers.set_member(ADDRESS, None);
     cache_cluster(&context, true);
     assert!(reconcile_topic(&server, &context).await.is_err());
     let object = server.get(TOPIC).unwrap();

@@ -32,8 +32,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("webhook", "engine security"),
     ("broker", "core engine grpc http net peer proto rpc security stderr store tls webhook"),
     // the operator and clients know brokers only by their wire protocol
-    ("crds", "proto"),
-    ("operator", "crds proto stderr"),
+    ("crds", "proto security"),
+    ("operator", "crds proto security stderr tls"),
     ("client", "proto records"),
     ("stories", "client"),
     ("cli", "broker checker client crds proto records"),

@@ -1,0 +1,208 @@
+//! The listeners of a StreamCluster, and their certificates.
+
+use crate::{DURATION_PATTERN, DURATION_SET_PATTERN, VALUE_CHARS_MAX};
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use weir_security::settings::{CertificateMapping, DEFAULT_LISTENER, Mechanism, Protocol, TlsMode};
+
+/// Text in hosts and annotations that is replaced by the ordinal of a broker.
+pub const ORDINAL: &str = "{ordinal}";
+pub(crate) const LABEL_PATTERN: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
+
+// The API server and the operator refuse with the same texts.
+pub(crate) const NOT_UNIQUE: &str = "each listener needs its own name and its own port";
+pub(crate) const RESERVED_PORT: &str = "the ports 7421, 7422, 9464 and 9465 are reserved";
+pub(crate) const RESERVED_NAME: &str = "the names grpc-peer, grpc-admin and metrics are reserved";
+pub(crate) const NO_MECHANISM: &str =
+    "authentication is empty; write [anonymous] to admit callers without a credential";
+pub(crate) const PLAINTEXT: &str = "credentials need TLS; set allowPlaintextCredentials if a \
+    service mesh encrypts the connections";
+pub(crate) const TWO_SOURCES: &str = "set secretRef or issuerRef, not both";
+pub(crate) const NO_ORDINAL: &str =
+    "the first host must contain {ordinal}, because clients connect to each broker";
+
+/// A port for clients.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(validation = Rule::new("self.tls.mode != 'Off' || self.allowPlaintextCredentials || \
+    self.authentication.all(m, m == 'anonymous')").message(PLAINTEXT))]
+pub struct Listener {
+    /// Name of the listener and of its port in Services.
+    #[schemars(length(max = 15), regex(pattern = LABEL_PATTERN))]
+    #[x_kube(validation = Rule::new("!(self in ['grpc-peer', 'grpc-admin', 'metrics'])")
+        .message(RESERVED_NAME))]
+    pub name: String,
+    /// Protocol of its clients: `grpc`.
+    #[serde(default)]
+    pub protocol: Protocol,
+    /// Port of the brokers and of their Services.
+    #[serde(default = "client_port")]
+    #[schemars(range(min = 1024, max = 65535))]
+    #[x_kube(validation = Rule::new("!(self in [7421, 7422, 9464, 9465])").message(RESERVED_PORT))]
+    pub port: i32,
+    /// Namespace of names that clients write without one. Default: that of the caller.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63), regex(pattern = LABEL_PATTERN))]
+    pub namespace: Option<String>,
+    /// Encryption, and the certificate that clients see.
+    #[serde(default)]
+    pub tls: ListenerTls,
+    /// Accepted credentials: `serviceAccount`, `oidc`, `certificate`, `scram`, `plain`, or
+    /// `anonymous` for none.
+    #[serde(default = "mechanisms")]
+    #[schemars(length(max = 6))]
+    #[x_kube(validation = Rule::new("size(self) > 0").message(NO_MECHANISM))]
+    pub authentication: Vec<Mechanism>,
+    /// Accept tokens and passwords without TLS, because a service mesh encrypts the connections.
+    #[serde(default)]
+    pub allow_plaintext_credentials: bool,
+    /// A Service for each broker, for clients outside of Kubernetes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exposure: Option<Exposure>,
+}
+
+impl Default for Listener {
+    fn default() -> Self {
+        Self {
+            name: DEFAULT_LISTENER.to_owned(),
+            protocol: Protocol::Grpc,
+            port: client_port(),
+            namespace: None,
+            tls: ListenerTls::default(),
+            authentication: mechanisms(),
+            allow_plaintext_credentials: false,
+            exposure: None,
+        }
+    }
+}
+
+/// TLS of a listener. Without a reference, the operator's serving CA issues the certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(validation = Rule::new("!has(self.secretRef) || !has(self.issuerRef)")
+    .message(TWO_SOURCES))]
+pub struct ListenerTls {
+    /// `Required`, `Optional` (each client chooses), or `"Off"`, which needs its quotes in YAML.
+    #[serde(default)]
+    pub mode: TlsMode,
+    /// Secret with `tls.crt`, `tls.key` and, unless the CA is public, `ca.crt`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_ref: Option<SecretRef>,
+    /// Issuer of cert-manager from which the operator requests the certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub issuer_ref: Option<IssuerRef>,
+}
+
+/// Reference to a Secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SecretRef {
+    /// Name of a Secret in the namespace of this resource.
+    #[schemars(length(max = 200), regex(pattern = "^[a-z0-9][-.a-z0-9]*$"))]
+    pub name: String,
+}
+
+/// Reference to an issuer of cert-manager.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct IssuerRef {
+    /// Name of the issuer.
+    #[schemars(length(max = 253), regex(pattern = "^[a-z0-9][-.a-z0-9]*$"))]
+    pub name: String,
+    /// `Issuer` (the default), `ClusterIssuer`, or the kind of an external issuer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// API group of an external issuer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+}
+
+/// How clients outside of Kubernetes reach each broker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Exposure {
+    /// Type of the Services: `LoadBalancer`, or `ClusterIP` behind a gateway that passes TLS on.
+    #[serde(default, rename = "type")]
+    pub kind: ExposureKind,
+    /// DNS names in the certificate, such as `b{ordinal}.weir.example.org`. Each broker advertises
+    /// the first one, with its ordinal.
+    #[schemars(length(min = 1, max = 4))]
+    #[schemars(inner(length(max = 253), regex(pattern = "^([-.a-z0-9]|[{]ordinal[}])+$")))]
+    #[x_kube(validation = Rule::new("size(self) > 0 && self[0].contains('{ordinal}')")
+        .message(NO_ORDINAL))]
+    pub hosts: Vec<String>,
+    /// Port of these Services, which brokers advertise. Default: the port of the listener.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub port: Option<i32>,
+    /// Networks that may use the load balancers, such as `10.0.0.0/8`. Default: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub load_balancer_source_ranges: Vec<String>,
+    /// Annotations of the Services; `{ordinal}` in a value is replaced.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
+}
+
+/// Type of the Service of a broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ExposureKind {
+    /// It has a load balancer.
+    #[default]
+    LoadBalancer,
+    /// It has only an address within Kubernetes.
+    ClusterIP,
+}
+
+/// Client certificates, and the lifetimes of serving certificates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Tls {
+    /// CAs of client certificates. Without one, clients are not asked for a certificate.
+    #[serde(default, rename = "clientCAs", skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 4))]
+    pub client_cas: Vec<ClientCa>,
+    /// Rules for the principal of a client certificate; the first that matches applies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    pub certificate_mappings: Vec<CertificateMapping>,
+    /// When serving certificates and their CA are replaced.
+    #[serde(default)]
+    pub rotation: Rotation,
+}
+
+/// A CA of client certificates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ClientCa {
+    /// Secret with `ca.crt` and, optionally, revocation lists in `crl.pem`; at most 64 KiB.
+    pub secret_ref: SecretRef,
+}
+
+/// When serving certificates and their CA are replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Rotation {
+    /// Lifetime of a serving certificate, `1h` to `365d`. It is renewed after a third of it.
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_SET_PATTERN))]
+    pub leaf: String,
+    /// Time that clients have to load a new CA before brokers use it, `0s` to `365d`.
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_PATTERN))]
+    pub overlap: String,
+}
+
+impl Default for Rotation {
+    fn default() -> Self {
+        Self { leaf: "30d".to_owned(), overlap: "7d".to_owned() }
+    }
+}
+
+fn client_port() -> i32 {
+    7420
+}
+
+fn mechanisms() -> Vec<Mechanism> {
+    vec![Mechanism::ServiceAccount, Mechanism::Certificate]
+}

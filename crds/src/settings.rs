@@ -1,0 +1,212 @@
+//! Validates the security fields of a StreamCluster, and converts them to the brokers' settings.
+
+use crate::cluster::StreamClusterSpec;
+use crate::cluster::access::{self, Quota, Rate};
+use crate::cluster::listeners::{self, Listener, ORDINAL, Rotation};
+use crate::{Invalid, duration, quantity};
+use std::collections::BTreeSet;
+use weir_security::Action;
+use weir_security::certificate::Mappings;
+use weir_security::settings::{self, Mechanism, Settings, TlsMode};
+
+fn at(field: &'static str) -> impl Fn(String) -> Invalid + Copy {
+    move |message| Invalid { field, message }
+}
+
+fn require(holds: bool, message: &str) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(message.to_owned()) }
+}
+
+fn is_unique<T: Ord>(mut all: impl Iterator<Item = T>) -> bool {
+    let mut seen = BTreeSet::new();
+    all.all(|item| seen.insert(item))
+}
+
+fn millis_within(text: &str, min: &str, max: &str) -> Result<u64, String> {
+    let (ms, bounds) = (duration::millis(text)?, duration::millis(min)?..=duration::millis(max)?);
+    require(bounds.contains(&ms), &format!("must be {min} to {max}, not {text}")).map(|()| ms)
+}
+
+impl StreamClusterSpec {
+    /// Returns the settings of a cluster in `namespace`, without files and addresses.
+    pub fn settings(&self, namespace: &str) -> Result<Settings, Invalid> {
+        let all = self.listeners_or_default();
+        let differ =
+            is_unique(all.iter().map(|l| &l.name)) && is_unique(all.iter().map(|l| l.port));
+        require(differ, listeners::NOT_UNIQUE).map_err(at("spec.listeners"))?;
+        let listeners = all.iter().map(|l| listener(l).map_err(|e| format!("{}: {e}", l.name)));
+        self.tls.rotation.leaf_ms()?;
+        self.tls.rotation.overlap_ms()?;
+        Mappings::compile(&self.tls.certificate_mappings)
+            .map_err(at("spec.tls.certificateMappings"))?;
+        let access::Authorization { mode, same_namespace, administrators } = &self.authorization;
+        require(!same_namespace.contains(&Action::Administer), access::ADMINISTER)
+            .map_err(at("spec.authorization.sameNamespace"))?;
+        let administrators: Result<_, _> =
+            administrators.iter().map(|subject| subject.resolve(namespace)).collect();
+        Ok(Settings {
+            listeners: listeners.collect::<Result<_, _>>().map_err(at("spec.listeners"))?,
+            authorization: settings::Authorization {
+                mode: mode.unwrap_or_default(),
+                same_namespace: same_namespace.clone(),
+                administrators: administrators.map_err(at("spec.authorization.administrators"))?,
+            },
+            quotas: quotas(&self.quotas, namespace).map_err(at("spec.quotas"))?,
+            push: settings::Push { allowed: self.push.allowed.clone(), ..Default::default() },
+            audit_sessions: self.audit.sessions,
+            ..Default::default()
+        })
+    }
+
+    /// Returns `serviceAccountTokens.outageGrace` in ms.
+    pub fn outage_grace_ms(&self) -> Result<u64, Invalid> {
+        millis_within(&self.service_account_tokens.outage_grace, "0s", "24h")
+            .map_err(at("spec.serviceAccountTokens.outageGrace"))
+    }
+
+    /// Validates `tokenIssuers`.
+    pub fn validate_issuers(&self) -> Result<(), Invalid> {
+        let (all, field) = (&self.token_issuers, at("spec.tokenIssuers"));
+        require(is_unique(all.iter().map(|i| &i.name)), access::SAME_ISSUER).map_err(field)?;
+        for access::TokenIssuer { name, jwks, .. } in all {
+            let is_https = jwks.uri.as_ref().is_none_or(|uri| uri.starts_with("https://"));
+            require(jwks.uri.is_some() != jwks.keys.is_some(), access::ONE_SOURCE)
+                .and(require(is_https, "uri must begin with https://"))
+                .map_err(|why| field(format!("{name}: jwks: {why}")))?;
+        }
+        Ok(())
+    }
+}
+
+impl Rotation {
+    /// Returns `leaf` in ms.
+    pub fn leaf_ms(&self) -> Result<u64, Invalid> {
+        millis_within(&self.leaf, "1h", "365d").map_err(at("spec.tls.rotation.leaf"))
+    }
+
+    /// Returns `overlap` in ms.
+    pub fn overlap_ms(&self) -> Result<u64, Invalid> {
+        millis_within(&self.overlap, "0s", "365d").map_err(at("spec.tls.rotation.overlap"))
+    }
+}
+
+fn listener(listener: &Listener) -> Result<settings::Listener, String> {
+    let Listener { name, port, tls, authentication, .. } = listener;
+    require((1024..=65535).contains(port), "the port must be 1024 to 65535")?;
+    require(![7421, 7422, 9464, 9465].contains(port), listeners::RESERVED_PORT)?;
+    require(!["grpc-peer", "grpc-admin", "metrics"].contains(&&**name), listeners::RESERVED_NAME)?;
+    require(!authentication.is_empty(), listeners::NO_MECHANISM)?;
+    let is_encrypted = tls.mode != TlsMode::Off || listener.allow_plaintext_credentials;
+    let is_anonymous = authentication.iter().all(|m| *m == Mechanism::Anonymous);
+    require(is_encrypted || is_anonymous, listeners::PLAINTEXT)?;
+    require(tls.secret_ref.is_none() || tls.issuer_ref.is_none(), listeners::TWO_SOURCES)?;
+    if let Some(listeners::Exposure { hosts, .. }) = &listener.exposure {
+        require(hosts.first().is_some_and(|h| h.contains(ORDINAL)), listeners::NO_ORDINAL)?;
+        for host in hosts {
+            require(is_host(&host.replace(ORDINAL, "99")), &format!("'{host}' is not a DNS name"))?;
+        }
+    }
+    Ok(settings::Listener {
+        name: name.clone(),
+        protocol: listener.protocol,
+        port: Some(*port as u16),
+        tls: tls.mode,
+        authentication: authentication.clone(),
+        allow_plaintext_credentials: listener.allow_plaintext_credentials,
+        namespace: listener.namespace.clone(),
+        ..Default::default()
+    })
+}
+
+fn is_host(host: &str) -> bool {
+    let is_label = |label: &str| {
+        (1..64).contains(&label.len())
+            && label.trim_matches('-') == label
+            && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    };
+    let is_numeric = |label: &str| label.chars().all(|c| c.is_ascii_digit());
+    host.split('.').all(is_label) && !host.rsplit('.').next().is_some_and(is_numeric)
+}
+
+fn quotas(quotas: &access::Quotas, namespace: &str) -> Result<settings::Quotas, String> {
+    let mut out = settings::Quotas { default: quota(&quotas.default)?, ..Default::default() };
+    for (name, limits) in &quotas.namespaces {
+        out.namespaces.insert(name.clone(), quota(limits)?);
+    }
+    for entry in &quotas.overrides {
+        out.overrides.push((entry.subject.resolve(namespace)?, quota(&entry.quota)?));
+    }
+    Ok(out)
+}
+
+fn quota(quota: &Quota) -> Result<settings::Quota, String> {
+    let rate = |rate: &Option<Rate>| {
+        let amount = match rate {
+            None => return Ok(None),
+            Some(Rate::Number(number)) => number.as_u64().unwrap_or(0),
+            Some(Rate::Text(text)) => quantity::bytes(text)?,
+        };
+        require((1..=1 << 40).contains(&amount), "a rate must be 1 to 1Ti; omit it for no limit")
+            .map(|()| Some(amount))
+    };
+    Ok(settings::Quota {
+        publish_bytes_per_second: rate(&quota.publish_bytes_per_second)?,
+        read_bytes_per_second: rate(&quota.read_bytes_per_second)?,
+        requests_per_second: rate(&quota.requests_per_second)?,
+        connections: quota.connections.map(u64::from),
+        streams: quota.streams.map(u64::from),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spec(text: &str) -> StreamClusterSpec {
+        serde_yaml_ng::from_str(text).unwrap()
+    }
+
+    #[test]
+    fn omitted_fields_are_secure() {
+        let expected = "listeners: [{name: grpc, port: 7420, tls: Required, \
+            authentication: [serviceAccount, certificate]}]\n\
+            authorization: {mode: Enforce, sameNamespace: []}";
+        assert_eq!(spec("{}").settings("a"), Ok(serde_yaml_ng::from_str(expected).unwrap()));
+    }
+
+    #[test]
+    fn quotas_take_numbers_and_units_and_names_in_the_namespace_of_the_cluster() {
+        let spec = spec(
+            "quotas: {default: {readBytesPerSecond: 5000000000}, \
+             overrides: [{for: {serviceAccount: b}, requestsPerSecond: 5k}]}",
+        );
+        let expected = "{default: {readBytesPerSecond: 5000000000}, \
+            overrides: [['system:serviceaccount:a:b', {requestsPerSecond: 5000}]]}";
+        assert_eq!(spec.settings("a").unwrap().quotas, serde_yaml_ng::from_str(expected).unwrap());
+    }
+
+    #[test]
+    fn unsafe_and_contradictory_fields_are_refused() {
+        for (text, expected) in [
+            ("listeners: [{name: a}, {name: b}]", listeners::NOT_UNIQUE),
+            ("listeners: [{name: a}, {name: a, port: 8000}]", listeners::NOT_UNIQUE),
+            ("listeners: [{name: a, port: 7422}]", listeners::RESERVED_PORT),
+            ("listeners: [{name: metrics}]", listeners::RESERVED_NAME),
+            ("listeners: [{name: a, authentication: []}]", listeners::NO_MECHANISM),
+            ("listeners: [{name: a, tls: {mode: 'Off'}}]", listeners::PLAINTEXT),
+            ("listeners: [{name: a, exposure: {hosts: [a.org]}}]", listeners::NO_ORDINAL),
+            ("listeners: [{name: a, exposure: {hosts: ['{ordinal}..org']}}]", "not a DNS name"),
+            ("tls: {rotation: {leaf: 1s}}", "spec.tls.rotation.leaf: must be 1h to 365d"),
+            ("tls: {certificateMappings: [{match: '(', principal: a}]}", "certificateMappings"),
+            ("authorization: {sameNamespace: [Administer]}", access::ADMINISTER),
+            ("authorization: {administrators: [{user: a, group: b}]}", "exactly one"),
+            ("authorization: {administrators: [{principal: operator}]}", "not a subject"),
+            ("quotas: {default: {requestsPerSecond: -1}}", "must be 1 to 1Ti"),
+            ("tokenIssuers: [{name: a, issuer: b, jwks: {}}]", access::ONE_SOURCE),
+            ("serviceAccountTokens: {outageGrace: 2d}", "must be 0s to 24h"),
+        ] {
+            let refusal = spec(text).validate().unwrap_err().to_string();
+            assert!(refusal.contains(expected), "{text}: {refusal}");
+        }
+    }
+}

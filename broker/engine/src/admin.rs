@@ -1,7 +1,10 @@
 //! Administration of topics, subscriptions and brokers. Every request can be repeated. Names are
 //! full names, and specs are valid. Unless they return something else, requests return the version
-//! of the metadata that contains the change.
+//! of the metadata that contains the change. Each authorized request has a line in the audit log.
 
+mod security;
+
+use crate::audit::Act;
 use crate::broker::Broker;
 use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
@@ -44,6 +47,15 @@ fn drain(meta: &MetadataState, id: u64, cancel: bool) -> Result<Command, Error> 
 }
 
 impl Broker {
+    fn act(&self, session: &Session, action: &str, resource: &str) -> Act<'_> {
+        self.engine.metrics.audit.act(session, action, resource)
+    }
+
+    fn deletion(&self, session: &Session, kind: &str, change: &Delete) -> Act<'_> {
+        let verb = if change.release { "Release" } else { "Delete" };
+        self.act(session, &format!("{verb}{kind}"), &change.name)
+    }
+
     async fn change(&self, change: CommandKind) -> Result<u64, Error> {
         self.engine.propose(change).await?;
         Ok(self.engine.view.metadata().version)
@@ -60,19 +72,21 @@ impl Broker {
     /// Creates or changes a topic; chooses the brokers of new partitions.
     pub async fn apply_topic(&self, session: &Session, change: ApplyTopic) -> Result<u64, Error> {
         self.engine.authorize(session, Action::Manage, Resource::Topic(&change.name))?;
-        self.decide_change(|meta| {
+        let act = self.act(session, "ApplyTopic", &change.name);
+        let changed = self.decide_change(|meta| {
             // also without new partitions, so that more replicas than brokers are refused and not
             // waited for
             let placements = placements(meta, &change.name, &change.spec)?;
             Ok(CommandKind::ApplyTopic(ApplyTopic { placements, ..change.clone() }).into())
-        })
-        .await
+        });
+        act.end(changed.await)
     }
 
     /// Deletes a topic, or removes its owner.
     pub async fn delete_topic(&self, session: &Session, change: Delete) -> Result<u64, Error> {
         self.engine.authorize(session, Action::Manage, Resource::Topic(&change.name))?;
-        self.change(CommandKind::DeleteTopic(change)).await
+        let act = self.deletion(session, "Topic", &change);
+        act.end(self.change(CommandKind::DeleteTopic(change)).await)
     }
 
     /// Creates or changes a subscription. It receives everything that is published after the
@@ -94,7 +108,8 @@ impl Broker {
         }
         self.subscriptions.filters.get(&spec.filter).await?;
         let name = change.name.clone();
-        let version = self.change(CommandKind::ApplySubscription(change)).await?;
+        let act = self.act(session, "ApplySubscription", &name);
+        let version = act.end(self.change(CommandKind::ApplySubscription(change)).await)?;
         self.engine.await_positions(&name).await?;
         Ok(version)
     }
@@ -106,7 +121,8 @@ impl Broker {
         change: Delete,
     ) -> Result<u64, Error> {
         self.engine.authorize(session, Action::Manage, Resource::Subscription(&change.name))?;
-        self.change(CommandKind::DeleteSubscription(change)).await
+        let act = self.deletion(session, "Subscription", &change);
+        act.end(self.change(CommandKind::DeleteSubscription(change)).await)
     }
 
     /// Records the position of a subscription and its acknowledgements under a name. The snapshot
@@ -122,7 +138,8 @@ impl Broker {
             Resource::Subscription(&change.subscription),
         )?;
         let (subscription, name) = (change.subscription.clone(), change.name.clone());
-        let version = self.change(CommandKind::TakeSnapshot(change)).await?;
+        let act = self.act(session, "TakeSnapshot", &format!("{subscription} snapshot {name}"));
+        let version = act.end(self.change(CommandKind::TakeSnapshot(change)).await)?;
         let taken =
             self.engine.view.metadata().snapshot(&subscription, &name).map(|s| s.name.clone());
         if let Some(snapshot) = taken {
@@ -138,15 +155,16 @@ impl Broker {
         TakeSnapshot { subscription, name }: TakeSnapshot,
     ) -> Result<u64, Error> {
         self.engine.authorize(session, Action::Seek, Resource::Subscription(&subscription))?;
-        self.decide_change(|meta| {
+        let act = self.act(session, "DeleteSnapshot", &format!("{subscription} snapshot {name}"));
+        let changed = self.decide_change(|meta| {
             let missing = || {
                 let text = format!("subscription {subscription} has no snapshot {name}");
                 self.engine.not_found(ErrorKind::NotFound, text)
             };
             let name = meta.snapshot(&subscription, &name).ok_or_else(missing)?.name.clone();
             Ok(CommandKind::DeleteSubscription(Delete { name, ..Default::default() }).into())
-        })
-        .await
+        });
+        act.end(changed.await)
     }
 
     /// Prepares moving the dead letters of a subscription back. Returns the names of the
@@ -159,7 +177,8 @@ impl Broker {
     ) -> Result<Vec<String>, Error> {
         self.engine.authorize(session, Action::Seek, Resource::Subscription(&subscription))?;
         let open = OpenRedrive { subscription: subscription.clone() };
-        self.engine.propose(CommandKind::OpenRedrive(open)).await?;
+        let act = self.act(session, "OpenRedrive", &subscription);
+        act.end(self.engine.propose(CommandKind::OpenRedrive(open)).await)?;
         let gone = || {
             let text = format!("subscription {subscription} was deleted in the meantime");
             self.engine.not_found(ErrorKind::NotFound, text)
@@ -174,7 +193,8 @@ impl Broker {
     pub async fn add_broker(&self, session: &Session, name: String) -> Result<u64, Error> {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
         let broker = state::Broker { name, ..Default::default() };
-        self.engine.propose(CommandKind::Expect(broker)).await
+        let act = self.act(session, "AddBroker", &broker.name);
+        act.end(self.engine.propose(CommandKind::Expect(broker)).await)
     }
 
     /// Moves everything off a broker and removes it, or cancels that.
@@ -185,7 +205,9 @@ impl Broker {
         cancel: bool,
     ) -> Result<u64, Error> {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
-        self.decide_change(|meta| drain(meta, id, cancel)).await
+        let action = if cancel { "CancelDrain" } else { "DrainBroker" };
+        let act = self.act(session, action, &format!("broker {id}"));
+        act.end(self.decide_change(|meta| drain(meta, id, cancel)).await)
     }
 
     /// Sets the rack of a broker.
@@ -196,29 +218,35 @@ impl Broker {
         rack: String,
     ) -> Result<u64, Error> {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
-        self.decide_change(|meta| {
+        let act = self.act(session, "SetBrokerRack", &format!("broker {id} rack {rack}"));
+        let changed = self.decide_change(|meta| {
             let broker = meta.brokers.get(&id).ok_or_else(|| no_broker(id))?.clone();
             let update = state::Broker { rack: rack.clone(), ..broker };
             Ok(CommandKind::UpdateBroker(update).into())
-        })
-        .await
+        });
+        act.end(changed.await)
     }
 
     /// Makes a change to the process of this broker, such as to the filter of its logs.
     pub fn configure(
         &self,
         session: &Session,
+        setting: &str,
         change: impl FnOnce() -> Result<(), Error>,
     ) -> Result<u64, Error> {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
-        change().map(|()| self.engine.view.metadata().version)
+        let act = self.act(session, "Configure", setting);
+        act.end(change().map(|()| self.engine.view.metadata().version))
     }
 
     /// Raises the cluster's feature level to the highest one that all brokers support; returns it.
     pub async fn finalize_upgrade(&self, session: &Session) -> Result<u32, Error> {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
         let to = self.engine.view.metadata().common_level().number();
-        self.engine.propose(CommandKind::RaiseFeatureLevel(RaiseFeatureLevel { to })).await?;
+        let act = self.act(session, "FinalizeUpgrade", &format!("feature level {to}"));
+        act.end(
+            self.engine.propose(CommandKind::RaiseFeatureLevel(RaiseFeatureLevel { to })).await,
+        )?;
         Ok(to)
     }
 }

@@ -2,6 +2,7 @@
 //! Repeated refusals are combined, so that a caller cannot flood the log. The counts of all lines
 //! add up to the number of events. No line contains a credential or a payload.
 
+use crate::error::Error;
 use serde::Serialize;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -117,12 +118,45 @@ impl Audit {
         self.log().record(event, now());
     }
 
+    /// Begins an administrative act that the session is authorized for.
+    pub fn act(&self, session: &Session, action: &str, resource: &str) -> Act<'_> {
+        let event = Event {
+            action: action.to_owned(),
+            resource: resource.to_owned(),
+            reason: "the caller did not wait for the result".to_owned(),
+            ..Event::new(Kind::Admin, Outcome::Allow).by(session)
+        };
+        Act { audit: self, event }
+    }
+
     /// Writes the counts of combined and omitted events when they are due. Never returns.
     pub async fn write_counts(&self) {
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
             self.log().advance(now());
         }
+    }
+}
+
+/// An administrative act in progress. It is recorded when it is dropped, because a proposed change
+/// takes effect even if its call is cancelled.
+#[must_use]
+pub struct Act<'a> {
+    audit: &'a Audit,
+    event: Event,
+}
+
+impl Act<'_> {
+    /// Records the act with the reason of its error, and returns its result.
+    pub fn end<T>(mut self, result: Result<T, Error>) -> Result<T, Error> {
+        self.event.reason = result.as_ref().map_or_else(|e| e.kind.reason(), |_| "").to_owned();
+        result
+    }
+}
+
+impl Drop for Act<'_> {
+    fn drop(&mut self) {
+        self.audit.record(self.event.clone());
     }
 }
 

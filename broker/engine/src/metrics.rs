@@ -1,5 +1,6 @@
 //! Prometheus metrics.
 
+mod credentials;
 mod partitions;
 mod series;
 
@@ -44,6 +45,8 @@ pub struct Metrics {
     /// Pushes by subscription and outcome.
     pub pushed: IntCounterVec,
     damage: IntCounterVec,
+    /// Revocations, and fetches of keys.
+    pub credentials: credentials::Credentials,
     /// Streams open now.
     pub open_streams: IntGauge,
     /// Connections open now.
@@ -224,6 +227,7 @@ impl Default for Metrics {
                 &["subscription", "outcome"],
             ),
             damage: damage_counters(&r),
+            credentials: credentials::Credentials::new(&r),
             open_streams: gauge(&r, "weir_open_streams", "Streams open"),
             connections: gauge(&r, "weir_connections", "Open connections of all listeners"),
             partitions: PartitionGauges::new(&r),
@@ -364,6 +368,7 @@ impl Metrics {
     pub fn render(&self, status: &BrokerStatus) -> String {
         self.set_clocks(status);
         self.partitions.set(status);
+        self.credentials.set(&status.metadata.security);
         self.set_missing_topics(&status.metadata);
         self.series.keep_existing(&status.metadata);
         TextEncoder::new().encode_to_string(&self.series.registry.gather()).unwrap_or_default()

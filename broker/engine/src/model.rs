@@ -6,7 +6,7 @@ pub use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId};
 pub use weir_core::machine::metadata::command::{
     ApplySubscription, ApplyTopic, Delete, TakeSnapshot,
 };
-pub use weir_core::machine::metadata::security::{Issuer, Policy, Revoked, User};
+pub use weir_core::machine::metadata::security::{Issuer, Policy, Revoked, Security, User};
 pub use weir_core::machine::metadata::state::{
     Assignment, Broker, Push, Subscription, SubscriptionSpec, Topic, TopicSpec,
 };

@@ -97,7 +97,7 @@ fn open(
     if is_new {
         let broker = Broker { id: 1, name: "a".to_owned(), ..Default::default() };
         let mut state = MetadataState::form("cluster", &[broker]);
-        state.feature_level = state.common_level().stored();
+        state.feature_level = weir_core::features::LEVEL_MAX.stored();
         node.create_metadata_replica(ReplicaId(1), Some(&state));
     }
     let view =

@@ -1,10 +1,13 @@
 //! Conversion between specs of the protocol and of the metadata. All limits are checked and all
 //! defaults are set here. The functions are pure; the gRPC listener proposes the results.
 
+pub mod security;
+
 use crate::bounds;
 use crate::names::{full_name, topic_name};
 use weir_core::delivery::Mode;
 use weir_core::machine::metadata::command::{Command, CommandKind};
+use weir_core::machine::metadata::security::ClusterKey;
 use weir_core::machine::metadata::state as core;
 use weir_core::pattern;
 use weir_engine::error::{Error, ErrorKind};
@@ -186,10 +189,6 @@ fn push(push: v1::Push) -> core::Push {
 /// Refuses a forwarded command that no client request could have produced. Brokers' own decisions
 /// are proposed by the metadata leader only, and it verifies a broker that joins itself.
 pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error> {
-    let spec_of = |name: &str, is_right: bool| {
-        let text = format!("no request produces this specification of {name}");
-        if is_right { Ok(()) } else { Err(Error::new(ErrorKind::InvalidSpec, text)) }
-    };
     match &command.kind {
         Some(CommandKind::ApplyTopic(change)) => {
             owner_uid(change.owner_uid.clone())?;
@@ -216,7 +215,12 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
             broker_name(broker.name.clone()).map(drop)
         }
         Some(CommandKind::UpdateBroker(broker)) => rack(broker.rack.clone()).map(drop),
-        Some(CommandKind::DeleteTopic(change) | CommandKind::DeleteSubscription(change)) => {
+        Some(
+            CommandKind::DeleteTopic(change)
+            | CommandKind::DeleteSubscription(change)
+            | CommandKind::DeletePolicy(change)
+            | CommandKind::DeleteUser(change),
+        ) => {
             // not checked as a name: the internal name of a snapshot may be longer than clients'
             // names
             at_most(ErrorKind::InvalidName, "name", NAME_CHARS_MAX, change.name.clone())?;
@@ -228,19 +232,18 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
         }
         Some(CommandKind::OpenRedrive(change)) => full_name(&change.subscription).map(drop),
         Some(CommandKind::SetPhase(_) | CommandKind::RaiseFeatureLevel(_)) => Ok(()),
-        Some(CommandKind::DeletePolicy(change) | CommandKind::DeleteUser(change)) => {
-            at_most(ErrorKind::InvalidName, "name", NAME_CHARS_MAX, change.name.clone()).map(drop)
+        Some(CommandKind::ApplyPolicy(p)) => {
+            spec_of(&p.name, security::policy(security::policy_declared(p))? == *p)
         }
-        Some(
-            CommandKind::ApplyPolicy(_)
-            | CommandKind::ApplyUser(_)
-            | CommandKind::ApplyIssuer(_)
-            | CommandKind::DeleteIssuer(_)
-            | CommandKind::BeginKeyFetch(_)
-            | CommandKind::SetIssuerKeys(_)
-            | CommandKind::Revoke(_)
-            | CommandKind::SetClusterKey(_),
-        ) => Ok(()),
+        Some(CommandKind::ApplyUser(u)) => security::user(security::user_declared(u)).map(drop),
+        Some(CommandKind::ApplyIssuer(issuer)) => security::check_issuer(issuer),
+        Some(CommandKind::SetIssuerKeys(change)) => security::check_issuer(&change.issuer),
+        Some(CommandKind::DeleteIssuer(name)) => part(name),
+        Some(CommandKind::BeginKeyFetch(change)) => part(&change.issuer),
+        Some(CommandKind::Revoke(change)) => change.of.iter().try_for_each(security::check_revoked),
+        Some(CommandKind::SetClusterKey(k)) => {
+            spec_of("a key", k.secret.len() == ClusterKey::BYTES)
+        }
         // of a newer version: the core refuses it with a reason of its own
         None => Ok(()),
         Some(
@@ -253,6 +256,11 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
             "this command is never forwarded between brokers",
         )),
     }
+}
+
+fn spec_of(name: &str, is_right: bool) -> Result<(), Error> {
+    let text = format!("no request produces this specification of {name}");
+    if is_right { Ok(()) } else { Err(Error::new(ErrorKind::InvalidSpec, text)) }
 }
 
 /// Checks the name of a broker.

@@ -23,7 +23,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("proto", "records"),
     ("store", "core"),
     ("engine", "core records security stderr"),
-    ("rpc", "core engine proto"),
+    ("rpc", "core engine proto security"),
     ("peer", "core engine proto records rpc security tls"),
     // listeners know neither the core, the store, the peers nor each other
     ("net", "engine security"),

@@ -36,6 +36,13 @@ impl Subscriptions {
             Resource::Subscription(&place.subscription),
         )?;
         let place = &Permitted(place);
+        let SubscriptionPartition { subscription, partition, .. } = &place.0;
+        let resource = format!("{subscription} partition {partition} to {target:?}");
+        let act = self.engine.metrics.audit.act(session, "Seek", &resource);
+        act.end(self.move_position(place, target).await)
+    }
+
+    async fn move_position(&self, place: &Permitted, target: Target) -> Result<Option<u64>, Error> {
         let Resolved { name, group, .. } = self.resolve(place)?;
         let mut partition = self.engine.led_partition(group).await?;
         let offset = match target {

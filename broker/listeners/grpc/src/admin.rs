@@ -10,7 +10,7 @@ use weir_rpc::declare;
 use weir_rpc::names::{full_name, topic_name};
 use weir_rpc::status::OrStatus as _;
 
-fn delete(
+pub(crate) fn delete(
     request: v1::DeleteRequest,
     parse_name: fn(&str) -> Result<String, Error>,
 ) -> Result<Delete, Error> {
@@ -31,7 +31,7 @@ fn snapshot(request: v1::SnapshotRequest) -> Result<TakeSnapshot, Error> {
 }
 
 /// Response with the version of the metadata that contains a change.
-fn applied(version: Result<u64, Error>) -> Result<Response<v1::ApplyResponse>, Status> {
+pub(crate) fn applied(version: Result<u64, Error>) -> Result<Response<v1::ApplyResponse>, Status> {
     Ok(Response::new(v1::ApplyResponse { version: version.or_status()? }))
 }
 
@@ -157,7 +157,7 @@ impl Admin for GrpcContext {
         request: Request<v1::SetLogLevelRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
         let filter = &request.get_ref().filter;
-        applied(self.broker.configure(&self.session(&request), || {
+        applied(self.broker.configure(&self.session(&request), "log filter", || {
             limits::LOG_FILTER.check_chars(filter).map_err(declare::out_of_bounds)?;
             (self.set_log_filter)(filter).map_err(|e| Error::new(ErrorKind::InvalidFilter, e))
         }))

@@ -6,6 +6,7 @@ mod metadata;
 mod pages;
 mod publisher;
 mod requester;
+mod security;
 mod services;
 mod subscriber;
 

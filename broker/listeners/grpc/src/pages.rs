@@ -9,7 +9,7 @@ use weir_proto::limits::PAGE_TOKEN_BYTES_MAX;
 use weir_proto::v1;
 use weir_rpc::answer::PREFIX_BYTES;
 
-fn wrong(token: &str) -> Error {
+pub(crate) fn wrong(token: &str) -> Error {
     let shown: String = token.chars().take(60).collect();
     Error::new(
         ErrorKind::InvalidPageToken,

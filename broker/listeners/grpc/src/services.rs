@@ -40,8 +40,18 @@ impl GrpcContext {
         let subscriber = v1::subscriber_server::SubscriberServer::new(c());
         let requester = v1::requester_server::RequesterServer::new(c());
         let metadata = v1::metadata_server::MetadataServer::new(c());
-        let reflection =
-            reflection!(context, "Publisher", "Subscriber", "Requester", "Log", "Metadata")?;
+        let admin = v1::admin_server::AdminServer::new(c());
+        let security = v1::security_server::SecurityServer::new(c());
+        let reflection = reflection!(
+            context,
+            "Publisher",
+            "Subscriber",
+            "Requester",
+            "Log",
+            "Metadata",
+            "Admin",
+            "Security"
+        )?;
         Ok(Routes::new(reflection)
             .add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
             .add_service(CallLayer::new(
@@ -59,6 +69,8 @@ impl GrpcContext {
                 metrics,
                 requests,
             ))
+            .add_service(CallLayer::new(admin, metrics, requests))
+            .add_service(CallLayer::new(security, metrics, requests))
             .add_service(CallLayer::new(v1::log_server::LogServer::new(c()), metrics, requests))
             .add_service(CallLayer::new(metadata, metrics, requests)))
     }
@@ -68,10 +80,12 @@ impl GrpcContext {
         let (_, health) = tonic_health::server::health_reporter();
         let (metrics, requests) = (self.metrics(), &self.budget().requests);
         let admin = v1::admin_server::AdminServer::new(self.clone());
+        let security = v1::security_server::SecurityServer::new(self.clone());
         let metadata = v1::metadata_server::MetadataServer::new(self.clone());
-        Ok(Routes::new(reflection!(self, "Admin", "Metadata")?)
+        Ok(Routes::new(reflection!(self, "Admin", "Metadata", "Security")?)
             .add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
             .add_service(CallLayer::new(admin, metrics, requests))
+            .add_service(CallLayer::new(security, metrics, requests))
             .add_service(CallLayer::new(metadata, metrics, requests)))
     }
 }

@@ -715,6 +715,9 @@ pub struct GetMetadataResponse {
     /// levels cannot take part.
     #[prost(uint32, tag = "11")]
     pub feature_level: u32,
+    /// Namespace of the names that the caller writes without one.
+    #[prost(string, tag = "12")]
+    pub namespace: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Broker {
@@ -724,6 +727,7 @@ pub struct Broker {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub client_address: ::prost::alloc::string::String,
+    /// Empty unless the caller may administer the cluster.
     #[prost(string, tag = "4")]
     pub admin_address: ::prost::alloc::string::String,
     /// Failure domain.
@@ -840,6 +844,9 @@ pub struct Subscription {
     /// Id of the subscription whose redrive position this is.
     #[prost(uint64, tag = "10")]
     pub redrive_of: u64,
+    /// Why the subscription may not read all its topics or publish its dead letters; otherwise empty.
+    #[prost(string, tag = "11")]
+    pub access_denied: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubscriptionSpec {
@@ -6325,6 +6332,9 @@ pub struct CheckAccessResponse {
     /// Enforce, Audit or Off.
     #[prost(string, tag = "3")]
     pub mode: ::prost::alloc::string::String,
+    /// Message with which the request would be refused in this mode; empty if it would be served.
+    #[prost(string, tag = "4")]
+    pub refusal: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WhoCanResponse {

@@ -72,6 +72,7 @@ fn subscription(cluster: &ClusterView<'_>, s: &model::Subscription) -> v1::Subsc
         internal: names::is_internal(&s.name),
         snapshot: s.snapshot_name.clone(),
         redrive_of: s.redrive_of,
+        access_denied: String::new(),
     }
 }
 

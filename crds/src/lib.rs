@@ -6,8 +6,11 @@
 #![allow(unreachable_pub)] // KubeSchema derives a copy of each type
 #![allow(clippy::duplicated_attributes)] // printer columns repeat attributes
 
+pub mod access;
 pub mod cluster;
 pub mod duration;
+#[cfg(feature = "wire")]
+mod grants;
 #[cfg(feature = "wire")]
 pub mod manifest;
 pub mod quantity;
@@ -21,9 +24,12 @@ mod wording;
 mod yaml;
 
 pub use cluster::{StreamCluster, StreamClusterSpec, StreamClusterStatus};
-#[cfg(feature = "wire")]
-pub use wire::{Invalid, REPLICAS_DEFAULT, ValidatedSubscription, ValidatedTopic};
 pub use yaml::crd_files;
+#[cfg(feature = "wire")]
+pub use {
+    grants::ValidatedUser,
+    wire::{Invalid, REPLICAS_DEFAULT, ValidatedSubscription, ValidatedTopic},
+};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
@@ -31,15 +37,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Pattern of a duration, zero included, such as `90s`, `12h` or `7d`.
-pub const DURATION_PATTERN: &str = "^([0-9]+(ms|s|m|h|d|w))+$";
+const DURATION_PATTERN: &str = "^([0-9]+(ms|s|m|h|d|w))+$";
 /// Pattern of a duration above zero.
-pub const DURATION_SET_PATTERN: &str =
+const DURATION_SET_PATTERN: &str =
     "^([0-9]+(ms|s|m|h|d|w))*[0-9]*[1-9][0-9]*(ms|s|m|h|d|w)([0-9]+(ms|s|m|h|d|w))*$";
 /// Pattern of a time in UTC, such as `2026-01-31T08:00:00Z`.
-pub const TIME_PATTERN: &str =
-    "^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\\.[0-9]+)?Z$";
+const TIME_PATTERN: &str = "^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\\.[0-9]+)?Z$";
 /// Pattern of a size, such as `512Mi` or `10Gi`.
-pub const SIZE_PATTERN: &str = "^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$";
+const SIZE_PATTERN: &str = "^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$";
 /// Longest text of a duration, time or size, in characters.
 const VALUE_CHARS_MAX: usize = 64;
 

@@ -1,8 +1,9 @@
 //! Reads files of manifests, with several documents or a `kind: List`. Errors name the file, the
 //! line and the field.
 
+use crate::access::{AccessPolicy, StreamUser};
 use crate::wording::{self, InvalidValue};
-use crate::{Subscription, Topic, ValidatedSubscription, ValidatedTopic};
+use crate::{Invalid, Subscription, Topic, ValidatedSubscription, ValidatedTopic, ValidatedUser};
 use serde::de::DeserializeOwned;
 use serde_yaml_ng::Value;
 use std::collections::BTreeMap;
@@ -16,19 +17,12 @@ pub struct Declared {
     pub topics: Vec<ValidatedTopic>,
     /// Valid subscriptions.
     pub subscriptions: Vec<ValidatedSubscription>,
+    /// Valid policies, without owners.
+    pub policies: Vec<weir_proto::v1::ApplyPolicyRequest>,
+    /// Valid users.
+    pub users: Vec<ValidatedUser>,
     /// File and line of each resource, by kind and name, such as `topic default/orders`.
     pub origins: BTreeMap<String, (PathBuf, usize)>,
-}
-
-impl Declared {
-    /// Records the origin of a resource. Fails if the resource was already declared.
-    fn claim(&mut self, name: String, file: &Path, line: usize) -> Result<(), String> {
-        if let Some((before, at)) = self.origins.get(&name) {
-            return Err(format!("{name} is already declared in {}:{at}", before.display()));
-        }
-        self.origins.insert(name, (file.to_owned(), line));
-        Ok(())
-    }
 }
 
 /// One error in a file of manifests. The rest of the file and other files are still read.
@@ -235,50 +229,60 @@ fn read_object(
     declared: &mut Declared,
     fail: &mut dyn FnMut(usize, String),
 ) {
-    let kind_line = line_with(text, "kind");
     let kind = match kind_of(value) {
         Ok(kind) => kind,
         Err((field, message)) => return fail(line_with(text, field), message),
     };
+    let Declared { topics, subscriptions, policies, users, origins } = declared;
+    let object = Object { file, start, value, text, origins, fail };
     match kind {
-        "Topic" => {
-            if let Some(topic) = parse::<Topic>(value, text, fail) {
-                match topic.validate() {
-                    Ok(topic) => match declared.claim(
-                        format!("topic {}", topic.name),
-                        file,
-                        start + kind_line,
-                    ) {
-                        Ok(()) => declared.topics.push(topic),
-                        Err(message) => fail(kind_line, message),
-                    },
-                    Err(e) => fail(line_of_field(text, e.field), e.to_string()),
-                }
-            }
-        }
+        "Topic" => topics.extend(object.read("topic", Topic::validate, |t| &t.name)),
         "Subscription" => {
-            if let Some(subscription) = parse::<Subscription>(value, text, fail) {
-                match subscription.validate() {
-                    Ok(read) => match declared.claim(
-                        format!("subscription {}", read.name),
-                        file,
-                        start + kind_line,
-                    ) {
-                        Ok(()) => declared.subscriptions.push(read),
-                        Err(message) => fail(kind_line, message),
-                    },
-                    Err(e) => fail(line_of_field(text, e.field), e.to_string()),
-                }
-            }
+            subscriptions.extend(object.read("subscription", Subscription::validate, |s| &s.name));
         }
+        "AccessPolicy" => {
+            policies.extend(object.read("policy", AccessPolicy::validate, |p| &p.name))
+        }
+        "StreamUser" => users.extend(object.read("user", StreamUser::validate, |u| &u.name)),
         _ => {} // a StreamCluster is only used by the operator
+    }
+}
+
+/// A resource in a file, whose text follows the line `start`.
+struct Object<'a> {
+    file: &'a Path,
+    start: usize,
+    value: &'a Value,
+    text: &'a str,
+    origins: &'a mut BTreeMap<String, (PathBuf, usize)>,
+    fail: &'a mut dyn FnMut(usize, String),
+}
+
+impl Object<'_> {
+    /// Returns the resource and records its origin, unless it is invalid or already declared.
+    fn read<K: DeserializeOwned, V>(
+        self,
+        kind: &str,
+        validate: fn(&K) -> Result<V, Invalid>,
+        name: fn(&V) -> &String,
+    ) -> Option<V> {
+        let Self { file, start, value, text, origins, fail } = self;
+        let valid = validate(&parse(value, text, fail)?);
+        let valid = valid.map_err(|e| fail(line_of_field(text, e.field), e.to_string())).ok()?;
+        let (name, line) = (format!("{kind} {}", name(&valid)), line_with(text, "kind"));
+        if let Some((before, at)) = origins.get(&name) {
+            fail(line, format!("{name} is already declared in {}:{at}", before.display()));
+            return None;
+        }
+        origins.insert(name, (file.to_owned(), start + line));
+        Some(valid)
     }
 }
 
 /// The `apiVersion` of all resources.
 const API_VERSION: &str = "weir.dev/v1alpha1";
 /// Kinds of resources.
-const KINDS: [&str; 3] = ["Topic", "Subscription", "StreamCluster"];
+const KINDS: [&str; 5] = ["Topic", "Subscription", "AccessPolicy", "StreamUser", "StreamCluster"];
 
 /// Returns the kind of a resource, or the invalid field with a message that names valid values.
 fn kind_of(value: &Value) -> Result<&str, (&'static str, String)> {
@@ -288,7 +292,7 @@ fn kind_of(value: &Value) -> Result<&str, (&'static str, String)> {
         return Err(("", format!("{} {text}", wording::shown(value))));
     }
     let field = |name: &str| value.get(name).filter(|value| !value.is_null());
-    let kinds = "Topic, Subscription, StreamCluster or List";
+    let kinds = "Topic, Subscription, AccessPolicy, StreamUser, StreamCluster or List";
     let (api, kind) = (field("apiVersion"), field("kind"));
     match api {
         None => {
@@ -450,7 +454,8 @@ mod tests {
         let (_, errors) = read(&GOOD.replace("kind: Topic", "kind: Queue"));
         assert_eq!(
             errors,
-            ["a.yaml:2: kind: must be Topic, Subscription, StreamCluster or List, not 'Queue'"]
+            ["a.yaml:2: kind: must be Topic, Subscription, AccessPolicy, StreamUser, \
+              StreamCluster or List, not 'Queue'"]
         );
         let (_, errors) = read("kind: [\n");
         assert!(errors[0].starts_with("a.yaml:"), "{errors:?}");
@@ -717,7 +722,7 @@ mod tests {
         };
         let no_api: String = without("apiVersion");
         let no_kind: String = without("kind");
-        let kinds = "Topic, Subscription, StreamCluster or List";
+        let kinds = "Topic, Subscription, AccessPolicy, StreamUser, StreamCluster or List";
         wrong(&no_api, "a.yaml:1: apiVersion is missing: write `apiVersion: weir.dev/v1alpha1`");
         wrong(&no_kind, &format!("a.yaml:1: kind is missing: write {kinds}"));
         wrong(

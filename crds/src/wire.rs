@@ -47,11 +47,11 @@ impl From<OutOfBounds> for Invalid {
     }
 }
 
-fn invalid(field: &'static str, message: impl Into<String>) -> Invalid {
+pub(crate) fn invalid(field: &'static str, message: impl Into<String>) -> Invalid {
     Invalid { field, message: message.into() }
 }
 
-fn full_name(meta: &kube::core::ObjectMeta) -> Result<String, Invalid> {
+pub(crate) fn full_name(meta: &kube::core::ObjectMeta) -> Result<String, Invalid> {
     let name = meta.name.as_deref().ok_or_else(|| invalid("metadata.name", "is missing"))?;
     let namespace = meta.namespace.as_deref().unwrap_or(names::NAMESPACE_DEFAULT);
     for (field, part) in [("metadata.name", name), ("metadata.namespace", namespace)] {
@@ -63,7 +63,7 @@ fn full_name(meta: &kube::core::ObjectMeta) -> Result<String, Invalid> {
 }
 
 /// Parses a duration and checks its bounds, in ms. The error repeats the text of the user.
-fn millis(limit: Limit, text: &Option<String>) -> Result<Option<u64>, Invalid> {
+pub(crate) fn millis(limit: Limit, text: &Option<String>) -> Result<Option<u64>, Invalid> {
     parse_within(limit, text, duration::millis)
 }
 

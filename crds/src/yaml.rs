@@ -1,5 +1,6 @@
 //! Writes the resource definitions as files, for `kubectl apply` and for the Helm chart.
 
+use crate::access::{AccessPolicy, StreamUser};
 use crate::{StreamCluster, Subscription, Topic};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt as _;
@@ -9,8 +10,13 @@ const FORMATS: [&str; 4] = ["uint", "uint8", "uint32", "uint64"];
 
 /// Returns every generated file: its path, relative to the root of the project, and its content.
 pub fn crd_files() -> Vec<(String, String)> {
-    let definitions: [CustomResourceDefinition; 3] =
-        [StreamCluster::crd(), Topic::crd(), Subscription::crd()];
+    let definitions: [CustomResourceDefinition; 5] = [
+        StreamCluster::crd(),
+        Topic::crd(),
+        Subscription::crd(),
+        AccessPolicy::crd(),
+        StreamUser::crd(),
+    ];
     let mut out = Vec::new();
     for crd in definitions {
         let name = crd.metadata.name.clone().expect("a derived definition has a name");

@@ -80,7 +80,7 @@ pub(super) async fn apply_files(
     output: Output,
 ) -> anyhow::Result<()> {
     let (declared, mut wrong) = read(files);
-    let manifest::Declared { topics, subscriptions, origins } = declared;
+    let manifest::Declared { topics, subscriptions, origins, .. } = declared;
     if wrong.is_empty() && topics.is_empty() && subscriptions.is_empty() {
         anyhow::bail!("the files of -f contain no Topic and no Subscription");
     }

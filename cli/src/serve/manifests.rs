@@ -61,7 +61,7 @@ impl Manifests {
     }
 
     async fn apply(&mut self, client: &Client, declared: Declared, found: &mut BTreeSet<Fault>) {
-        let Declared { topics, subscriptions, origins } = declared;
+        let Declared { topics, subscriptions, origins, .. } = declared;
         let mut refused = |what: &str, error: anyhow::Error| {
             // Brokers that have just started have no leader for a moment. The next iteration tries
             // again.

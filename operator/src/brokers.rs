@@ -20,6 +20,9 @@ const DESCRIBE_MAX: Duration = Duration::from_secs(2);
 /// Age after which a snapshot is taken again.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(2);
 
+/// Feature level from which brokers store policies, users, issuers and revocations.
+pub const LEVEL_SECURITY: u32 = 3;
+
 /// Why a call to the brokers failed.
 #[derive(Debug, Error, Clone)]
 pub enum BrokerError {
@@ -37,6 +40,14 @@ pub enum BrokerError {
     Refused { code: Code, reason: String, message: String },
 }
 
+impl BrokerError {
+    /// Returns true if the object of a call does not exist, or the cluster is too old for its kind.
+    pub fn is_absence(&self) -> bool {
+        matches!(self, Self::Refused { code, reason, .. } if *code == Code::Unimplemented
+            || ["NOT_FOUND", "FEATURE_NOT_ENABLED"].contains(&reason.as_str()))
+    }
+}
+
 /// State of a cluster at one time.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
@@ -48,9 +59,16 @@ pub struct Snapshot {
     pub answered: BTreeSet<u64>,
     /// Replicas that a status shows as in sync even if they are behind at this moment.
     pub last_in_sync: Arc<LastInSync>,
+    /// Security reports of the brokers that responded, after [`Brokers::add_reports`].
+    pub reports: tokio::sync::OnceCell<Vec<v1::SecurityReport>>,
 }
 
 impl Snapshot {
+    /// Returns the reports that [`Brokers::add_reports`] has added.
+    pub fn reports(&self) -> impl Iterator<Item = &v1::SecurityReport> {
+        self.reports.get().into_iter().flatten()
+    }
+
     /// Counts the partitions that have no leader.
     pub fn leaderless<'a>(&self, partitions: impl IntoIterator<Item = &'a v1::Partition>) -> usize {
         partitions.into_iter().filter(|p| p.leader == 0).count()
@@ -214,6 +232,17 @@ impl Brokers {
         futures::future::join_all(ask).await.into_iter().flatten().collect()
     }
 
+    /// Adds the brokers' security reports to a snapshot, once for all its readers.
+    pub async fn add_reports(&self, cluster: &str, snapshot: &Snapshot) {
+        let ask = || async {
+            let running =
+                snapshot.metadata.brokers.iter().filter(|b| snapshot.answered.contains(&b.id));
+            let running = running.map(|b| (b.name.clone(), b.admin_address.clone())).collect();
+            self.reports(cluster, running).await.into_values().collect()
+        };
+        snapshot.reports.get_or_init(ask).await;
+    }
+
     /// Makes a call to the Admin service and discards the snapshot of the cluster.
     pub async fn call<T, F, R>(&self, address: &str, call: F) -> Result<T, BrokerError>
     where
@@ -321,6 +350,12 @@ impl Brokers {
         let mut all = self.last_in_sync.lock().unwrap_or_else(PoisonError::into_inner);
         let before = all.entry(address.to_owned()).or_default();
         *before = Arc::new(in_sync::update(before, &statuses, &answered, Instant::now()));
-        Ok(Snapshot { metadata, statuses, answered, last_in_sync: before.clone() })
+        Ok(Snapshot {
+            metadata,
+            statuses,
+            answered,
+            last_in_sync: before.clone(),
+            reports: Default::default(),
+        })
     }
 }

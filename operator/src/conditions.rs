@@ -6,10 +6,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
 /// Types of all conditions that this operator writes.
-pub const KINDS: [&str; 6] = [
+pub const KINDS: &[&str] = &[
     "Ready",
     "Progressing",
     "Degraded",
+    "TokensVerifiable",
     "UpgradeFinalized",
     "VolumesRolledBack",
     "DeadLetterTopicMissing",

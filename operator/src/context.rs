@@ -3,6 +3,8 @@
 use crate::brokers::Brokers;
 use crate::reason::{Blocked, Reason};
 use crate::secrets::Secrets;
+use crate::signing_keys::SigningKeys;
+use crate::verifiers::Verifiers;
 use k8s_openapi::api::core::v1::{ObjectReference, Secret};
 use kube::Client;
 use kube::runtime::events::{Event, EventType, Recorder};
@@ -38,6 +40,10 @@ pub struct Context {
     pub clusters: OnceLock<Store<StreamCluster>>,
     /// Cache of the Secrets that resources name.
     pub secrets: Secrets,
+    /// Keys with which this Kubernetes signs tokens.
+    pub signing_keys: SigningKeys,
+    /// Derives the verifiers of passwords.
+    pub verifiers: Verifiers,
     /// ServiceAccount of the operator, `namespace:name`.
     pub account: String,
     /// Writes events.

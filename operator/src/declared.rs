@@ -3,7 +3,7 @@
 //! [`Declared`].
 
 use crate::apply;
-use crate::brokers::{BrokerError, Snapshot};
+use crate::brokers::{BrokerError, Brokers, LEVEL_SECURITY, Snapshot};
 use crate::cluster::RECONCILE_TIMEOUT;
 use crate::conditions::{ConditionUpdate, alike, figures_are_due, holds, merge, merge_known, own};
 use crate::context::Context;
@@ -27,10 +27,12 @@ use thiserror::Error;
 use tonic::transport::Channel;
 use weir_crds::{ClusterRef, DeletionPolicy, StreamCluster};
 use weir_proto::v1;
-use weir_proto::v1::admin_client::AdminClient;
+use weir_proto::v1::security_client::SecurityClient;
 
 /// Interval between reconciliations of a resource that is ready and not degraded.
 const IDLE: Duration = Duration::from_secs(30);
+/// The same for policies and users, each of which takes one call to the brokers.
+const IDLE_ACCESS: Duration = Duration::from_secs(60);
 /// Interval between reconciliations of any other resource.
 const BUSY: Duration = Duration::from_secs(2);
 
@@ -61,6 +63,10 @@ pub trait Declared:
     /// The resources are reconciled when a labelled Secret changes.
     const READS_SECRETS: bool = false;
 
+    /// The objects give access, and are stored by the Security service, outside of snapshots. They
+    /// are changed even while partitions have no leader, and withdrawn if their spec is invalid.
+    const GIVES_ACCESS: bool = false;
+
     /// Returns the reference to the StreamCluster.
     fn cluster_ref(&self) -> Option<&ClusterRef>;
 
@@ -81,26 +87,33 @@ pub trait Declared:
         async { Ok(()) }
     }
 
-    /// Finds the object with this full name in the brokers.
-    fn find<'a>(snapshot: &'a Snapshot, name: &str) -> Option<Existing<'a, Self::Spec>>;
+    /// Finds the object in the brokers.
+    fn find(
+        lookup: Lookup<'_>,
+    ) -> impl Future<Output = Result<Option<Existing<Self::Spec>>, BrokerError>> + Send;
+
+    /// Returns true if the object must be applied again because the status needs its version.
+    fn lacks_version(&self) -> bool {
+        false
+    }
 
     /// Creates or changes the object in the brokers.
     fn apply(
-        admin: AdminClient<Channel>,
+        to: Channel,
         object: Named<Self::Spec>,
         owner: Owner,
     ) -> impl Future<Output = Applied> + Send;
 
     /// Deletes the object in the brokers, or removes only its owner.
-    fn delete(
-        admin: AdminClient<Channel>,
-        request: v1::DeleteRequest,
-    ) -> impl Future<Output = Applied> + Send;
+    fn delete(to: Channel, request: v1::DeleteRequest) -> impl Future<Output = Applied> + Send;
 
     /// Computes the status of the applied object, without its conditions, and their updates.
+    /// `version` is that of the metadata if the object was applied just now.
     fn observe(
+        &self,
         applied: &Named<Self::Spec>,
         snapshot: &Snapshot,
+        version: Option<u64>,
     ) -> (Self::Status, Vec<ConditionUpdate>);
 }
 
@@ -136,11 +149,35 @@ pub struct Named<S> {
 
 /// An object as the brokers store it.
 #[derive(Debug)]
-pub struct Existing<'a, S> {
+pub struct Existing<S> {
     /// Spec in the form of the brokers' API.
-    pub spec: Option<&'a S>,
+    pub spec: Option<S>,
     /// Uid of the resource that declared it; empty if none did.
-    pub owner_uid: &'a str,
+    pub owner_uid: String,
+}
+
+/// A search for an object in a cluster.
+pub struct Lookup<'a> {
+    /// Full name of the object.
+    pub name: &'a str,
+    /// Recent state of the cluster.
+    pub snapshot: &'a Snapshot,
+    brokers: &'a Brokers,
+    address: &'a str,
+}
+
+impl Lookup<'_> {
+    /// Reads the object with a call of the Security service.
+    pub async fn get<T, R: Future<Output = Result<tonic::Response<T>, tonic::Status>>>(
+        self,
+        call: impl FnOnce(SecurityClient<Channel>, v1::GetRequest) -> R,
+    ) -> Result<Option<T>, BrokerError> {
+        let request = v1::GetRequest { name: self.name.to_owned() };
+        match self.brokers.security(self.address, |at| call(at, request)).await {
+            Err(error) if error.is_absence() => Ok(None),
+            found => found.map(Some),
+        }
+    }
 }
 
 /// The resource that declares an object.
@@ -206,22 +243,31 @@ async fn reconcile_once<K: Declared>(
 
 async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, ReconcileError> {
     let namespace = object.namespace().unwrap_or_default();
-    let outcome = match locate(context, &namespace, object.cluster_ref()) {
+    let mut outcome = match locate(context, &namespace, object.cluster_ref(), !K::GIVES_ACCESS) {
         Ok(located) => apply_to_cluster(object, context, &located).await,
         Err(blocked) => Err(blocked),
     };
     let (now, before) = (Timestamp::now(), own_status(object));
     let (_, known) = before.observed();
+    let mut is_withdrawn = false;
+    if let Err(Blocked { reason, message }) = &mut outcome
+        && K::GIVES_ACCESS
+        && matches!(reason, Reason::Invalid | Reason::NamespaceNotAllowed)
+    {
+        is_withdrawn = withdraw(object, context).await.is_ok();
+        let state = if is_withdrawn { "not in force" } else { "a previous spec may be in force" };
+        *message = format!("{state}: {message}");
+    }
     let (mut status, updates) = match &outcome {
-        Ok((applied, snapshot)) => {
-            let (mut status, updates) = K::observe(applied, snapshot);
+        Ok(observed) => {
+            let (mut status, updates) = observed.clone();
             status.set_measured_at(Some(Time(now)));
             (status, updates)
         }
         Err(Blocked { reason: Reason::Outdated, .. }) => return Ok(Action::requeue(BUSY)),
         Err(Blocked { reason, message }) => {
             let ready = ConditionUpdate::new("Ready", false, *reason, message.clone());
-            (before.clone(), vec![ready])
+            (if is_withdrawn { Default::default() } else { before.clone() }, vec![ready])
         }
     };
     if let Err(Blocked { reason, message }) = &outcome
@@ -245,7 +291,8 @@ async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, Rec
     let generation = object.meta().generation;
     status.set_observed(generation, merge(known, updates, generation, now));
     write_status(object, &before, &with_recent_figures(&before, status, now), context).await?;
-    Ok(Action::requeue(if is_settled { IDLE } else { BUSY }))
+    let idle = if K::GIVES_ACCESS { IDLE_ACCESS } else { IDLE };
+    Ok(Action::requeue(if is_settled || is_withdrawn { idle } else { BUSY }))
 }
 
 /// Returns the part of a status that this operator wrote.
@@ -287,31 +334,88 @@ async fn apply_to_cluster<K: Declared>(
     object: &K,
     context: &Context,
     located: &Located,
-) -> Result<(Named<K::Spec>, Arc<Snapshot>), Blocked> {
+) -> Result<(K::Status, Vec<ConditionUpdate>), Blocked> {
     let mut wanted = object.validate_in(&located.cluster)?;
+    let (brokers, address) = (&context.brokers, &*located.address);
     let uid = object.uid().unwrap_or_default();
-    let snapshot = context.brokers.snapshot(&located.address).await.map_err(blocked)?;
-    let existing = K::find(&snapshot, &wanted.name);
-    let applied = existing.as_ref().filter(|e| e.owner_uid == uid).and_then(|e| e.spec);
+    let mut snapshot = brokers.snapshot(address).await.map_err(blocked)?;
+    if K::GIVES_ACCESS && snapshot.metadata.feature_level < LEVEL_SECURITY {
+        let message =
+            format!("the cluster needs feature level {LEVEL_SECURITY}; finalize its upgrade");
+        return Err(Blocked { reason: Reason::FeatureLevelTooLow, message });
+    }
+    let lookup = Lookup { brokers, address, snapshot: &snapshot, name: &wanted.name };
+    let existing = K::find(lookup).await.map_err(blocked)?;
+    let applied = existing.as_ref().filter(|e| e.owner_uid == uid).and_then(|e| e.spec.as_ref());
     object.dereference(context, &mut wanted.spec, applied).await?;
-    let is_applied = |e: &Existing<'_, K::Spec>| e.spec == Some(&wanted.spec) && e.owner_uid == uid;
-    if existing.as_ref().is_some_and(is_applied) {
-        return Ok((wanted, snapshot));
+    let mut version = None;
+    if applied != Some(&wanted.spec) || object.lacks_version() {
+        check_current(context, object).await?;
+        if let Some(before) = existing.filter(|e| !e.owner_uid.is_empty() && e.owner_uid != uid) {
+            // Only one resource can have this name, so the previous owner was deleted. This
+            // resource takes over retained data, but no access.
+            let (name, owner_uid) = (wanted.name.clone(), before.owner_uid);
+            let request = v1::DeleteRequest { name, owner_uid, release: !K::GIVES_ACCESS };
+            delete::<K>(brokers, address, request).await.map_err(blocked)?;
+        }
+        let owner = Owner { uid, generation: object.meta().generation.unwrap_or(0) as u64 };
+        let call = |to| K::apply(to, wanted.clone(), owner);
+        version =
+            match brokers.call_at(address, address, call).await {
+                Err(BrokerError::Refused {
+                    code: tonic::Code::InvalidArgument, message, ..
+                }) if K::GIVES_ACCESS => return Err(Blocked { reason: Reason::Invalid, message }),
+                other => Some(other.map_err(blocked)?.version),
+            };
+        if !K::GIVES_ACCESS {
+            brokers.forget(address);
+            snapshot = brokers.snapshot(address).await.map_err(blocked)?;
+        }
     }
-    check_current(context, object).await?;
-    if let Some(before) = existing.filter(|e| !e.owner_uid.is_empty() && e.owner_uid != uid) {
-        // Only one resource can have this name, so the previous owner was deleted. This resource
-        // takes over the retained data.
-        let (name, owner_uid) = (wanted.name.clone(), before.owner_uid.to_owned());
-        let request = v1::DeleteRequest { name, owner_uid, release: true };
-        let call = |admin| K::delete(admin, request);
-        context.brokers.call(&located.address, call).await.map_err(blocked)?;
+    if K::GIVES_ACCESS {
+        brokers.add_reports(address, &snapshot).await;
     }
-    let owner = Owner { uid, generation: object.meta().generation.unwrap_or(0) as u64 };
-    let call = |admin| K::apply(admin, wanted.clone(), owner);
-    context.brokers.call(&located.address, call).await.map_err(blocked)?;
-    let snapshot = context.brokers.snapshot(&located.address).await.map_err(blocked)?;
-    Ok((wanted, snapshot))
+    Ok(object.observe(&wanted, &snapshot, version))
+}
+
+/// Deletes or releases an object. It succeeds if the brokers do not have it from this owner.
+async fn delete<K: Declared>(
+    brokers: &Brokers,
+    address: &str,
+    request: v1::DeleteRequest,
+) -> Result<(), BrokerError> {
+    match brokers.call_at(address, address, |to| K::delete(to, request)).await {
+        Ok(_) if K::GIVES_ACCESS => {}
+        Ok(_) => brokers.forget(address),
+        Err(error) if error.is_absence() => {}
+        Err(BrokerError::Refused { reason, .. }) if reason == "CONFLICT" => {}
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
+/// Deletes the object of a resource that cannot be applied, since its previous spec may give access
+/// that the current one does not.
+async fn withdraw<K: Declared>(object: &K, context: &Context) -> Result<(), Blocked> {
+    let namespace = object.namespace().unwrap_or_default();
+    let address = locate_to_delete(context, &namespace, object.cluster_ref(), false)?;
+    let Some(address) = &address else { return Ok(()) };
+    let (brokers, request) = (&context.brokers, delete_request(object));
+    let snapshot = brokers.snapshot(address).await.map_err(blocked)?;
+    let lookup = Lookup { brokers, address, snapshot: &snapshot, name: &request.name };
+    if K::find(lookup).await.map_err(blocked)?.is_some_and(|e| e.owner_uid == request.owner_uid) {
+        check_current(context, object).await?;
+        delete::<K>(brokers, address, request).await.map_err(blocked)?;
+    }
+    Ok(())
+}
+
+fn delete_request<K: Declared>(object: &K) -> v1::DeleteRequest {
+    v1::DeleteRequest {
+        name: format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any()),
+        owner_uid: object.uid().unwrap_or_default(),
+        release: object.deletion_policy() == DeletionPolicy::Retain,
+    }
 }
 
 /// Maps an error of the brokers to a reason and message of a condition.
@@ -336,24 +440,14 @@ async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, 
     if object.annotations().contains_key(FORCE_DELETE) {
         return Ok(Action::await_change());
     }
-    let address = match locate_to_delete(context, &namespace, object.cluster_ref()) {
-        Ok(Some(address)) => address,
-        Ok(None) => return Ok(Action::await_change()), // its cluster no longer exists
-        Err(waiting) => return report_blocked_deletion(object, context, waiting).await,
-    };
-    let request = v1::DeleteRequest {
-        name: format!("{namespace}/{}", object.name_any()),
-        owner_uid: object.uid().unwrap_or_default(),
-        release: object.deletion_policy() == DeletionPolicy::Retain,
-    };
-    match context.brokers.call(&address, |admin| K::delete(admin, request)).await {
-        Ok(_) => Ok(Action::await_change()),
-        // it is already deleted, or it belongs to another resource
-        Err(BrokerError::Refused { reason, .. })
-            if reason == "NOT_FOUND" || reason == "CONFLICT" =>
-        {
-            Ok(Action::await_change())
-        }
+    let address =
+        match locate_to_delete(context, &namespace, object.cluster_ref(), !K::GIVES_ACCESS) {
+            Ok(Some(address)) => address,
+            Ok(None) => return Ok(Action::await_change()), // its cluster no longer exists
+            Err(waiting) => return report_blocked_deletion(object, context, waiting).await,
+        };
+    match delete::<K>(&context.brokers, &address, delete_request(object)).await {
+        Ok(()) => Ok(Action::await_change()),
         Err(error) => {
             let why = Blocked { reason: Reason::DeletionWaits, message: error.to_string() };
             report_blocked_deletion(object, context, why).await

@@ -1,4 +1,4 @@
-//! The operator runs brokers for StreamClusters, and applies Topics and Subscriptions to them. The
+//! The operator runs brokers for StreamClusters, and applies the other resources to them. The
 //! reconcilers have the same steps: dereference, validate, plan, apply, status. Planning and
 //! building objects are pure functions. [`declared`] reconciles all kinds whose objects exist in
 //! the brokers.
@@ -14,10 +14,17 @@ pub mod fence;
 pub mod health;
 pub mod in_sync;
 pub mod locate;
+pub mod orphans;
+pub mod policy;
 pub mod reason;
 pub mod retire;
 pub mod secrets;
 pub mod serve;
+pub mod signing_keys;
 pub mod subscription;
+pub mod tokens;
 pub mod topic;
+pub mod upkeep;
+pub mod user;
+pub mod verifiers;
 pub mod waiting;

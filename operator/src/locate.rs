@@ -1,7 +1,6 @@
-//! Finds the cluster of a Topic or Subscription and checks that the resource may use it.
+//! Finds the cluster of a declared resource and checks that the resource may use it.
 
 use crate::cluster::names::Names;
-use crate::conditions;
 use crate::context::Context;
 pub use crate::reason::Blocked;
 use crate::reason::Reason;
@@ -11,7 +10,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use weir_crds::{ClusterRef, StreamCluster};
 
-/// Annotation that deletes a Topic or Subscription although its cluster does not confirm it, for
+/// Annotation that deletes a declared resource although its cluster does not confirm it, for
 /// clusters that are lost.
 pub const FORCE_DELETE: &str = "weir.dev/force-delete";
 
@@ -30,10 +29,11 @@ pub fn locate_to_delete(
     context: &Context,
     namespace: &str,
     wanted: Option<&ClusterRef>,
+    needs_partitions: bool,
 ) -> Result<Option<String>, Blocked> {
     let name = wanted.map_or("default", |r| &r.name);
     let home = wanted.and_then(|r| r.namespace.as_deref()).unwrap_or(namespace);
-    match locate(context, namespace, wanted) {
+    match locate(context, namespace, wanted, needs_partitions) {
         Ok(located) => Ok(Some(located.address)),
         Err(Blocked { reason: Reason::ClusterNotFound, .. }) => Ok(None),
         Err(Blocked { reason: Reason::NamespaceNotAllowed, .. }) => {
@@ -73,11 +73,19 @@ where
     }
 }
 
-/// Returns the cluster of a resource in `namespace`.
+/// Returns the address of a cluster's Admin service.
+pub fn admin_address(context: &Context, cluster: &StreamCluster) -> String {
+    Names::new(&cluster.namespace().unwrap_or_default(), &cluster.name_any())
+        .admin_address(&context.settings.domain)
+}
+
+/// Returns the cluster of a resource in `namespace`. Without `needs_partitions`, a cluster in which
+/// partitions have no leader counts as ready.
 pub fn locate(
     context: &Context,
     namespace: &str,
     wanted: Option<&ClusterRef>,
+    needs_partitions: bool,
 ) -> Result<Located, Blocked> {
     let name = wanted.map_or("default", |r| &r.name);
     let home = wanted.and_then(|r| r.namespace.as_deref()).unwrap_or(namespace);
@@ -92,8 +100,10 @@ pub fn locate(
         return Err(Blocked { reason: Reason::ClusterNotFound, message });
     }
     check_admitted(&cluster, home, namespace)?;
-    let ready = cluster.status.as_ref().is_some_and(|s| conditions::holds(&s.conditions, "Ready"));
-    if !ready {
+    let ready =
+        cluster.status.as_ref().and_then(|s| s.conditions.iter().find(|c| c.type_ == "Ready"));
+    let is_enough = |reason: &str| !needs_partitions && reason == Reason::Leaderless.name();
+    if !ready.is_some_and(|ready| ready.status == "True" || is_enough(&ready.reason)) {
         let message = format!("StreamCluster {home}/{name} is not ready yet");
         return Err(Blocked { reason: Reason::ClusterNotReady, message });
     }

@@ -183,6 +183,8 @@ async fn lead(client: &kube::Client, options: &Options, health: &Arc<Health>) ->
         brokers: Default::default(),
         clusters: OnceLock::new(),
         secrets: Default::default(),
+        signing_keys: Default::default(),
+        verifiers: Default::default(),
         account: format!("{}:{}", options.namespace, options.service_account),
         recorder: Recorder::new(client.clone(), reporter),
         settings: Settings {

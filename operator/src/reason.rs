@@ -58,6 +58,10 @@ reasons! {
     UpgradeFinalized,
     /// The brokers are creating what the resource declares.
     Creating,
+    /// A policy is in force on all brokers that respond.
+    Enforced,
+    /// Event: a policy or user was deleted in the brokers because its resource no longer exists.
+    Withdrawn,
     /// The resource has changed since it was read; it is reconciled again at once.
     Outdated,
     /// Event: a broker was registered and may join.
@@ -110,6 +114,8 @@ reasons! {
     NoSecretsAccess => "NoSecretsAccess",
     /// The resource needs a feature level that the cluster has not reached.
     FeatureLevelTooLow => "FeatureLevelTooLow",
+    /// The brokers lack keys with which an issuer signs tokens.
+    TokenKeysIncomplete => "TokenKeysIncomplete",
     /// The spec is invalid.
     Invalid => "Refused",
     /// The brokers refused the spec.
@@ -133,6 +139,12 @@ pub struct Blocked {
     pub reason: Reason,
     /// Message, for users.
     pub message: String,
+}
+
+impl From<weir_crds::Invalid> for Blocked {
+    fn from(invalid: weir_crds::Invalid) -> Self {
+        Self { reason: Reason::Invalid, message: invalid.to_string() }
+    }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 use std::time::Duration;
+use weir_crds::access::{AccessPolicy, StreamUser};
 use weir_crds::{Subscription, Topic};
 
 /// How long to wait for the end of the operator's pods, in seconds.
@@ -34,7 +35,9 @@ pub async fn retire(client: Client, namespace: &str, deployment: &str) -> anyhow
     );
     let topics = remove_finalizer::<Topic>(&client).await?;
     let subscriptions = remove_finalizer::<Subscription>(&client).await?;
-    tracing::info!(topics, subscriptions, "finalizers removed");
+    let policies = remove_finalizer::<AccessPolicy>(&client).await?;
+    let users = remove_finalizer::<StreamUser>(&client).await?;
+    tracing::info!(topics, subscriptions, policies, users, "finalizers removed");
     Ok(())
 }
 

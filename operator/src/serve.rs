@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::declared::{Declared, DeclaredStatus as _};
 use crate::health::{Counted, Health, by_ready};
 use crate::waiting::Begun;
-use crate::{cluster, declared};
+use crate::{cluster, declared, upkeep};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
@@ -24,11 +24,13 @@ use kube::runtime::controller::{Action, Config};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::{Controller, watcher};
 use kube::{Api, Resource, ResourceExt as _};
+use std::collections::HashMap;
 use std::fmt::Debug;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use weir_crds::access::{AccessPolicy, StreamUser};
 use weir_crds::{StreamCluster, Subscription, Topic};
 
 /// Concurrent reconciliations of one kind. The limit bounds the memory if thousands of resources
@@ -117,7 +119,7 @@ fn affected_by<K: Declared>(store: &Store<K>, cluster: &StreamCluster) -> Vec<Ob
     out
 }
 
-/// Runs the three controllers until all of them end.
+/// Runs the controllers of all kinds while the future is polled.
 pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
     let client = context.client.clone();
     let ours = watcher::Config::default().labels(&watch_label());
@@ -150,23 +152,33 @@ pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
     let (measured_topics, topics) = run_declared::<Topic>("Topic", &context, &health);
     let (measured_subscriptions, subscriptions) =
         run_declared::<Subscription>("Subscription", &context, &health);
+    let (measured_policies, policies) =
+        run_declared::<AccessPolicy>("AccessPolicy", &context, &health);
+    let (measured_users, users) = run_declared::<StreamUser>("StreamUser", &context, &health);
     let _leading = health.lead(vec![
         measured_clusters.counted(|x| x.status.as_ref().map_or(&[], |s| &s.conditions)),
         measured_topics.counted(conditions),
         measured_subscriptions.counted(conditions),
+        measured_policies.counted(conditions),
+        measured_users.counted(conditions),
     ]);
     let seen_all = async {
-        let all = (
+        let all = tokio::try_join!(
             cluster_store.wait_until_ready(),
             measured_topics.store.wait_until_ready(),
             measured_subscriptions.store.wait_until_ready(),
+            measured_policies.store.wait_until_ready(),
+            measured_users.store.wait_until_ready(),
         );
-        if let (Ok(()), Ok(()), Ok(())) = tokio::join!(all.0, all.1, all.2) {
+        if all.is_ok() {
             health.has_seen_all();
         }
     };
     let secrets = context.secrets.watch(&context.client);
-    tokio::join!(seen_all, drive("StreamCluster", clusters), topics, subscriptions, secrets);
+    let upkeep =
+        upkeep::run(&context, measured_policies.store.clone(), measured_users.store.clone());
+    let clusters = drive("StreamCluster", clusters);
+    tokio::join!(seen_all, clusters, topics, subscriptions, policies, users, secrets, upkeep);
 }
 
 fn conditions<K: Declared>(object: &K) -> &[Condition] {
@@ -187,9 +199,18 @@ fn run_declared<K: Declared>(
     if K::READS_SECRETS {
         controller = controller.reconcile_all_on(context.secrets.changes());
     }
+    // Policies and users are many, and do not depend on the frequent changes of a cluster's status.
+    let last = Mutex::new(HashMap::new());
+    let affected = move |cluster: StreamCluster| {
+        let now = cluster.status.as_ref().map(|s| (s.observed_generation, s.cluster_id.clone()));
+        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_same =
+            K::GIVES_ACCESS && last.insert(ObjectRef::from_obj(&cluster), now.clone()) == Some(now);
+        if is_same { Vec::new() } else { affected_by(&store, &cluster) }
+    };
     let results = controller
         .with_config(Config::default().concurrency(RECONCILES_MAX))
-        .watches(Api::<StreamCluster>::all(client), any, move |c| affected_by(&store, &c))
+        .watches(Api::<StreamCluster>::all(client), any, affected)
         .run(
             move |object, context| running.clone().run(declared::reconcile, object, context),
             retry_policy,

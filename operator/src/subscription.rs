@@ -1,9 +1,9 @@
 //! The resource kind Subscription, see [`Declared`].
 
-use crate::brokers::Snapshot;
+use crate::brokers::{BrokerError, Snapshot};
 use crate::cluster::status::human_bytes;
 use crate::conditions::ConditionUpdate;
-use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Named, Owner};
+use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
 use crate::locate::Blocked;
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -38,28 +38,30 @@ impl Declared for Subscription {
         Ok(Named { name: valid.name, spec: valid.spec })
     }
 
-    fn find<'a>(snapshot: &'a Snapshot, name: &str) -> Option<Existing<'a, v1::SubscriptionSpec>> {
-        let subscription = snapshot.metadata.subscriptions.iter().find(|s| s.name == name)?;
-        Some(Existing { spec: subscription.spec.as_ref(), owner_uid: &subscription.owner_uid })
+    async fn find(lookup: Lookup<'_>) -> Result<Option<Existing<Self::Spec>>, BrokerError> {
+        let found = lookup.snapshot.metadata.subscriptions.iter().find(|s| s.name == lookup.name);
+        Ok(found.map(|s| Existing { spec: s.spec.clone(), owner_uid: s.owner_uid.clone() }))
     }
 
     async fn apply(
-        mut admin: AdminClient<Channel>,
+        to: Channel,
         Named { name, spec }: Named<v1::SubscriptionSpec>,
         Owner { uid: owner_uid, generation }: Owner,
     ) -> Applied {
         let spec = Some(spec);
         let request = v1::ApplySubscriptionRequest { name, spec, owner_uid, generation };
-        admin.apply_subscription(request).await
+        AdminClient::new(to).apply_subscription(request).await
     }
 
-    async fn delete(mut admin: AdminClient<Channel>, request: v1::DeleteRequest) -> Applied {
-        admin.delete_subscription(request).await
+    async fn delete(to: Channel, request: v1::DeleteRequest) -> Applied {
+        AdminClient::new(to).delete_subscription(request).await
     }
 
     fn observe(
+        &self,
         applied: &Named<v1::SubscriptionSpec>,
         snapshot: &Snapshot,
+        _: Option<u64>,
     ) -> (SubscriptionStatus, Vec<ConditionUpdate>) {
         let existing = snapshot.metadata.subscriptions.iter().find(|s| s.name == applied.name);
         let topics = existing.map(|s| s.topics.as_slice()).unwrap_or_default();

@@ -1,9 +1,9 @@
 //! The resource kind Topic, see [`Declared`].
 
-use crate::brokers::Snapshot;
+use crate::brokers::{BrokerError, Snapshot};
 use crate::cluster::status::human_bytes;
 use crate::conditions::ConditionUpdate;
-use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Named, Owner};
+use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
 use crate::locate::Blocked;
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -47,27 +47,31 @@ impl Declared for Topic {
         Ok(Named { name: valid.name, spec: valid.spec })
     }
 
-    fn find<'a>(snapshot: &'a Snapshot, name: &str) -> Option<Existing<'a, v1::TopicSpec>> {
-        let topic = snapshot.metadata.topics.iter().find(|t| t.name == name)?;
-        Some(Existing { spec: topic.spec.as_ref(), owner_uid: &topic.owner_uid })
+    async fn find(lookup: Lookup<'_>) -> Result<Option<Existing<Self::Spec>>, BrokerError> {
+        let found = lookup.snapshot.metadata.topics.iter().find(|t| t.name == lookup.name);
+        Ok(found.map(|t| Existing { spec: t.spec, owner_uid: t.owner_uid.clone() }))
     }
 
     async fn apply(
-        mut admin: AdminClient<Channel>,
+        to: Channel,
         Named { name, spec }: Named<v1::TopicSpec>,
         Owner { uid: owner_uid, generation }: Owner,
     ) -> Applied {
         let spec = Some(spec);
-        admin.apply_topic(v1::ApplyTopicRequest { name, spec, owner_uid, generation }).await
+        AdminClient::new(to)
+            .apply_topic(v1::ApplyTopicRequest { name, spec, owner_uid, generation })
+            .await
     }
 
-    async fn delete(mut admin: AdminClient<Channel>, request: v1::DeleteRequest) -> Applied {
-        admin.delete_topic(request).await
+    async fn delete(to: Channel, request: v1::DeleteRequest) -> Applied {
+        AdminClient::new(to).delete_topic(request).await
     }
 
     fn observe(
+        &self,
         applied: &Named<v1::TopicSpec>,
         snapshot: &Snapshot,
+        _: Option<u64>,
     ) -> (TopicStatus, Vec<ConditionUpdate>) {
         let found = snapshot.metadata.topics.iter().find(|t| t.name == applied.name);
         let partitions = found.map_or(&[][..], |t| &t.partitions);

@@ -16,7 +16,8 @@ pub const ITERATIONS: u32 = 8_192;
 pub const ITERATIONS_ACCEPTED: RangeInclusive<u32> = 4_096..=16_384;
 /// Longest message, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 2 << 10;
-const SALT_BYTES: usize = 24;
+/// Length of a salt. Made-up verifiers have the same.
+pub const SALT_BYTES: usize = 24;
 
 /// Hash function of a SCRAM mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,6 +17,7 @@ use crate::brokers::BrokerError;
 use crate::conditions::{ConditionUpdate, merge, merge_known, own};
 use crate::context::Context;
 use crate::reason::Reason;
+use crate::tokens::issuers;
 use build::Children;
 use calls::call_brokers;
 use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
@@ -94,6 +95,9 @@ async fn reconcile_once(
     if let Err(error) = &carried_out {
         report_error(&mut plan, error);
     }
+    let (address, snapshot) =
+        (names.admin_address(&context.settings.domain), seen.snapshot.as_deref());
+    issuers::reconcile(&context, &cluster, &address, snapshot, &mut plan.conditions).await;
     let progresses = plan.conditions.iter().any(|c| c.kind == "Progressing" && c.holds);
     let unwell = plan.conditions.iter().any(|c| c.kind == "Ready" && !c.holds);
     report(&context, &cluster, plan).await?;

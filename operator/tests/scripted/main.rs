@@ -39,6 +39,8 @@ fn context(server: &Server, brokers: Brokers) -> Arc<Context> {
         brokers,
         clusters: OnceLock::new(),
         secrets: Default::default(),
+        signing_keys: weir_operator::signing_keys::SigningKeys::new("/nowhere".into()),
+        verifiers: Default::default(),
         account: "weir:weir-operator".into(),
         recorder: Recorder::new(client, reporter),
         settings: Settings {

@@ -1,0 +1,172 @@
+//! The resource kind AccessPolicy, see [`Declared`].
+
+use crate::brokers::{BrokerError, Snapshot};
+use crate::conditions::ConditionUpdate;
+use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
+use crate::reason::{Blocked, Reason};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use tonic::transport::Channel;
+use weir_crds::access::{AccessPolicy, AccessPolicyStatus};
+use weir_crds::{ClusterRef, DeletionPolicy, StreamCluster};
+use weir_proto::v1;
+use weir_proto::v1::security_client::SecurityClient;
+
+/// Warnings that a status lists.
+const WARNINGS_MAX: usize = 5;
+
+impl Declared for AccessPolicy {
+    type Spec = Vec<v1::AccessRule>;
+
+    const FINALIZER: &'static str = "weir.dev/access-policy";
+    const GIVES_ACCESS: bool = true;
+
+    fn cluster_ref(&self) -> Option<&ClusterRef> {
+        self.spec.cluster_ref.as_ref()
+    }
+
+    fn deletion_policy(&self) -> DeletionPolicy {
+        DeletionPolicy::Delete
+    }
+
+    fn validate_in(&self, _: &StreamCluster) -> Result<Named<Self::Spec>, Blocked> {
+        let valid = self.validate()?;
+        Ok(Named { name: valid.name, spec: valid.rules })
+    }
+
+    async fn find(lookup: Lookup<'_>) -> Result<Option<Existing<Self::Spec>>, BrokerError> {
+        let found = lookup.get(|mut at, request| async move { at.get_policy(request).await });
+        Ok(found.await?.map(|p| Existing { spec: Some(p.rules), owner_uid: p.owner_uid }))
+    }
+
+    fn lacks_version(&self) -> bool {
+        self.status.as_ref().is_none_or(|s| s.applied_generation != self.metadata.generation)
+    }
+
+    async fn apply(
+        to: Channel,
+        Named { name, spec: rules }: Named<Self::Spec>,
+        Owner { uid: owner_uid, generation }: Owner,
+    ) -> Applied {
+        let request = v1::ApplyPolicyRequest { name, rules, owner_uid, generation };
+        SecurityClient::new(to).apply_policy(request).await
+    }
+
+    async fn delete(to: Channel, request: v1::DeleteRequest) -> Applied {
+        SecurityClient::new(to).delete_policy(request).await
+    }
+
+    fn observe(
+        &self,
+        applied: &Named<Self::Spec>,
+        snapshot: &Snapshot,
+        version: Option<u64>,
+    ) -> (AccessPolicyStatus, Vec<ConditionUpdate>) {
+        let before = self.status.as_ref().filter(|_| version.is_none());
+        let version = version.map(|new| new as i64).or(before.and_then(|s| s.version));
+        let total = snapshot.metadata.brokers.iter().filter(|b| b.phase != "expected").count();
+        let has_it = |report: &&v1::SecurityReport| Some(report.policy_version as i64) >= version;
+        // A restarted broker catches up before it serves. So the number does not fall, and the
+        // restart does not change the status of thousands of policies.
+        let confirmed = before.and_then(|s| s.brokers).unwrap_or(0) as usize;
+        let brokers = snapshot.reports().filter(has_it).count().max(confirmed).min(total);
+        let holds = brokers >= snapshot.reports().count().clamp(1, total.max(1));
+        let reason = if holds { Reason::Enforced } else { Reason::Creating };
+        let status = AccessPolicyStatus {
+            applied_generation: self.metadata.generation,
+            version,
+            brokers: Some(brokers as i32),
+            warnings: warnings(applied, snapshot),
+            ..Default::default()
+        };
+        let text = format!("in force on {brokers} of {total} brokers");
+        (status, vec![ConditionUpdate::new("Ready", holds, reason, text)])
+    }
+}
+
+impl DeclaredStatus for AccessPolicyStatus {
+    fn observed(&self) -> (Option<i64>, &[Condition]) {
+        (self.observed_generation, &self.conditions)
+    }
+
+    fn set_observed(&mut self, generation: Option<i64>, conditions: Vec<Condition>) {
+        (self.observed_generation, self.conditions) = (generation, conditions);
+    }
+}
+
+fn warnings(policy: &Named<Vec<v1::AccessRule>>, snapshot: &Snapshot) -> Vec<String> {
+    let lenient = snapshot.reports().map(|r| &r.authorization_mode).find(|mode| *mode != "Enforce");
+    let mut all = Vec::from_iter(
+        lenient.map(|mode| format!("the cluster serves requests without a grant (mode {mode})")),
+    );
+    let prefix = policy.name.split_inclusive('/').next().unwrap_or_default();
+    let v1::GetMetadataResponse { topics, subscriptions, .. } = &snapshot.metadata;
+    let topics: Vec<_> = topics.iter().filter_map(|t| t.name.strip_prefix(prefix)).collect();
+    let subscriptions = subscriptions.iter().filter_map(|s| s.name.strip_prefix(prefix)).collect();
+    for (rule, number) in policy.spec.iter().zip(1..) {
+        for (kind, patterns, names) in [
+            ("topic", &rule.topics, &topics),
+            ("subscription", &rule.subscriptions, &subscriptions),
+        ] {
+            let is_used = |pattern: &String| names.iter().any(|name| matches(pattern, name));
+            if all.len() < WARNINGS_MAX && !patterns.is_empty() && !patterns.iter().any(is_used) {
+                all.push(format!("rule {number} matches no {kind} yet"));
+            }
+        }
+    }
+    all
+}
+
+/// Returns true if a name matches a pattern. Brokers decide this in the core, which the operator
+/// does not import; here it only causes a warning.
+fn matches(pattern: &str, name: &str) -> bool {
+    if !weir_proto::is_pattern(pattern) {
+        return pattern == name;
+    }
+    let words: Vec<&str> = name.split('.').collect();
+    // the numbers of words that the parts so far can match, in ascending order
+    let ends = pattern.split('.').fold(vec![0], |ends: Vec<usize>, part| {
+        let fits = |end: &&usize| words.get(**end).is_some_and(|w| part == "*" || part == *w);
+        match ends.first() {
+            Some(first) if part == "#" => (*first..=words.len()).collect(),
+            _ => ends.iter().filter(fits).map(|end| end + 1).collect(),
+        }
+    });
+    ends.last() == Some(&words.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_matches_one_word_and_a_hash_any_number() {
+        let matched = |pattern| ["a", "a.b", "a.b.c"].map(|name| matches(pattern, name));
+        assert_eq!(matched("a.*"), [false, true, false]);
+        assert_eq!(matched("a.#"), [true; 3]);
+        assert_eq!(matched("#.c"), [false, false, true]);
+        assert_eq!(matched("b.#"), [false; 3]);
+    }
+
+    #[test]
+    fn a_policy_is_ready_once_all_responding_brokers_have_its_version_and_stays_so_in_a_restart() {
+        let mut policy = AccessPolicy::new("orders", Default::default());
+        let applied = Named { name: "shop/orders".into(), spec: Vec::new() };
+        for (applied_at, versions, brokers, is_ready) in [
+            (Some(7), &[][..], 0, false),
+            (None, &[7, 6, 9], 2, false),
+            (None, &[7, 9], 2, true),
+            (None, &[7, 7, 9], 3, true),
+            (None, &[9, 0], 3, true),
+            (Some(10), &[9, 9, 10], 1, false),
+        ] {
+            let mut snapshot = Snapshot::default();
+            snapshot.metadata.brokers = vec![Default::default(); 3];
+            let report = |v: &u64| v1::SecurityReport { policy_version: *v, ..Default::default() };
+            snapshot.reports.set(versions.iter().map(report).collect()).unwrap();
+            let (status, ready) = policy.observe(&applied, &snapshot, applied_at);
+            assert_eq!(ready[0].message, format!("in force on {brokers} of 3 brokers"));
+            assert_eq!(ready[0].holds, is_ready, "{versions:?}");
+            policy.status = Some(status);
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Gives brokers what they need to verify tokens without the API server: the keys of issuers, and
+//! the revocations of deleted ServiceAccounts.
+
+pub mod issuers;
+mod plan;
+pub mod revocation;

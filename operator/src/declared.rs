@@ -430,6 +430,7 @@ fn blocked(error: BrokerError) -> Blocked {
         BrokerError::Refused { reason, .. } if reason == "FEATURE_NOT_ENABLED" => {
             Reason::FeatureLevelTooLow
         }
+        BrokerError::Refused { reason, .. } if reason == "DENIED" => Reason::AccessDenied,
         BrokerError::Refused { .. } => Reason::Refused,
     };
     Blocked { reason, message: error.to_string() }

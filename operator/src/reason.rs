@@ -126,6 +126,8 @@ reasons! {
     TooFewBrokers => "TooFewBrokers",
     /// A Subscription names a topic that does not exist.
     TopicNotFound => "TopicNotFound",
+    /// A Subscription has no grant for a topic of another namespace.
+    AccessDenied => "AccessDenied",
     /// Event: a Subscription's dead-letter topic does not exist.
     DeadLetterTopicMissing => "WeirDeadLetterTopicMissing",
     /// The brokers have not confirmed a deletion yet.

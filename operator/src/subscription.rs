@@ -82,6 +82,11 @@ impl Declared for Subscription {
             oldest_unacked_seconds: Some(oldest.unwrap_or(0).max(0) / 10_000 * 10),
             ..Default::default()
         };
+        if let Some(denied) = existing.map(|s| &s.access_denied).filter(|text| !text.is_empty()) {
+            // without figures and other conditions, which would describe the forbidden topics
+            let ready = ConditionUpdate::new("Ready", false, Reason::AccessDenied, denied.clone());
+            return (SubscriptionStatus::default(), vec![ready]);
+        }
         let ready = if groups.is_empty() && by_pattern && existing.is_some() {
             ConditionUpdate::new(
                 "Ready",

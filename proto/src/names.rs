@@ -36,7 +36,12 @@ pub fn is_topic_part(part: &str) -> bool {
 
 /// As [`full_name`], for a topic.
 pub fn full_topic_name(name: &str) -> Result<String, String> {
-    let (namespace, short) = name.split_once('/').unwrap_or((NAMESPACE_DEFAULT, name));
+    full_topic_name_in(NAMESPACE_DEFAULT, name)
+}
+
+/// As [`full_name_in`], for a topic.
+pub fn full_topic_name_in(namespace: &str, name: &str) -> Result<String, String> {
+    let (namespace, short) = name.split_once('/').unwrap_or((namespace, name));
     if !is_part(namespace) {
         Err(refusal_by(&format!("namespace {RULE}"), name))
     } else if !is_topic_part(short) {
@@ -48,7 +53,12 @@ pub fn full_topic_name(name: &str) -> Result<String, String> {
 
 /// Validates `name` and returns it with its namespace. The error describes the syntax of names.
 pub fn full_name(name: &str) -> Result<String, String> {
-    let (namespace, short) = name.split_once('/').unwrap_or((NAMESPACE_DEFAULT, name));
+    full_name_in(NAMESPACE_DEFAULT, name)
+}
+
+/// As [`full_name`], with another namespace for a name without one.
+pub fn full_name_in(namespace: &str, name: &str) -> Result<String, String> {
+    let (namespace, short) = name.split_once('/').unwrap_or((namespace, name));
     if is_part(namespace) && is_part(short) {
         Ok(format!("{namespace}/{short}"))
     } else {

@@ -12,10 +12,11 @@ pub mod ids;
 pub mod limits;
 pub mod machine;
 pub mod node;
-pub mod pattern;
 pub mod rate;
 pub mod replica;
 pub mod schedule;
 pub mod storage;
 
 pub use raft::eraftpb;
+
+pub use weir_pattern as pattern;

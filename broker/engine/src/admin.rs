@@ -4,6 +4,7 @@
 
 mod security;
 
+use crate::access::Needs;
 use crate::audit::Act;
 use crate::broker::Broker;
 use crate::engine::placements;
@@ -56,6 +57,28 @@ impl Broker {
         self.act(session, &format!("{verb}{kind}"), &change.name)
     }
 
+    /// Authorizes a change of an object. Only administrators may act for a resource, or change an
+    /// object that a resource declares: the uid of an owner is not a secret.
+    fn authorize_owner(&self, session: &Session, on: Resource<'_>, uid: &str) -> Result<(), Error> {
+        self.engine.authorize(session, Action::Manage, on)?;
+        let meta = self.engine.view.metadata();
+        let owner = match on {
+            Resource::Topic(name) => meta.topics.get(name).map(|topic| &topic.owner_uid),
+            Resource::Subscription(name) => meta.subscriptions.get(name).map(|s| &s.owner_uid),
+            _ => None,
+        };
+        if uid.is_empty() && owner.is_none_or(String::is_empty) {
+            return Ok(());
+        }
+        self.engine.authorize(session, Action::Administer, Resource::Cluster).map_err(|error| {
+            let caller = &session.principal;
+            let text = format!(
+                "{caller} may not act for the resource that declares {on}: change that resource"
+            );
+            Error::new(error.kind, text)
+        })
+    }
+
     async fn change(&self, change: CommandKind) -> Result<u64, Error> {
         self.engine.propose(change).await?;
         Ok(self.engine.view.metadata().version)
@@ -71,7 +94,7 @@ impl Broker {
 
     /// Creates or changes a topic; chooses the brokers of new partitions.
     pub async fn apply_topic(&self, session: &Session, change: ApplyTopic) -> Result<u64, Error> {
-        self.engine.authorize(session, Action::Manage, Resource::Topic(&change.name))?;
+        self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         let act = self.act(session, "ApplyTopic", &change.name);
         let changed = self.decide_change(|meta| {
             // also without new partitions, so that more replicas than brokers are refused and not
@@ -84,28 +107,26 @@ impl Broker {
 
     /// Deletes a topic, or removes its owner.
     pub async fn delete_topic(&self, session: &Session, change: Delete) -> Result<u64, Error> {
-        self.engine.authorize(session, Action::Manage, Resource::Topic(&change.name))?;
+        self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         let act = self.deletion(session, "Topic", &change);
         act.end(self.change(CommandKind::DeleteTopic(change)).await)
     }
 
     /// Creates or changes a subscription. It receives everything that is published after the
-    /// answer. The session must be able to read its topics and to publish to its dead-letter topic.
+    /// answer. Both the session and the subscription must be able to read its topics and to publish
+    /// to its dead-letter topic. A grant must cover a whole pattern, because the subscription holds
+    /// back the retention of every topic that matches.
     pub async fn apply_subscription(
         &self,
         session: &Session,
         change: ApplySubscription,
     ) -> Result<u64, Error> {
-        let spec = &change.spec;
-        self.engine.authorize(session, Action::Manage, Resource::Subscription(&change.name))?;
-        self.engine.authorize(session, Action::Read, Resource::Topic(&spec.topic))?;
-        if !spec.dead_letter_topic.is_empty() {
-            self.engine.authorize(
-                session,
-                Action::Publish,
-                Resource::Topic(&spec.dead_letter_topic),
-            )?;
-        }
+        let (spec, access) = (&change.spec, &self.engine.access);
+        access.settle().await; // a manifest may have declared the policy a moment ago
+        self.authorize_owner(session, Resource::Subscription(&change.name), &change.owner_uid)?;
+        let needs = Needs::declared(&change.name, spec);
+        needs.each().try_for_each(|(action, on)| access.authorize(session, action, on))?;
+        access.authorize_subscription(needs)?;
         self.subscriptions.filters.get(&spec.filter).await?;
         let name = change.name.clone();
         let act = self.act(session, "ApplySubscription", &name);
@@ -120,7 +141,7 @@ impl Broker {
         session: &Session,
         change: Delete,
     ) -> Result<u64, Error> {
-        self.engine.authorize(session, Action::Manage, Resource::Subscription(&change.name))?;
+        self.authorize_owner(session, Resource::Subscription(&change.name), &change.owner_uid)?;
         let act = self.deletion(session, "Subscription", &change);
         act.end(self.change(CommandKind::DeleteSubscription(change)).await)
     }
@@ -132,11 +153,15 @@ impl Broker {
         session: &Session,
         change: TakeSnapshot,
     ) -> Result<u64, Error> {
-        self.engine.authorize(
+        let access = &self.engine.access;
+        access.authorize_change(
             session,
             Action::Seek,
             Resource::Subscription(&change.subscription),
         )?;
+        if let Some(of) = self.engine.view.metadata().subscriptions.get(&change.subscription) {
+            access.authorize_subscription(Needs::declared(&of.name, &of.spec))?;
+        }
         let (subscription, name) = (change.subscription.clone(), change.name.clone());
         let act = self.act(session, "TakeSnapshot", &format!("{subscription} snapshot {name}"));
         let version = act.end(self.change(CommandKind::TakeSnapshot(change)).await)?;
@@ -154,7 +179,11 @@ impl Broker {
         session: &Session,
         TakeSnapshot { subscription, name }: TakeSnapshot,
     ) -> Result<u64, Error> {
-        self.engine.authorize(session, Action::Seek, Resource::Subscription(&subscription))?;
+        self.engine.access.authorize_change(
+            session,
+            Action::Seek,
+            Resource::Subscription(&subscription),
+        )?;
         let act = self.act(session, "DeleteSnapshot", &format!("{subscription} snapshot {name}"));
         let changed = self.decide_change(|meta| {
             let missing = || {
@@ -175,7 +204,14 @@ impl Broker {
         session: &Session,
         subscription: String,
     ) -> Result<Vec<String>, Error> {
-        self.engine.authorize(session, Action::Seek, Resource::Subscription(&subscription))?;
+        let access = &self.engine.access;
+        access.authorize_change(session, Action::Seek, Resource::Subscription(&subscription))?;
+        if let Some(of) = self.engine.view.metadata().subscriptions.get(&subscription) {
+            let topic = &of.spec.dead_letter_topic;
+            let needs = Needs { subscription: &of.name, topic, dead_letter_topic: "" };
+            needs.each().try_for_each(|(action, on)| access.authorize(session, action, on))?;
+            access.authorize_subscription(needs)?;
+        }
         let open = OpenRedrive { subscription: subscription.clone() };
         let act = self.act(session, "OpenRedrive", &subscription);
         act.end(self.engine.propose(CommandKind::OpenRedrive(open)).await)?;

@@ -54,7 +54,12 @@ impl Broker {
 
     /// Returns why a readiness probe fails. The text names no topic or subscription.
     pub fn why_not_ready(&self) -> Option<String> {
-        why_not_ready(&self.engine.view).or_else(|| what_is_lacking(&self.engine.view))
+        let loading = || {
+            self.engine.access.awaits_policies().then(|| "loading the access policies".to_owned())
+        };
+        why_not_ready(&self.engine.view)
+            .or_else(|| what_is_lacking(&self.engine.view))
+            .or_else(loading)
     }
 }
 
@@ -67,22 +72,13 @@ mod tests {
     use crate::subscribe::SubscriptionPartition;
     use crate::testing;
     use std::time::Duration;
-    use weir_security::{Action, Authorizer, PrincipalKind, Resource, Session};
-
-    /// Permits everything to brokers and nothing to others.
-    struct OnlyBrokers;
-
-    impl Authorizer for OnlyBrokers {
-        fn permits(&self, session: &Session, _: Action, _: Resource<'_>) -> bool {
-            session.principal.kind == PrincipalKind::Broker
-        }
-    }
+    use weir_security::Session;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn every_request_of_a_client_is_decided_before_anything_is_looked_up() {
-        let engine = testing::start_with(Arc::new(OnlyBrokers)).await;
+        let engine = testing::start_enforcing().await;
         engine.create_topic(1).await;
-        let (client, topic_id, partition) = (&Session::default(), 0, 0);
+        let (client, topic_id, partition) = (&testing::client(), 0, 0);
         let answers = engine.budget.answers(Default::default());
         let broker = Broker::new(engine);
         let Broker { schedules, subscriptions, .. } = &broker;

@@ -1,8 +1,9 @@
 //! The cluster as a session may see it: metadata, leaders, status and metrics.
 
+use crate::access::{Needs, Visible};
 use crate::broker::Broker;
 use crate::engine::Engine;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::model::{
     self, Assignment, BrokerId, CursorStatus, GroupStatus, RaftGroupId, Subscription, Topic,
 };
@@ -19,13 +20,20 @@ pub struct ClusterView<'a> {
     engine: &'a Engine,
     session: &'a Session,
     meta: Arc<Metadata>,
+    /// `None` if the session sees everything
+    visible: Option<Visible>,
 }
 
 impl Broker {
     /// Returns the cluster as this broker knows it now.
     pub fn cluster<'a>(&'a self, session: &'a Session) -> Result<ClusterView<'a>, Error> {
         self.engine.authorize(session, Action::Describe, Resource::Cluster)?;
-        Ok(ClusterView { engine: &self.engine, session, meta: self.engine.view.metadata() })
+        let (access, meta) = (&self.engine.access, self.engine.view.metadata());
+        let visible = (!access.shows(session, Action::Administer, Resource::Cluster)).then(|| {
+            let may_read = |of: &Subscription, topic: &Topic| access.may_read(&meta, of, topic);
+            Visible::new(&meta, access.in_force().authorizer.scopes(&session.principal), may_read)
+        });
+        Ok(ClusterView { engine: &self.engine, session, meta, visible })
     }
 
     /// Returns all metrics in Prometheus' text format. They name topics and subscriptions.
@@ -83,36 +91,57 @@ impl ClusterView<'_> {
 
     /// Topics by full name, starting at `from`.
     pub fn topics(&self, from: Bound<String>) -> impl Iterator<Item = &Topic> {
-        let all = self.meta.topics.range((from, Unbounded)).map(|(_, topic)| topic);
-        all.filter(|topic| self.shows(Resource::Topic(&topic.name)))
+        let (topics, range) = (&self.meta.topics, (from, Unbounded));
+        let all = self.visible.is_none().then(|| topics.range(range.clone()).map(|(_, t)| t));
+        let names = self.visible.as_ref().map(|visible| visible.topics.range(range));
+        all.into_iter().flatten().chain(names.into_iter().flatten().filter_map(|n| topics.get(n)))
     }
 
     /// Subscriptions by full name, starting at `from`.
     pub fn subscriptions(&self, from: Bound<String>) -> impl Iterator<Item = &Subscription> {
-        let all = self.meta.subscriptions.range((from, Unbounded)).map(|(_, s)| s);
-        all.filter(|s| self.shows(Resource::Subscription(&s.name)))
+        let (stored, range) = (&self.meta.subscriptions, (from, Unbounded));
+        let all = self.visible.is_none().then(|| stored.range(range.clone()).map(|(_, s)| s));
+        let names = self.visible.as_ref().map(|visible| visible.subscriptions.range(range));
+        all.into_iter().flatten().chain(names.into_iter().flatten().filter_map(|n| stored.get(n)))
     }
 
-    /// Topics that a subscription reads.
+    /// Topics that a subscription selects and may read.
     pub fn topics_of<'a>(&'a self, of: &'a Subscription) -> impl Iterator<Item = &'a Topic> {
-        self.meta.topics_of(&of.spec).filter(|topic| self.shows(Resource::Topic(&topic.name)))
+        self.meta
+            .topics_of(&of.spec)
+            .filter(move |topic| self.engine.access.may_read(&self.meta, of, topic))
+    }
+
+    /// Returns why a subscription may not read all its topics or publish its dead letters.
+    pub fn access_denied(&self, of: &Subscription) -> Option<Error> {
+        let checked =
+            self.engine.access.check_subscription(Needs::of(&self.meta, of, &of.spec.topic));
+        checked.err().filter(|error| error.kind == ErrorKind::Denied)
+    }
+
+    /// Returns true if the session may see where a subscription pushes. The URL may hold a secret.
+    pub fn shows_endpoint(&self, of: &Subscription) -> bool {
+        self.engine.access.shows(self.session, Action::Manage, Resource::Subscription(&of.name))
+    }
+
+    /// Returns true if the session may see the addresses of the admin ports and peer ports.
+    pub fn shows_internal_addresses(&self) -> bool {
+        self.visible.is_none()
     }
 
     /// Returns the status of the groups that this broker leads, by id, starting at `first`.
     pub async fn describe(&self, first: RaftGroupId) -> Vec<PartitionStatus> {
         let mut led = self.engine.describe(first).await;
-        led.retain(|status| status.topic.is_empty() || self.shows(Resource::Topic(&status.topic)));
+        led.retain(|status| self.visible.as_ref().is_none_or(|v| v.topics.contains(&status.topic)));
         led
     }
 
     /// Returns the backlog behind a cursor; `None` if its subscription was deleted or is left out.
     pub async fn backlog(&self, group: &GroupStatus, cursor: &CursorStatus) -> Option<Backlog> {
         let backlog = self.engine.backlog(group, cursor).await;
-        backlog.filter(|backlog| self.shows(Resource::Subscription(&backlog.subscription)))
-    }
-
-    fn shows(&self, resource: Resource<'_>) -> bool {
-        self.engine.authorize(self.session, Action::Describe, resource).is_ok()
+        backlog.filter(|b| {
+            self.visible.as_ref().is_none_or(|v| v.subscriptions.contains(&b.subscription))
+        })
     }
 }
 
@@ -120,32 +149,24 @@ impl ClusterView<'_> {
 mod tests {
     use super::*;
     use crate::testing;
-    use weir_security::Authorizer;
-
-    struct OneTopic;
-
-    impl Authorizer for OneTopic {
-        fn permits(&self, _: &Session, _: Action, on: Resource<'_>) -> bool {
-            matches!(on, Resource::Cluster | Resource::Topic("default/t"))
-        }
-    }
+    use weir_core::machine::metadata::security::RuleAction;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_session_sees_only_the_topics_and_subscriptions_that_it_may_describe() {
-        let engine = testing::start_with(Arc::new(OneTopic)).await;
+        let engine = testing::start_enforcing().await;
+        engine.grant(&[(RuleAction::Describe, "t")]).await;
         engine.create_topic(1).await;
         engine.create_topic_named("default/secret", 1).await;
         let place = engine.subscribe(Default::default()).await;
         engine.await_positions(&place.subscription).await.unwrap();
-        let (broker, session) = (Broker::new(engine), Session::default());
+        let (broker, session) = (Broker::new(engine), testing::client());
         let cluster = broker.cluster(&session).unwrap();
         assert!(cluster.topics(Unbounded).map(|topic| &topic.name).eq(["default/t"]));
         assert_eq!(cluster.subscriptions(Unbounded).count(), 0);
-        let mut led = cluster.describe(RaftGroupId::default()).await;
-        led.retain(|status| !status.topic.is_empty());
+        let led = cluster.describe(RaftGroupId::default()).await;
         let [PartitionStatus { group, .. }] = &led[..] else { panic!("{led:?}") };
         assert!(cluster.backlog(group, &group.cursors[0]).await.is_none());
-        assert!(broker.render_metrics(&session).await.is_err());
+        assert!(broker.render_metrics(&session).await.is_ok());
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 //! The parts of a broker that its tasks and requests share, and the checks that they use.
 
+use crate::access::Access;
 use crate::budget::Budget;
 use crate::driver::Driver;
 use crate::error::{Error, ErrorKind};
@@ -15,9 +16,8 @@ use weir_core::ids::RaftGroupId;
 use weir_core::machine::metadata::command::{Command, Placement};
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{MetadataState, TopicSpec};
-use weir_core::machine::partition::producer::OWN_PRODUCERS;
 use weir_security::settings::Settings;
-use weir_security::{Action, Authorizer, Resource, Session};
+use weir_security::{Action, Resource, Session};
 
 /// Time to wait for the first committed entry of a new leader.
 const SERVES_WITHIN: Duration = Duration::from_secs(1);
@@ -49,7 +49,8 @@ pub struct Engine {
     pub remote: Arc<dyn Remote>,
     /// Settings in use, which change while the broker runs.
     pub settings: watch::Receiver<Arc<Settings>>,
-    authorizer: Arc<dyn Authorizer>,
+    /// Grants in force; `grants.rs` updates them.
+    pub(crate) access: Arc<Access>,
 }
 
 /// Position of a published batch.
@@ -150,15 +151,15 @@ impl Engine {
         metrics: Arc<Metrics>,
         remote: Arc<dyn Remote>,
         settings: watch::Receiver<Arc<Settings>>,
-        authorizer: Arc<dyn Authorizer>,
     ) -> Self {
+        let access = Arc::new(Access::new(view.clone(), metrics.clone(), &settings.borrow()));
         Self {
             view,
             driver,
             metrics,
             remote,
             settings,
-            authorizer,
+            access,
             budget: Budget::default(),
             unpacker: Unpacker::default(),
         }
@@ -171,18 +172,7 @@ impl Engine {
         action: Action,
         on: Resource<'_>,
     ) -> Result<(), Error> {
-        if self.authorizer.permits(session, action, on) {
-            return Ok(());
-        }
-        let on = match on {
-            Resource::Cluster => "the cluster".to_owned(),
-            Resource::Inboxes => "inboxes".to_owned(),
-            Resource::Metrics => "metrics".to_owned(),
-            Resource::Topic(name) => format!("topic {name}"),
-            Resource::Subscription(name) => format!("subscription {name}"),
-        };
-        let text = format!("{} may not {action} {on}", session.principal);
-        Err(Error::new(ErrorKind::Denied, text))
+        self.access.authorize(session, action, on)
     }
 
     /// Finds a partition of the topic with this full name, for a request of a client.
@@ -239,26 +229,6 @@ impl Engine {
         let decided = tokio::time::timeout(SERVES_WITHIN, decided);
         let serves = matches!(decided.await, Ok(Ok(p)) if p.serving.is_some());
         if serves { Ok(partition) } else { Err(self.view.not_leader(group)) }
-    }
-
-    /// Refuses a producer id that no client can have. With an id of brokers, or one that another
-    /// client gets later, messages of that producer would seem to exist already and be lost.
-    pub(crate) async fn check_producer(&self, id: u64) -> Result<(), Error> {
-        let is_allocated = |meta: &MetadataState| id < meta.next_producer_id;
-        let (kind, why) = if id >= OWN_PRODUCERS {
-            (ErrorKind::ReservedProducer, "is reserved for brokers")
-        } else if is_allocated(&self.view.metadata()) {
-            return Ok(());
-        } else {
-            // another broker may have allocated it a moment ago
-            let mut seen = self.view.metadata.subscribe();
-            let allocated = seen.wait_for(|meta| is_allocated(meta));
-            if matches!(tokio::time::timeout(APPLIED_WITHIN, allocated).await, Ok(Ok(_))) {
-                return Ok(());
-            }
-            (ErrorKind::InvalidProducer, "was not allocated")
-        };
-        Err(Error::new(kind, format!("producer id {id} {why}; use ids from AllocateProducerIds")))
     }
 
     /// Proposes a metadata command at the leader of the metadata group. Returns the id of the new

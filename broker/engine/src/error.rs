@@ -164,7 +164,7 @@ kinds! {
     Empty = "EMPTY",
     /// The producer id or sequence is invalid.
     InvalidProducer = "PRODUCER",
-    /// The producer id is reserved for brokers.
+    /// The producer id is reserved for brokers, or belongs to another principal.
     ReservedProducer = "PRODUCER",
     /// A request that needs a partition does not set it.
     PartitionNotSet = "PARTITION",

@@ -8,7 +8,7 @@ use crate::subscribe::response::batch_bytes_max;
 use crate::view::PartitionReader;
 use std::time::Duration;
 use weir_core::replica::tail::LogBatch;
-use weir_security::{Action, Session};
+use weir_security::{Action, Resource, Session};
 
 /// Bytes of an answer beside its batches.
 const ENVELOPE_BYTES: usize = 64;
@@ -80,8 +80,30 @@ impl Broker {
     }
 
     /// Reads batches of at most `bytes_max`, or one that is larger. Waits up to `wait` for the
-    /// first record, and then for memory.
+    /// first record, and then for memory. It fails at once if the grant ends meanwhile.
     pub async fn fetch(
+        &self,
+        session: &Session,
+        from: &Position,
+        limits: (usize, Duration),
+        answers: &Answers,
+    ) -> Result<(Fetched, Held), Error> {
+        let (access, request) = (&self.engine.access, (Action::Read, Resource::Topic(&from.topic)));
+        let generation = access.generation();
+        tokio::select! {
+            biased;
+            fetched = self.wait_and_read(session, from, limits, answers) => {
+                // both branches may have become ready since the last poll
+                if generation != access.generation() {
+                    access.check(session, request.0, request.1)?;
+                }
+                fetched
+            }
+            error = access.revocation(generation, session, request) => Err(error),
+        }
+    }
+
+    async fn wait_and_read(
         &self,
         session: &Session,
         from: &Position,

@@ -4,6 +4,7 @@
 
 #![warn(missing_docs)]
 
+pub mod access;
 mod admin;
 pub mod audit;
 mod blocking;
@@ -19,12 +20,14 @@ mod engine;
 pub mod error;
 pub mod fetch;
 pub mod forward;
+pub mod grants;
 pub mod inbox;
 pub mod metrics;
 pub mod model;
 mod monitoring;
 pub mod names;
 mod positions;
+mod producer_ids;
 pub mod publish;
 pub mod readiness;
 pub mod remote;

@@ -1,5 +1,6 @@
 //! Prometheus metrics.
 
+mod access;
 mod credentials;
 mod partitions;
 mod series;
@@ -40,6 +41,7 @@ pub struct Metrics {
     /// subscription.
     pub unfiltered: IntCounterVec,
     health: Health,
+    pub(crate) access: access::AccessMetrics,
     /// Scheduled messages that are due and that their topic refuses.
     pub scheduled_refused: IntCounter,
     /// Pushes by subscription and outcome.
@@ -208,6 +210,7 @@ impl Default for Metrics {
             ),
             undecodable: undecodable_counters(&r),
             health: Health::new(&r),
+            access: access::AccessMetrics::new(&r),
             unfiltered: counters(
                 &r,
                 "weir_unfiltered_messages_total",

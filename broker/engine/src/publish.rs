@@ -1,5 +1,6 @@
 //! Publishing by clients: single batches, and streams of them.
 
+use crate::access::LastTopic;
 use crate::broker::Broker;
 use crate::budget::{Answers, Connection, Held};
 use crate::driver::{Ack, AckTo, Append};
@@ -13,7 +14,6 @@ use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use weir_core::batch::BatchHeader;
 use weir_core::ids::RaftGroupId;
-use weir_core::machine::metadata::command::CommandKind;
 use weir_records::{self as records, DecompressedSize};
 use weir_security::{Action, Resource, Session};
 
@@ -46,7 +46,9 @@ struct Accepted {
 impl Broker {
     /// Publishes a batch. Returns once it is committed.
     pub async fn publish(&self, session: &Session, batch: Batch) -> Result<Appended, Error> {
-        let accepted = self.engine.accept(session, batch).await?;
+        check_not_internal(&batch.topic)?;
+        self.engine.authorize(session, Action::Publish, Resource::Topic(&batch.topic))?;
+        let accepted = self.engine.accept(session, batch, &mut None).await?;
         let started = Instant::now();
         let Accepted { topic, topic_id, group, data, header } = accepted;
         let bytes = data.len();
@@ -65,6 +67,8 @@ impl Broker {
             engine: self.engine.clone(),
             unread: self.engine.budget.outcomes(connection),
             session: session.clone(),
+            last_topic: LastTopic::default(),
+            last_producer: None,
             to,
             in_flight: in_flight.clone(),
         };
@@ -91,25 +95,33 @@ impl Broker {
 
     /// Allocates `count` consecutive ids for idempotent producers. Returns the first one.
     pub async fn allocate_producer_ids(&self, session: &Session, count: u32) -> Result<u64, Error> {
-        self.engine.authorize(session, Action::Publish, Resource::Cluster)?;
-        self.engine.propose(CommandKind::AllocateProducers(count)).await
+        self.engine.allocate_producer_ids(session, count).await
     }
 }
 
 impl Engine {
-    async fn accept(&self, session: &Session, batch: Batch) -> Result<Accepted, Error> {
-        let accepted = self.check_batch(session, batch)?;
+    /// Checks a batch whose topic is authorized. `last_producer` saves a repeated check of an id.
+    async fn accept(
+        &self,
+        session: &Session,
+        batch: Batch,
+        last_producer: &mut Option<(u64, u64)>,
+    ) -> Result<Accepted, Error> {
+        let accepted = self.check_batch(batch)?;
         if let Some(stamp) = accepted.header.producer {
-            self.check_producer(stamp.id).await?;
+            let this = Some((stamp.id, self.access.generation()));
+            if *last_producer != this {
+                self.check_producer(session, &accepted.topic, stamp.id).await?;
+                *last_producer = this;
+            }
         }
         self.check_decompressed_size(&accepted).await?;
         Ok(accepted)
     }
 
-    fn check_batch(&self, session: &Session, batch: Batch) -> Result<Accepted, Error> {
+    fn check_batch(&self, batch: Batch) -> Result<Accepted, Error> {
         let Batch { topic, topic_id, partition, data } = batch;
-        check_not_internal(&topic)?;
-        let found = self.resolve_partition(session, Action::Publish, &topic, partition)?;
+        let found = self.find_partition(&topic, partition)?;
         let Found { group, batch_bytes_max: limit, topic_id, .. } = found.of_topic(topic_id)?;
         check_bytes(&topic, data.len(), limit as usize)?;
         let header = BatchHeader::validate(&data)?;
@@ -166,6 +178,9 @@ type InFlight = Arc<Mutex<HashMap<u64, Pending>>>;
 pub struct Producer {
     engine: Engine,
     session: Session,
+    last_topic: LastTopic,
+    /// id of the last accepted producer, with the generation of the grants
+    last_producer: Option<(u64, u64)>,
     /// budget of the outcomes
     unread: Answers,
     to: mpsc::UnboundedSender<Ack>,
@@ -177,13 +192,13 @@ impl Producer {
     /// no memory for the outcome, so that a client that does not read its outcomes is not read
     /// either. An error in the place of a batch is its outcome. Returns false if the receiving end
     /// is closed.
-    pub async fn submit(&self, id: u64, batch: Result<Batch, Error>) -> bool {
+    pub async fn submit(&mut self, id: u64, batch: Result<Batch, Error>) -> bool {
         let unread = tokio::select! {
             unread = self.unread.take(OUTCOME_BYTES) => unread,
             () = self.to.closed() => return false,
         };
         let accepted = match batch {
-            Ok(batch) => self.engine.accept(&self.session, batch).await,
+            Ok(batch) => self.accept(batch).await,
             Err(error) => Err(error),
         };
         match accepted {
@@ -191,6 +206,12 @@ impl Producer {
             Err(error) => drop(self.to.send((id, Err(error.shortened()), unread))),
         }
         true
+    }
+
+    async fn accept(&mut self, batch: Batch) -> Result<Accepted, Error> {
+        check_not_internal(&batch.topic)?;
+        self.engine.access.authorize_batch(&self.session, &batch.topic, &mut self.last_topic)?;
+        self.engine.accept(&self.session, batch, &mut self.last_producer).await
     }
 
     async fn append(&self, id: u64, accepted: Accepted, unread: Held) {
@@ -258,7 +279,7 @@ mod tests {
         };
         let mut unread = Vec::new();
         for _ in 0..10 {
-            let (producer, outcomes) =
+            let (mut producer, outcomes) =
                 Broker::new(engine.clone()).produce(&Session::default(), connection.clone());
             let batch = unknown.clone();
             tokio::spawn(async move { while producer.submit(0, Ok(batch.clone())).await {} });

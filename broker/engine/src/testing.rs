@@ -21,12 +21,13 @@ use weir_core::effects::Effects;
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId, SubscriptionId};
 use weir_core::limits::Limits;
 use weir_core::machine::metadata::command::{ApplySubscription, ApplyTopic, Command, CommandKind};
+use weir_core::machine::metadata::security::{Policy, Rule, RuleAction};
 use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
 use weir_core::node::Node;
 use weir_core::storage::Store;
 use weir_records::{self as records, Compression, Record};
 use weir_security::settings::Settings;
-use weir_security::{Authorizer, PermitAll};
+use weir_security::{Principal, Session};
 use weir_store::mem::MemStore;
 
 pub(crate) use simulated::{Dice, simulate};
@@ -72,17 +73,31 @@ impl PeerSender for Alone {
 
 /// Starts an engine that permits everything; returns it once it is ready.
 pub(crate) async fn start() -> Engine {
-    start_with(Arc::new(PermitAll)).await
+    let engine = start_with(open_settings()).await;
+    tokio::spawn(crate::grants::follow(engine.clone()));
+    engine
 }
 
-/// Starts an engine with these permissions; returns it once it is ready.
-pub(crate) async fn start_with(authorizer: Arc<dyn Authorizer>) -> Engine {
+/// Starts an engine that enforces grants and has none; returns it once it is ready.
+pub(crate) async fn start_enforcing() -> Engine {
+    let engine = start_with(watch::channel(Arc::default()).1).await;
+    tokio::spawn(crate::grants::follow(engine.clone()));
+    engine.policies_in_force().await;
+    engine
+}
+
+/// Session of the principal `user:other/client`.
+pub(crate) fn client() -> Session {
+    Session::new(Principal::user("other", "client"), Arc::default())
+}
+
+/// Starts an engine that does not load its policies; returns it once its core is ready.
+pub(crate) async fn start_with(settings: watch::Receiver<Arc<Settings>>) -> Engine {
     let store: Arc<dyn Store> = Arc::new(MemStore::default());
     let (node, view) = open(&store, Limits::default(), 7, Clock::new());
     let (driver, metrics) = (Driver::default(), Arc::new(Metrics::default()));
     driver::start(&driver, node, store, view.clone(), metrics.clone(), Alone).unwrap();
-    when_ready(Engine::new(view, driver, metrics, Arc::new(Alone), open_settings(), authorizer))
-        .await
+    when_ready(Engine::new(view, driver, metrics, Arc::new(Alone), settings)).await
 }
 
 /// Opens the data of a broker. Forms a cluster if the store is empty.
@@ -114,6 +129,25 @@ async fn when_ready(engine: Engine) -> Engine {
 }
 
 impl Engine {
+    /// Waits until all applied policies are compiled.
+    pub(crate) async fn policies_in_force(&self) {
+        let version = self.view.metadata().version;
+        self.access.policy_version.subscribe().wait_for(|v| *v >= version).await.unwrap();
+    }
+
+    /// Replaces the grants of namespace `default` by actions of namespace `other` on some names.
+    pub(crate) async fn grant(&self, grants: &[(RuleAction, &str)]) {
+        let rule = |&(action, name): &(RuleAction, &str)| Rule {
+            subjects: vec!["namespace:other".to_owned()],
+            actions: vec![action.into()],
+            topics: vec![name.to_owned()],
+            subscriptions: vec![name.to_owned()],
+        };
+        let policy = Policy::new("default/p", grants.iter().map(rule).collect());
+        self.propose(CommandKind::ApplyPolicy(policy)).await.unwrap();
+        self.policies_in_force().await;
+    }
+
     /// Creates topic `default/t`. Returns the Raft groups of its partitions once they are served.
     pub(crate) async fn create_topic(&self, partitions: u32) -> Vec<RaftGroupId> {
         self.create_topic_named("default/t", partitions).await

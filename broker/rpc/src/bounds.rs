@@ -1,7 +1,7 @@
 //! Limits of request fields. Empty requests, empty ranges and numbers out of range are refused and
 //! never interpreted as something else.
 
-use crate::names::any_topic_name;
+use crate::names::Names;
 use std::collections::HashSet;
 use weir_engine::budget::ANSWER_BYTES_MAX;
 use weir_engine::error::{Error, ErrorKind};
@@ -42,7 +42,7 @@ pub fn fetch_bytes(wanted: Option<u32>) -> Result<usize, Error> {
 }
 
 /// Full names of the topics to list.
-pub fn topics(wanted: &[String]) -> Result<HashSet<String>, Error> {
+pub fn topics(names: Names<'_>, wanted: &[String]) -> Result<HashSet<String>, Error> {
     if wanted.len() > TOPICS_ASKED_MAX {
         let text = format!(
             "{} topics requested, at most {TOPICS_ASKED_MAX} are allowed; \
@@ -51,7 +51,7 @@ pub fn topics(wanted: &[String]) -> Result<HashSet<String>, Error> {
         );
         return Err(Error::new(ErrorKind::TooManyTopics, text));
     }
-    wanted.iter().map(|t| any_topic_name(t)).collect()
+    wanted.iter().map(|t| names.any_topic(t)).collect()
 }
 
 /// Checks the name of a consumer.
@@ -232,10 +232,13 @@ mod tests {
         let long = "ü".repeat(CONSUMER_CHARS_MAX);
         assert!(consumer("").is_ok() && consumer(&long).is_ok());
         assert_eq!(consumer(&format!("{long}x")).unwrap_err().kind, ErrorKind::InvalidConsumer);
-        let asked = |count: usize| topics(&vec!["t".to_owned(); count]);
+        let asked = |count: usize| topics(Names("default"), &vec!["t".to_owned(); count]);
         assert_eq!(asked(TOPICS_ASKED_MAX).unwrap().into_iter().collect::<Vec<_>>(), ["default/t"]);
         assert_eq!(asked(TOPICS_ASKED_MAX + 1).unwrap_err().kind, ErrorKind::TooManyTopics);
-        assert_eq!(topics(&["../x".to_owned()]).unwrap_err().kind, ErrorKind::InvalidName);
+        assert_eq!(
+            topics(Names("default"), &["../x".to_owned()]).unwrap_err().kind,
+            ErrorKind::InvalidName
+        );
     }
 
     #[test]

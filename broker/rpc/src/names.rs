@@ -1,30 +1,56 @@
-//! Names in requests, which may lack the default namespace.
+//! Names in requests, which may lack their namespace.
 
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::names::check_not_internal;
+use weir_proto::names::{NAMESPACE_DEFAULT, full_name_in, full_topic_name_in};
+use weir_proto::v1;
 
-/// As [`any_name`], but refuses internal names.
+/// Checks the names of a caller, and adds this namespace to those without one.
+#[derive(Clone, Copy, Debug)]
+pub struct Names<'a>(pub &'a str);
+
+impl Names<'_> {
+    /// Returns the full name of an object other than a topic, also of an internal one.
+    pub fn any(self, name: &str) -> Result<String, Error> {
+        full_name_in(self.0, name).map_err(|e| Error::new(ErrorKind::InvalidName, e))
+    }
+
+    /// As [`Self::any`], but refuses internal names.
+    pub fn full(self, name: &str) -> Result<String, Error> {
+        let name = self.any(name)?;
+        check_not_internal(&name).map(|()| name)
+    }
+
+    /// Returns the full name of a topic, also of an internal one.
+    pub fn any_topic(self, name: &str) -> Result<String, Error> {
+        full_topic_name_in(self.0, name).map_err(|e| Error::new(ErrorKind::InvalidName, e))
+    }
+
+    /// As [`Self::any_topic`], but refuses internal names.
+    pub fn topic(self, name: &str) -> Result<String, Error> {
+        let name = self.any_topic(name)?;
+        check_not_internal(&name).map(|()| name)
+    }
+
+    /// Adds the namespace to the topics in a spec. The conversion of the spec checks them.
+    pub fn qualify(self, mut spec: v1::SubscriptionSpec) -> v1::SubscriptionSpec {
+        for name in [&mut spec.topic, &mut spec.dead_letter_topic] {
+            if !name.is_empty() && !name.contains('/') && self.0 != NAMESPACE_DEFAULT {
+                *name = format!("{}/{name}", self.0);
+            }
+        }
+        spec
+    }
+}
+
+/// As [`Names::full`], in the default namespace.
 pub fn full_name(name: &str) -> Result<String, Error> {
-    let name = any_name(name)?;
-    check_not_internal(&name)?;
-    Ok(name)
+    Names(NAMESPACE_DEFAULT).full(name)
 }
 
-/// Checks the name of a subscription and adds the default namespace if it has none.
-pub fn any_name(name: &str) -> Result<String, Error> {
-    weir_proto::names::full_name(name).map_err(|e| Error::new(ErrorKind::InvalidName, e))
-}
-
-/// As [`any_topic_name`], but refuses internal names.
+/// As [`Names::topic`], in the default namespace.
 pub fn topic_name(name: &str) -> Result<String, Error> {
-    let name = any_topic_name(name)?;
-    check_not_internal(&name)?;
-    Ok(name)
-}
-
-/// Checks the name of a topic and adds the default namespace if it has none.
-pub fn any_topic_name(name: &str) -> Result<String, Error> {
-    weir_proto::names::full_topic_name(name).map_err(|e| Error::new(ErrorKind::InvalidName, e))
+    Names(NAMESPACE_DEFAULT).topic(name)
 }
 
 #[cfg(test)]
@@ -36,7 +62,7 @@ mod tests {
         for internal in ["weir-system/scheduled-7", "weir-system/mine"] {
             assert_eq!(full_name(internal).unwrap_err().kind, ErrorKind::InternalName);
             assert_eq!(topic_name(internal).unwrap_err().kind, ErrorKind::InternalName);
-            assert_eq!(any_name(internal).unwrap(), internal);
+            assert_eq!(Names("shop").any(internal).unwrap(), internal);
         }
         let longest = "x".repeat(253);
         for own in ["jobs.scheduled", "mail.redrive", "weir-system", "shop/weir-system", &longest] {

@@ -1,6 +1,5 @@
-//! What callers do, and the interface of the decision whether they may.
+//! What callers do, and the objects of their actions.
 
-use crate::session::Session;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Display, Formatter};
@@ -27,17 +26,23 @@ pub enum Action {
     Administer,
 }
 
+impl Action {
+    /// All actions.
+    pub const ALL: [Self; 7] = [
+        Self::Publish,
+        Self::Read,
+        Self::Consume,
+        Self::Seek,
+        Self::Describe,
+        Self::Manage,
+        Self::Administer,
+    ];
+}
+
 impl Display for Action {
+    /// Writes the name that policies use.
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Publish => "publish to",
-            Self::Read => "read",
-            Self::Consume => "consume",
-            Self::Seek => "move the position of",
-            Self::Describe => "describe",
-            Self::Manage => "change",
-            Self::Administer => "administer",
-        })
+        write!(f, "{self:?}")
     }
 }
 
@@ -56,18 +61,34 @@ pub enum Resource<'a> {
     Metrics,
 }
 
-/// Decides which requests are permitted.
-pub trait Authorizer: Send + Sync {
-    /// Returns true if the session may take this action.
-    fn permits(&self, session: &Session, action: Action, on: Resource<'_>) -> bool;
+impl<'a> Resource<'a> {
+    /// Full name of a topic or a subscription.
+    #[inline]
+    pub fn name(self) -> Option<&'a str> {
+        match self {
+            Self::Topic(name) | Self::Subscription(name) => Some(name),
+            Self::Cluster | Self::Inboxes | Self::Metrics => None,
+        }
+    }
+
+    /// Namespace of a topic or a subscription, and its name there.
+    #[inline]
+    pub fn split(self) -> Option<(&'a str, &'a str)> {
+        let name = self.name()?;
+        // for short texts, this is faster than `split_once`
+        let at = name.bytes().position(|byte| byte == b'/')?;
+        Some((&name[..at], &name[at + 1..]))
+    }
 }
 
-/// Permits everything.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct PermitAll;
-
-impl Authorizer for PermitAll {
-    fn permits(&self, _: &Session, _: Action, _: Resource<'_>) -> bool {
-        true
+impl Display for Resource<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cluster => f.write_str("the cluster"),
+            Self::Topic(name) => write!(f, "topic {name}"),
+            Self::Subscription(name) => write!(f, "subscription {name}"),
+            Self::Inboxes => f.write_str("inboxes"),
+            Self::Metrics => f.write_str("metrics"),
+        }
     }
 }

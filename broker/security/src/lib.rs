@@ -5,13 +5,18 @@
 #![warn(missing_docs)]
 
 mod action;
+mod authorizer;
 pub mod certificate;
 pub mod jwt;
+pub mod policy;
 mod principal;
+pub mod producer;
 pub mod scram;
 mod session;
 pub mod settings;
 
-pub use action::{Action, Authorizer, PermitAll, Resource};
+pub use action::{Action, Resource};
+pub use authorizer::{Authorizer, Grant};
 pub use principal::{Principal, PrincipalKind, Subject};
 pub use session::{Channel, ClientCertificate, Origin, Session};
+pub use weir_pattern as pattern;

@@ -35,7 +35,7 @@ use weir_engine::driver::{self, Driver};
 use weir_engine::metrics::Metrics;
 use weir_engine::readiness::why_not_ready;
 use weir_engine::view::BrokerView;
-use weir_engine::{Engine, catch_up, vital};
+use weir_engine::{Engine, catch_up, grants, vital};
 use weir_grpc::GrpcContext;
 use weir_peer::formation::Identity;
 use weir_peer::introductions::Introductions;
@@ -43,7 +43,6 @@ use weir_peer::peers::Peers;
 use weir_peer::remote::RemoteBrokers;
 use weir_peer::service::{self, PeerService};
 use weir_security::settings::Settings;
-use weir_security::{Authorizer, PermitAll};
 use weir_store::rocks::RocksStore;
 
 /// A broker running in this process.
@@ -81,14 +80,6 @@ pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 /// Starts a broker: opens its data, obtains its identity (forming or joining a cluster if
 /// necessary), and serves.
 pub async fn start(config: Config) -> anyhow::Result<Running> {
-    start_with(config, Arc::new(PermitAll)).await
-}
-
-/// As [`start`], with an authorizer that decides the requests of all listeners.
-pub async fn start_with(
-    config: Config,
-    authorizer: Arc<dyn Authorizer>,
-) -> anyhow::Result<Running> {
     let peers = config.peer_list().map_err(anyhow::Error::msg)?;
     prepare(&config)?;
     let sockets = Sockets::bind(&config).await?;
@@ -124,8 +115,7 @@ pub async fn start_with(
     let remote = Arc::new(RemoteBrokers::new(formation));
     let (view, driver) = start_core(&config, &identity, store, &introductions, metrics.clone())?;
     let settings = tokio::sync::watch::channel(Arc::new(Settings::open())).1;
-    let engine =
-        Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings, authorizer);
+    let engine = Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings);
     let api = weir_engine::Broker::new(engine.clone());
     let context = GrpcContext::new(api.clone(), logging::set_filter);
     let _ = for_peers.set(service::PeerContext {
@@ -143,6 +133,7 @@ pub async fn start_with(
     spawn_monitors(&config.data, &engine, &weak_store, reserve, can_replace);
     vital::spawn("the scheduler", api.schedules.clone().supervise());
     vital::spawn("push", weir_webhook::supervise(api, shares.push));
+    vital::spawn("the policy compiler", grants::follow(engine.clone()));
     vital::spawn("the readiness monitor", catch_up::watch(engine.clone()));
     let me = Broker { id: broker.0, ..me };
     vital::spawn("the address updater", keep_addresses(engine, me));
@@ -334,7 +325,7 @@ impl Running {
 
     /// Waits until every Raft group with a replica here has a leader.
     pub async fn ready(&self) {
-        while why_not_ready(&self.view).is_some() {
+        while why_not_ready(&self.view).is_some() || self.api().awaits_policies() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }

@@ -12,10 +12,11 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 /// prefix `weir-`.
 const IMPORTS: &[(&str, &str)] = &[
     ("checker", ""),
-    ("core", ""),
+    ("pattern", ""),
+    ("core", "pattern"),
     ("records", ""),
     ("reference", ""),
-    ("security", ""),
+    ("security", "pattern"),
     ("stderr", ""),
     ("system-tests", ""),
     ("tidy", ""),

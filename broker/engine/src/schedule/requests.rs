@@ -92,7 +92,7 @@ impl Schedules {
         let found = self.engine.resolve_partition(session, Action::Publish, topic, partition)?;
         let Found { topic_id, batch_bytes_max, .. } = found.of_topic(topic_id)?;
         if let Some(stamp) = stamp {
-            self.engine.check_producer(stamp.id as u64).await?;
+            self.engine.check_producer(session, topic, stamp.id as u64).await?;
         }
         let records: usize =
             list.iter().map(|(record, _)| records::encoded_bytes_max(record)).sum();

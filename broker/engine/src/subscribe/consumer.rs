@@ -94,7 +94,13 @@ impl Subscriptions {
                 Receives::Messages => (out, true),
                 Receives::OnlyMessages => (out.without_announcements(), true),
             };
-            ConsumerCommand::Attach { name: name.to_owned(), messages, out, answer }
+            ConsumerCommand::Attach {
+                name: place.consumer(name),
+                caller: Box::new(place.1.clone()),
+                messages,
+                out,
+                answer,
+            }
         };
         let (id, dispatcher) = self.call_and_keep_dispatcher(place, attach).await?;
         self.engine.metrics.open_streams.inc();
@@ -112,7 +118,8 @@ impl Subscriptions {
         answers: &Answers,
     ) -> Result<Pulled, Error> {
         let pull = |answer| ConsumerCommand::Pull {
-            name: name.to_owned(),
+            name: place.consumer(name),
+            caller: Box::new(place.1.clone()),
             max,
             wait,
             answers: answers.clone(),

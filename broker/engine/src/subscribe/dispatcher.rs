@@ -135,6 +135,7 @@ impl Subscriptions {
             begun: Instant::now(),
             consumers: BTreeMap::new(),
             last_consumer: 0,
+            generation: 0,
             ahead: VecDeque::new(),
             in_flight: Default::default(),
             ticked_at: Instant::now(),
@@ -183,6 +184,8 @@ struct Dispatcher {
     begun: Instant,
     consumers: BTreeMap<ConsumerId, Consumer>,
     last_consumer: ConsumerId,
+    /// generation of the grants in which the subscription and its consumers were last checked
+    generation: u64,
     /// batches in memory, by offset
     ahead: VecDeque<Ahead>,
     /// acknowledgements and failed deliveries in the control record that is being written
@@ -231,12 +234,8 @@ impl Dispatcher {
             Err(failure) => failure,
         };
         commands.close(); // callers that find the queue closed start another dispatcher
-        for (_, consumer) in std::mem::take(&mut self.consumers) {
-            match consumer.out {
-                Out::Stream { to, .. } => to.end(failure.clone()),
-                Out::Calls { waiting: Some(w), .. } => drop(w.answer.send(Err(failure.clone()))),
-                Out::Calls { waiting: None, .. } => {}
-            }
+        for (_, mut consumer) in std::mem::take(&mut self.consumers) {
+            consumer.fail(failure.clone());
         }
         let in_flight = self.writing.take().map(|(_, confirm)| confirm).unwrap_or_default();
         for confirm in self.confirm.drain(..).chain(in_flight) {
@@ -379,12 +378,12 @@ impl Dispatcher {
     fn handle(&mut self, command: ConsumerCommand) {
         let now_ms = self.now_ms();
         match command {
-            ConsumerCommand::Attach { name, messages, out, answer } => {
+            ConsumerCommand::Attach { name, caller, messages, out, answer } => {
                 // whole batches only if no message needs a decision or fields of its own
                 let messages = messages || self.wants_records();
                 let mut to = Box::new(out);
                 to.wakes(self.taken.clone());
-                let _ = answer.send(self.attach(name, Out::Stream { to, messages }));
+                let _ = answer.send(self.attach(name, *caller, Out::Stream { to, messages }));
             }
             ConsumerCommand::Update(id, update) => {
                 if self.consumers.contains_key(&id) {
@@ -397,8 +396,9 @@ impl Dispatcher {
                 }
             }
             ConsumerCommand::Detach { consumer, clean } => self.end(consumer, clean),
-            ConsumerCommand::Pull { name, max, wait, answers, answer } => {
-                self.pull(name, max, Waiting { answer, answers, until: Instant::now() + wait });
+            ConsumerCommand::Pull { name, caller, max, wait, answers, answer } => {
+                let until = Instant::now() + wait;
+                self.pull(name, *caller, max, Waiting { answer, answers, until });
             }
             ConsumerCommand::Release(consumer, ranges) => {
                 self.delivery.take_back(consumer, &ranges);
@@ -431,6 +431,7 @@ impl Dispatcher {
         if found.spec != self.spec {
             return Ok(false);
         }
+        self.check_grants(&meta, found)?;
         self.throttle.adjust(&self.spec, &meta, &self.engine.view);
         if self.reads.is_stalled(IDLE) {
             self.ahead.clear(); // others need the memory; the batches can be read again
@@ -501,6 +502,7 @@ mod tests {
     ) -> Result<Vec<(u64, u32)>, Error> {
         let pull = |answer| ConsumerCommand::Pull {
             name: name.into(),
+            caller: Box::new(partition.1.clone()),
             max: 10,
             wait,
             answers: subscriptions.engine.budget.answers(Default::default()),

@@ -12,6 +12,7 @@ pub mod seek;
 pub mod selection;
 mod unreadable;
 
+use crate::access::{Caller, Needs};
 use crate::engine::{Engine, Found, check_id};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
@@ -20,6 +21,7 @@ pub use dispatcher::Subscriptions;
 
 use std::time::Duration;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::{MetadataState, Subscription, SubscriptionSpec, Topic};
 use weir_core::machine::partition::cursor::Cursor;
 use weir_core::node::Node;
@@ -44,7 +46,7 @@ pub struct SubscriptionPartition {
 /// A partition of a subscription that a client may consume. Listeners get it only from
 /// [`Subscriptions::permit`], so that no request is passed on without a decision.
 #[derive(Clone, Debug)]
-pub struct Permitted(SubscriptionPartition);
+pub struct Permitted(SubscriptionPartition, Caller);
 
 impl Permitted {
     /// The names in the request.
@@ -54,7 +56,21 @@ impl Permitted {
 
     /// Another partition that the subscription reads.
     pub fn at(&self, topic: String, topic_id: u64, partition: u32) -> Self {
-        Self(SubscriptionPartition { topic, topic_id, partition, ..self.0.clone() })
+        Self(SubscriptionPartition { topic, topic_id, partition, ..self.0.clone() }, self.1.clone())
+    }
+
+    /// The session of the request.
+    pub fn session(&self) -> &Session {
+        &self.1.session
+    }
+
+    /// Identity of a consumer. Equal names of different principals are different consumers.
+    fn consumer(&self, name: &str) -> String {
+        let principal = &self.session().principal;
+        match name {
+            "" => format!("a consumer without a name ({principal})"),
+            name => format!("{name:?} ({principal})"),
+        }
     }
 }
 
@@ -110,8 +126,12 @@ fn check_reads(meta: &MetadataState, found: &Subscription, topic: &str) -> Resul
     if meta.topics.get(topic).is_some_and(|t| found.spec.reads(t)) {
         return Ok(());
     }
+    Err(wrong_topic(found, topic))
+}
+
+fn wrong_topic(found: &Subscription, topic: &str) -> Error {
     let text = format!("{} reads {}, not {topic}", found.name, found.spec.topic);
-    Err(Error::new(ErrorKind::WrongTopic, text))
+    Error::new(ErrorKind::WrongTopic, text)
 }
 
 impl Subscriptions {
@@ -121,16 +141,29 @@ impl Subscriptions {
         session: &Session,
         place: SubscriptionPartition,
     ) -> Result<Permitted, Error> {
-        self.engine.authorize(
-            session,
-            Action::Consume,
-            Resource::Subscription(&place.subscription),
-        )?;
-        Ok(Permitted(place))
+        let mut caller = Caller { session: session.clone(), generation: 0 };
+        self.engine.access.confirm(&mut caller, &place.subscription)?;
+        Ok(Permitted(place, caller))
+    }
+
+    /// Refuses a topic for which a subscription lacks a grant. This precedes the lookup of the
+    /// topic, whose error would reveal whether it exists.
+    fn check_topic(
+        &self,
+        session: &Session,
+        (meta, found): (&Metadata, &Subscription),
+        topic: &str,
+    ) -> Result<(), Error> {
+        let access = &self.engine.access;
+        if topic == found.spec.topic || pattern::matches_topic(&found.spec.topic, topic) {
+            return access.authorize_subscription(Needs::of(meta, found, topic));
+        }
+        let is_visible = access.shows(session, Action::Describe, Resource::Topic(topic));
+        if is_visible { Ok(()) } else { Err(wrong_topic(found, topic)) }
     }
 
     /// Finds the subscription and the partition, which must be led here.
-    pub(crate) fn resolve(&self, Permitted(place): &Permitted) -> Result<Resolved, Error> {
+    pub(crate) fn resolve(&self, Permitted(place, caller): &Permitted) -> Result<Resolved, Error> {
         let SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id } =
             place;
         let meta = self.engine.view.recent_metadata()?;
@@ -154,6 +187,7 @@ impl Subscriptions {
                 topic.to_owned()
             }
         };
+        self.check_topic(&caller.session, (&meta, found), &topic)?;
         let Found { group, topic, .. } =
             self.engine.find_partition(&topic, *partition)?.of_topic(*topic_id)?;
         check_reads(&meta, found, &topic)?;
@@ -186,7 +220,7 @@ impl Subscriptions {
 
     /// Id of the topic that a subscription reads, or of `topic` if it is set; 0 if the topic does
     /// not exist.
-    pub fn topic_id(&self, Permitted(place): &Permitted) -> Result<u64, Error> {
+    pub fn topic_id(&self, Permitted(place, _): &Permitted) -> Result<u64, Error> {
         let SubscriptionPartition { subscription, topic, .. } = place;
         let meta = self.engine.view.metadata();
         let name = if topic.is_empty() {
@@ -202,19 +236,25 @@ impl Subscriptions {
     /// place names a topic, only those of that topic.
     pub fn led_partitions(
         &self,
-        Permitted(place): &Permitted,
+        Permitted(place, caller): &Permitted,
     ) -> Result<Vec<(String, u32, u64)>, Error> {
         let meta = self.engine.view.metadata();
         let found = self.find(&meta, &place.subscription)?;
         let named = Some(&place.topic).filter(|topic| !topic.is_empty());
         if let Some(topic) = named {
             check_not_internal(topic)?;
+            self.check_topic(&caller.session, (&meta, found), topic)?;
             self.engine.find_partition(topic, 0)?;
             check_reads(&meta, found, topic)?;
         }
+        let access = &self.engine.access;
+        let allowed = || meta.topics_of(&found.spec).filter(|t| access.may_read(&meta, found, t));
+        if allowed().next().is_none() {
+            access.authorize_subscription(Needs::of(&meta, found, &found.spec.topic))?;
+        }
         let (mut led, mut elsewhere) = (Vec::new(), None);
         let is_named = |topic: &&Topic| named.is_none_or(|named| topic.name == *named);
-        for topic in meta.topics_of(&found.spec).filter(is_named) {
+        for topic in allowed().filter(is_named) {
             for (partition, group) in (0..).zip(topic.groups.iter().map(|g| RaftGroupId(*g))) {
                 if self.engine.view.leads(group) {
                     led.push((topic.name.clone(), partition, topic.id));

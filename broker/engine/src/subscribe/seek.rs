@@ -2,6 +2,7 @@
 
 use super::dispatcher::{ConsumerCommand, SeekTo, Subscriptions};
 use super::{Permitted, Resolved, SubscriptionPartition};
+use crate::access::Caller;
 use crate::engine::check_range;
 use crate::error::{Error, ErrorKind};
 use weir_core::ids::SubscriptionId;
@@ -35,7 +36,7 @@ impl Subscriptions {
             Action::Seek,
             Resource::Subscription(&place.subscription),
         )?;
-        let place = &Permitted(place);
+        let place = &Permitted(place, Caller { session: session.clone(), generation: 0 });
         let SubscriptionPartition { subscription, partition, .. } = &place.0;
         let resource = format!("{subscription} partition {partition} to {target:?}");
         let act = self.engine.metrics.audit.act(session, "Seek", &resource);

@@ -13,7 +13,6 @@ use std::time::Duration;
 use weir_core::hash::mix;
 use weir_core::limits::Limits;
 use weir_core::storage::Store;
-use weir_security::PermitAll;
 
 /// Pseudorandom choices that follow from a seed.
 #[derive(Clone, Copy, Debug)]
@@ -60,14 +59,7 @@ pub(crate) async fn simulate(
             core.turn();
         }
     });
-    let mut engine = Engine::new(
-        view,
-        driver,
-        metrics,
-        Arc::new(Alone),
-        super::open_settings(),
-        Arc::new(PermitAll),
-    );
+    let mut engine = Engine::new(view, driver, metrics, Arc::new(Alone), super::open_settings());
     if is_slow {
         engine.unpacker = Unpacker::slow();
     }

@@ -7,26 +7,27 @@ use weir_engine::model::{ApplySubscription, ApplyTopic, Delete, TakeSnapshot};
 use weir_proto::v1::admin_server::Admin;
 use weir_proto::{limits, v1};
 use weir_rpc::declare;
-use weir_rpc::names::{full_name, topic_name};
+use weir_rpc::names::Names;
 use weir_rpc::status::OrStatus as _;
+use weir_security::Session;
 
 pub(crate) fn delete(
     request: v1::DeleteRequest,
-    parse_name: fn(&str) -> Result<String, Error>,
+    parse_name: impl Fn(&str) -> Result<String, Error>,
 ) -> Result<Delete, Error> {
     let v1::DeleteRequest { name, owner_uid, release } = request;
     Ok(Delete { name: parse_name(&name)?, owner_uid: declare::owner_uid(owner_uid)?, release })
 }
 
-fn snapshot(request: v1::SnapshotRequest) -> Result<TakeSnapshot, Error> {
-    let subscription = full_name(&request.subscription)?;
+fn snapshot(session: &Session, request: v1::SnapshotRequest) -> Result<TakeSnapshot, Error> {
+    let subscription = Names(&session.namespace).full(&request.subscription)?;
     if request.name.contains('/') {
         return Err(Error::new(
             ErrorKind::InvalidName,
             "the name of a snapshot cannot contain '/'",
         ));
     }
-    full_name(&request.name)?;
+    declare::part(&request.name)?;
     Ok(TakeSnapshot { subscription, name: request.name })
 }
 
@@ -44,7 +45,7 @@ impl Admin for GrpcContext {
         let session = self.session(&request);
         let request = request.into_inner();
         let change = ApplyTopic {
-            name: topic_name(&request.name).or_status()?,
+            name: Names(&session.namespace).topic(&request.name).or_status()?,
             spec: declare::topic(request.spec).or_status()?,
             owner_uid: declare::owner_uid(request.owner_uid).or_status()?,
             generation: request.generation,
@@ -58,7 +59,8 @@ impl Admin for GrpcContext {
         request: Request<v1::DeleteRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
         let session = self.session(&request);
-        let change = delete(request.into_inner(), topic_name).or_status()?;
+        let change = delete(request.into_inner(), |name| Names(&session.namespace).topic(name))
+            .or_status()?;
         applied(self.broker.delete_topic(&session, change).await)
     }
 
@@ -69,8 +71,9 @@ impl Admin for GrpcContext {
         let session = self.session(&request);
         let request = request.into_inner();
         let change = ApplySubscription {
-            name: full_name(&request.name).or_status()?,
-            spec: declare::subscription(request.spec).or_status()?,
+            name: Names(&session.namespace).full(&request.name).or_status()?,
+            spec: declare::subscription(request.spec.map(|s| Names(&session.namespace).qualify(s)))
+                .or_status()?,
             owner_uid: declare::owner_uid(request.owner_uid).or_status()?,
             generation: request.generation,
         };
@@ -82,7 +85,8 @@ impl Admin for GrpcContext {
         request: Request<v1::DeleteRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
         let session = self.session(&request);
-        let change = delete(request.into_inner(), full_name).or_status()?;
+        let change = delete(request.into_inner(), |name| Names(&session.namespace).full(name))
+            .or_status()?;
         applied(self.broker.delete_subscription(&session, change).await)
     }
 
@@ -91,7 +95,7 @@ impl Admin for GrpcContext {
         request: Request<v1::SnapshotRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
         let session = self.session(&request);
-        let change = snapshot(request.into_inner()).or_status()?;
+        let change = snapshot(&session, request.into_inner()).or_status()?;
         applied(self.broker.take_snapshot(&session, change).await)
     }
 
@@ -100,7 +104,7 @@ impl Admin for GrpcContext {
         request: Request<v1::SnapshotRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
         let session = self.session(&request);
-        let of = snapshot(request.into_inner()).or_status()?;
+        let of = snapshot(&session, request.into_inner()).or_status()?;
         applied(self.broker.delete_snapshot(&session, of).await)
     }
 
@@ -109,7 +113,8 @@ impl Admin for GrpcContext {
         request: Request<v1::OpenRedriveRequest>,
     ) -> Result<Response<v1::OpenRedriveResponse>, Status> {
         let session = self.session(&request);
-        let subscription = full_name(&request.get_ref().subscription).or_status()?;
+        let subscription =
+            Names(&session.namespace).full(&request.get_ref().subscription).or_status()?;
         let positions = self.broker.open_redrive(&session, subscription).await.or_status()?;
         Ok(Response::new(v1::OpenRedriveResponse { positions }))
     }
@@ -167,6 +172,7 @@ impl Admin for GrpcContext {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weir_rpc::names::topic_name;
 
     #[test]
     fn a_deletion_holds_a_name_and_a_uid_of_bounded_length() {

@@ -1,5 +1,6 @@
 //! The gRPC listener: one file for each service, and their shared state.
 
+mod access;
 mod admin;
 mod log;
 mod metadata;

@@ -13,7 +13,7 @@ use weir_proto::v1;
 use weir_proto::v1::log_server::Log;
 use weir_rpc::answer::{self, EncodedAnswer};
 use weir_rpc::bounds;
-use weir_rpc::names::any_topic_name;
+use weir_rpc::names::Names;
 use weir_rpc::status::{self, OrStatus as _};
 use weir_security::Session;
 
@@ -42,8 +42,8 @@ fn response(fetched: Fetched) -> v1::FetchResponse {
     }
 }
 
-fn position(request: &v1::FetchRequest) -> Result<Position, Error> {
-    let topic = any_topic_name(&request.topic)?;
+fn position(session: &Session, request: &v1::FetchRequest) -> Result<Position, Error> {
+    let topic = Names(&session.namespace).any_topic(&request.topic)?;
     let v1::FetchRequest { topic_id, partition, offset, .. } = *request;
     let partition = bounds::partition(partition)?;
     Ok(Position { topic, topic_id, partition, offset })
@@ -86,7 +86,7 @@ impl GrpcContext {
         let request = request.into_inner();
         let requested = Duration::from_millis(request.wait_ms.min(WAIT_MS_MAX).into());
         let limits = (bounds::fetch_bytes(request.bytes_max)?, wait.unwrap_or(requested));
-        let from = position(&request)?;
+        let from = position(&session, &request)?;
         Ok(Follow { context: self.clone(), session, answers, from, limits })
     }
 }
@@ -121,7 +121,7 @@ impl Log for GrpcContext {
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
         let session = self.session(&request);
         let v1::ListOffsetsRequest { topic, partition, time_ms, topic_id } = request.into_inner();
-        let topic = any_topic_name(&topic).or_status()?;
+        let topic = Names(&session.namespace).any_topic(&topic).or_status()?;
         let partition = bounds::partition(partition).or_status()?;
         let of = Position { topic, topic_id, partition, offset: 0 };
         let offsets = self.offsets(&session, &of, time_ms).await.or_status()?;

@@ -14,6 +14,7 @@ use weir_proto::v1::metadata_server::Metadata;
 use weir_rpc::answer::{self, EncodedAnswer};
 use weir_rpc::bounds;
 use weir_rpc::declare;
+use weir_rpc::names::Names;
 use weir_rpc::status::OrStatus as _;
 
 fn partition(cluster: &ClusterView<'_>, partition: u32, group: u64) -> v1::Partition {
@@ -61,10 +62,14 @@ fn broker(broker: &model::Broker) -> v1::Broker {
 fn subscription(cluster: &ClusterView<'_>, s: &model::Subscription) -> v1::Subscription {
     let mut topics: Vec<String> = cluster.topics_of(s).map(|t| t.name.clone()).collect();
     topics.sort_unstable(); // a page that ends within the topics continues after the last name
+    let mut spec = declare::subscription_declared(&s.spec);
+    if spec.push.is_some() && !cluster.shows_endpoint(s) {
+        spec.push = Some(v1::Push::default());
+    }
     v1::Subscription {
         name: s.name.clone(),
         id: s.id,
-        spec: Some(declare::subscription_declared(&s.spec)),
+        spec: Some(spec),
         owner_uid: s.owner_uid.clone(),
         generation: s.generation,
         snapshot_of: s.snapshot_of,
@@ -72,7 +77,7 @@ fn subscription(cluster: &ClusterView<'_>, s: &model::Subscription) -> v1::Subsc
         internal: names::is_internal(&s.name),
         snapshot: s.snapshot_name.clone(),
         redrive_of: s.redrive_of,
-        access_denied: String::new(),
+        access_denied: cluster.access_denied(s).map(|error| error.message).unwrap_or_default(),
     }
 }
 
@@ -152,10 +157,10 @@ impl Metadata for GrpcContext {
         let answers = self.budget().metadata(self.connection(&request));
         let v1::GetMetadataRequest { topics: wanted, page_token } = request.into_inner();
         let behind = Behind::parse(&page_token).or_status()?;
-        let wanted = bounds::topics(&wanted).or_status()?;
+        let wanted = bounds::topics(Names(&session.namespace), &wanted).or_status()?;
         let held = answers.take(ANSWER_BYTES_MAX).await;
         let cluster = &self.cluster(&session).or_status()?;
-        let head = v1::GetMetadataResponse {
+        let mut head = v1::GetMetadataResponse {
             cluster_id: cluster.id().to_owned(),
             version: cluster.version(),
             brokers: cluster.brokers().map(broker).collect(),
@@ -163,9 +168,13 @@ impl Metadata for GrpcContext {
             controller: cluster.leader(METADATA_GROUP).map_or(0, |b| b.0),
             metadata_group: Some(partition(cluster, 0, METADATA_GROUP.0)),
             feature_level: cluster.feature_level(),
+            namespace: session.namespace.to_string(),
             rolled_back_brokers: cluster.rolled_back().iter().map(|b| b.0).collect(),
             ..Default::default()
         };
+        if !cluster.shows_internal_addresses() {
+            head.brokers.iter_mut().for_each(|broker| broker.admin_address.clear());
+        }
         let is_wanted = |t: &&model::Topic| wanted.is_empty() || wanted.contains(&t.name);
         let topics = |from| cluster.topics(from).filter(is_wanted).map(|t| topic(cluster, t));
         let subscriptions = |from| cluster.subscriptions(from).map(|s| subscription(cluster, s));
@@ -181,7 +190,7 @@ impl Metadata for GrpcContext {
         let answers = self.budget().status(self.connection(&request));
         let v1::DescribeRequest { topics, page_token } = request.into_inner();
         let from = StatusPosition::parse(&page_token).or_status()?;
-        let topics = bounds::topics(&topics).or_status()?;
+        let topics = bounds::topics(Names(&session.namespace), &topics).or_status()?;
         let held = answers.take(ANSWER_BYTES_MAX).await;
         let cluster = &self.cluster(&session).or_status()?;
         let (partitions, next) = describe_page(cluster, &topics, from, ANSWER_BYTES_MAX).await;

@@ -10,8 +10,9 @@ use weir_proto::v1;
 use weir_proto::v1::publisher_server::Publisher;
 use weir_records::{self as records, Compression, Record, Stamp};
 use weir_rpc::bounds;
-use weir_rpc::names::{any_topic_name, topic_name};
+use weir_rpc::names::Names;
 use weir_rpc::status::{self, OrStatus as _};
+use weir_security::Session;
 
 fn now_ms() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
@@ -38,7 +39,7 @@ impl Publisher for GrpcContext {
             let text = "messages must not be empty";
             return Err(status::of(Error::new(ErrorKind::Empty, text)));
         }
-        let topic = topic_name(&request.topic).or_status()?;
+        let topic = Names(&session.namespace).topic(&request.topic).or_status()?;
         let partition = match request.partition {
             Some(partition) => partition,
             None => {
@@ -91,8 +92,9 @@ impl Publisher for GrpcContext {
         &self,
         request: Request<Streaming<v1::PublishBatch>>,
     ) -> Result<Response<AckStream>, Status> {
-        let (producer, outcomes) = self.produce(&self.session(&request), self.connection(&request));
-        tokio::spawn(submit(producer, request.into_inner()));
+        let session = self.session(&request);
+        let (producer, outcomes) = self.produce(&session, self.connection(&request));
+        tokio::spawn(submit(session, producer, request.into_inner()));
         let next = async |mut outcomes: Outcomes| Some((outcomes.next().await?, outcomes));
         let answers = futures::stream::unfold(outcomes, next);
         Ok(Response::new(Box::pin(answers.map(|outcome| Ok(acknowledgement(outcome))))))
@@ -106,8 +108,10 @@ impl Publisher for GrpcContext {
         let v1::CancelScheduledRequest { topic, partition, offset, topic_id } =
             request.into_inner();
         let partition = bounds::partition(partition).or_status()?;
-        let (topic, offset) =
-            (topic_name(&topic).or_status()?, bounds::offset(offset).or_status()?);
+        let (topic, offset) = (
+            Names(&session.namespace).topic(&topic).or_status()?,
+            bounds::offset(offset).or_status()?,
+        );
         self.schedules.cancel(&session, &topic, topic_id, partition, offset).await.or_status()?;
         Ok(Response::new(v1::CancelScheduledResponse {}))
     }
@@ -123,17 +127,21 @@ impl Publisher for GrpcContext {
     }
 }
 
-fn batch(batch: v1::PublishBatch) -> Result<Batch, Error> {
+fn batch(session: &Session, batch: v1::PublishBatch) -> Result<Batch, Error> {
     let v1::PublishBatch { id: _, topic, partition, topic_id, batch: data } = batch;
     let partition = bounds::partition(partition)?;
-    Ok(Batch { topic: any_topic_name(&topic)?, topic_id, partition, data })
+    Ok(Batch { topic: Names(&session.namespace).any_topic(&topic)?, topic_id, partition, data })
 }
 
 /// Submits the batches of a stream in order.
-async fn submit(producer: Producer, mut batches: Streaming<v1::PublishBatch>) {
+async fn submit(
+    session: Session,
+    mut producer: Producer,
+    mut batches: Streaming<v1::PublishBatch>,
+) {
     while let Ok(Some(next)) = batches.message().await {
         let id = next.id;
-        if !producer.submit(id, batch(next)).await {
+        if !producer.submit(id, batch(&session, next)).await {
             return;
         }
     }

@@ -148,7 +148,8 @@ impl Security for GrpcContext {
     ) -> Answer<v1::SecurityReport> {
         Ok(Response::new(v1::SecurityReport {
             broker: self.broker.name(&self.session(&request)).or_status()?,
-            authorization_mode: format!("{:?}", self.settings().borrow().authorization.mode),
+            authorization_mode: format!("{:?}", self.authorization_mode()),
+            policy_version: self.policy_version(),
             ..Default::default()
         }))
     }

@@ -41,6 +41,7 @@ impl GrpcContext {
         let requester = v1::requester_server::RequesterServer::new(c());
         let metadata = v1::metadata_server::MetadataServer::new(c());
         let admin = v1::admin_server::AdminServer::new(c());
+        let access = v1::access_server::AccessServer::new(self.clone());
         let security = v1::security_server::SecurityServer::new(c());
         let reflection = reflection!(
             context,
@@ -50,7 +51,8 @@ impl GrpcContext {
             "Log",
             "Metadata",
             "Admin",
-            "Security"
+            "Security",
+            "Access"
         )?;
         Ok(Routes::new(reflection)
             .add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
@@ -71,6 +73,7 @@ impl GrpcContext {
             ))
             .add_service(CallLayer::new(admin, metrics, requests))
             .add_service(CallLayer::new(security, metrics, requests))
+            .add_service(CallLayer::new(access, metrics, requests))
             .add_service(CallLayer::new(v1::log_server::LogServer::new(c()), metrics, requests))
             .add_service(CallLayer::new(metadata, metrics, requests)))
     }
@@ -80,12 +83,14 @@ impl GrpcContext {
         let (_, health) = tonic_health::server::health_reporter();
         let (metrics, requests) = (self.metrics(), &self.budget().requests);
         let admin = v1::admin_server::AdminServer::new(self.clone());
+        let access = v1::access_server::AccessServer::new(self.clone());
         let security = v1::security_server::SecurityServer::new(self.clone());
         let metadata = v1::metadata_server::MetadataServer::new(self.clone());
-        Ok(Routes::new(reflection!(self, "Admin", "Metadata", "Security")?)
+        Ok(Routes::new(reflection!(self, "Admin", "Metadata", "Security", "Access")?)
             .add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
             .add_service(CallLayer::new(admin, metrics, requests))
             .add_service(CallLayer::new(security, metrics, requests))
+            .add_service(CallLayer::new(access, metrics, requests))
             .add_service(CallLayer::new(metadata, metrics, requests)))
     }
 }

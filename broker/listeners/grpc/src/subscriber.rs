@@ -21,7 +21,7 @@ use weir_proto::v1::subscriber_server::Subscriber;
 use weir_rpc::answer::{self, EncodedAnswer};
 use weir_rpc::bounds;
 use weir_rpc::declare;
-use weir_rpc::names::{any_name, any_topic_name, topic_name};
+use weir_rpc::names::Names;
 use weir_rpc::status::{self, OrStatus as _};
 use weir_security::Session;
 
@@ -119,12 +119,17 @@ fn into_answers(
 
 /// Checks the syntax of the names in a request, which come with their expected ids.
 fn place(
+    session: &Session,
     (subscription, subscription_id): (&str, u64),
     (topic, topic_id): (&str, u64),
     partition: Option<u32>,
 ) -> Result<SubscriptionPartition, Error> {
-    let topic = if topic.is_empty() { String::new() } else { any_topic_name(topic)? };
-    let subscription = any_name(subscription)?;
+    let topic = if topic.is_empty() {
+        String::new()
+    } else {
+        Names(&session.namespace).any_topic(topic)?
+    };
+    let subscription = Names(&session.namespace).any(subscription)?;
     let partition = bounds::partition(partition)?;
     Ok(SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id })
 }
@@ -138,7 +143,7 @@ impl GrpcContext {
         topic: (&str, u64),
         partition: Option<u32>,
     ) -> Result<Permitted, Error> {
-        self.subscriptions.permit(session, place(subscription, topic, partition)?)
+        self.subscriptions.permit(session, place(session, subscription, topic, partition)?)
     }
 }
 
@@ -304,7 +309,7 @@ impl Subscriber for GrpcContext {
                 return Err(status::of(Error::new(ErrorKind::InvalidDelay, text)));
             }
             let records = request.messages.into_iter().map(super::publisher::record).collect();
-            let to = topic_name(&request.to).or_status()?;
+            let to = Names(&session.namespace).topic(&request.to).or_status()?;
             ToPublish::Result { to, records }
         };
         let place = self
@@ -372,6 +377,7 @@ impl Subscriber for GrpcContext {
         use v1::seek_request::To;
         let request = request.into_inner();
         let place = place(
+            &session,
             (&request.subscription, request.subscription_id),
             (&request.topic, request.topic_id),
             request.partition,

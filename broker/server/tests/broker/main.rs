@@ -1,7 +1,6 @@
 //! Tests of one broker process and of what its listeners accept.
 
 mod arguments;
-mod authorization;
 mod connections;
 mod deliveries;
 mod line_protocol;

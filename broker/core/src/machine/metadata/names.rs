@@ -30,7 +30,7 @@ pub fn is_full_topic(name: &str) -> bool {
 
 /// Returns true if a full name, `namespace/name`, is that of an internal object.
 pub fn is_internal(full_name: &str) -> bool {
-    full_name.split_once('/').is_some_and(|(namespace, _)| namespace == INTERNAL_NAMESPACE)
+    full_name.strip_prefix(INTERNAL_NAMESPACE).is_some_and(|rest| rest.starts_with('/'))
 }
 
 /// Topic for the scheduled messages of a topic, and its subscription.

@@ -1,5 +1,6 @@
 //! Commands of consumers to the dispatcher of their subscription and partition.
 
+use crate::access::Caller;
 use crate::budget::{Answers, Budget, Held};
 use crate::error::Error;
 use crate::forward::Published;
@@ -46,6 +47,7 @@ pub(crate) enum ConsumerCommand {
     /// Opens a stream. The answer is the id of its consumer.
     Attach {
         name: String,
+        caller: Box<Caller>,
         messages: bool,
         out: Outlet,
         answer: oneshot::Sender<Result<ConsumerId, Error>>,
@@ -57,6 +59,7 @@ pub(crate) enum ConsumerCommand {
     /// Pulls messages once.
     Pull {
         name: String,
+        caller: Box<Caller>,
         max: u64,
         wait: Duration,
         answers: Answers,

@@ -1,6 +1,7 @@
 //! Consumers of a dispatcher: streams and pull calls.
 
 use super::{Dispatcher, Pulled};
+use crate::access::{Caller, Needs};
 use crate::budget::Answers;
 use crate::error::{Error, ErrorKind};
 use crate::subscribe::outlet::Outlet;
@@ -8,6 +9,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use weir_core::delivery::{ConsumerId, Mode};
+use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::state::Subscription;
 use weir_core::machine::partition::cursor::OffsetRange;
 
 /// Limit of consumers of one partition, with or without a stream. Each call of one of them takes
@@ -30,10 +33,19 @@ pub(super) struct Waiting {
 
 pub(super) struct Consumer {
     pub(super) name: String,
+    caller: Caller,
     pub(super) out: Out,
 }
 
 impl Consumer {
+    /// Ends its stream or its waiting call with an error.
+    pub(super) fn fail(&mut self, failure: Error) {
+        match &mut self.out {
+            Out::Stream { to, .. } => to.end(failure),
+            Out::Calls { waiting, .. } => drop(waiting.take().map(|w| w.answer.send(Err(failure)))),
+        }
+    }
+
     /// Messages that its connection has not taken yet.
     pub(super) fn untaken(&mut self) -> Vec<OffsetRange> {
         match &mut self.out {
@@ -44,7 +56,37 @@ impl Consumer {
 }
 
 impl Dispatcher {
-    pub(super) fn attach(&mut self, name: String, out: Out) -> Result<ConsumerId, Error> {
+    /// Removes the consumers that have lost their grant; their deliveries do not count as failed.
+    /// Fails if the subscription has lost a grant.
+    pub(super) fn check_grants(&mut self, meta: &Metadata, of: &Subscription) -> Result<(), Error> {
+        let (access, mut denied) = (&self.engine.access, Vec::new());
+        let generation = access.generation();
+        if std::mem::replace(&mut self.generation, generation) == generation {
+            return Ok(());
+        }
+        access.authorize_subscription(Needs::of(meta, of, &self.topic))?;
+        for (id, consumer) in &mut self.consumers {
+            if let Err(failure) = access.confirm(&mut consumer.caller, &of.name) {
+                consumer.fail(failure);
+                denied.push(*id);
+            }
+        }
+        denied.into_iter().for_each(|id| self.end(id, true));
+        Ok(())
+    }
+
+    /// Refuses a caller that has lost its grant since its request began.
+    fn confirm_caller(&self, caller: &mut Caller) -> Result<(), Error> {
+        self.engine.access.confirm(caller, &String::from_utf8_lossy(&self.name))
+    }
+
+    pub(super) fn attach(
+        &mut self,
+        name: String,
+        mut caller: Caller,
+        out: Out,
+    ) -> Result<ConsumerId, Error> {
+        self.confirm_caller(&mut caller)?;
         if self.consumers.len() >= CONSUMERS_MAX {
             let text = format!(
                 "the partition has {CONSUMERS_MAX} consumers; \
@@ -72,13 +114,11 @@ impl Dispatcher {
         for old in replaced {
             let text = "the consumer opened the partition in another stream";
             let failure = Error::new(ErrorKind::Replaced, text);
-            match self.consumers.remove(&old).map(|m| m.out) {
-                Some(Out::Stream { to, .. }) => to.end(failure),
-                Some(Out::Calls { waiting: Some(w), .. }) => drop(w.answer.send(Err(failure))),
-                Some(Out::Calls { waiting: None, .. }) | None => {}
+            if let Some(mut old) = self.consumers.remove(&old) {
+                old.fail(failure);
             }
         }
-        self.consumers.insert(id, Consumer { name, out });
+        self.consumers.insert(id, Consumer { name, caller, out });
         Ok(id)
     }
 
@@ -101,14 +141,21 @@ impl Dispatcher {
         }
     }
 
-    pub(super) fn pull(&mut self, name: String, max: u64, waiting: Waiting) {
+    pub(super) fn pull(&mut self, name: String, mut caller: Caller, max: u64, waiting: Waiting) {
+        if let Err(failure) = self.confirm_caller(&mut caller) {
+            return drop(waiting.answer.send(Err(failure)));
+        }
         let known = self
             .consumers
             .iter()
             .find(|(_, m)| m.name == name && matches!(m.out, Out::Calls { .. }));
         let id = match known.map(|(id, _)| *id) {
             Some(id) => id,
-            None => match self.attach(name, Out::Calls { waiting: None, last: Instant::now() }) {
+            None => match self.attach(
+                name,
+                caller.clone(),
+                Out::Calls { waiting: None, last: Instant::now() },
+            ) {
                 Ok(id) => id,
                 Err(failure) => return drop(waiting.answer.send(Err(failure))),
             },
@@ -117,6 +164,7 @@ impl Dispatcher {
         self.delivery.credit(id, max);
         let waiting = Some(waiting);
         if let Some(consumer) = self.consumers.get_mut(&id) {
+            consumer.caller = caller;
             let before =
                 std::mem::replace(&mut consumer.out, Out::Calls { waiting, last: Instant::now() });
             if let Out::Calls { waiting: Some(w), .. } = before {

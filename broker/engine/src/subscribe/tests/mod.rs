@@ -12,10 +12,11 @@ use crate::testing::{self, Dice};
 use std::sync::Arc;
 use std::time::Duration;
 use weir_core::delivery::{Mode, Return};
+use weir_core::machine::metadata::security::RuleAction;
 use weir_core::machine::metadata::state::Start;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{self as records, Compression, Record};
-use weir_security::{Action, Authorizer, Resource, Session};
+use weir_security::Session;
 use weir_store::mem::MemStore;
 
 /// A consumer whose lease had expired once took the message from the next one.
@@ -44,17 +45,10 @@ async fn a_stream_returns_only_messages_that_it_still_holds() {
     assert!(again.is_err(), "the next consumer has the message");
 }
 
-struct OnlyConsume;
-
-impl Authorizer for OnlyConsume {
-    fn permits(&self, _: &Session, action: Action, _: Resource<'_>) -> bool {
-        action == Action::Consume
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_permission_to_consume_permits_neither_to_seek_nor_to_publish() {
-    let engine = testing::start_with(Arc::new(OnlyConsume)).await;
+    let engine = testing::start_enforcing().await;
+    engine.grant(&[(RuleAction::Consume, "#")]).await;
     engine.create_topic(1).await;
     let (start, mode) = (Start::Earliest.into(), Mode::Shared.into());
     let spec = SubscriptionSpec { start, mode, ack_deadline_ms: 600_000, ..Default::default() };
@@ -65,7 +59,7 @@ async fn the_permission_to_consume_permits_neither_to_seek_nor_to_publish() {
     let batch = records::encode(&dead_letters, Compression::None, None).unwrap();
     forward::append(&engine, "default/t", 0, batch, Limit::Topic).await.unwrap();
     let answers = engine.budget.answers(Default::default());
-    let (subscriptions, session) = (Subscriptions::new(engine), &Session::default());
+    let (subscriptions, session) = (Subscriptions::new(engine), &testing::client());
     let place = subscriptions.permit(session, partition.clone()).unwrap();
     let (consumer, mut inlet) =
         subscriptions.attach(&place, "c", Receives::Messages, &answers).await.unwrap();

@@ -1,5 +1,7 @@
 //! Patterns of dotted names, like those of topic exchanges in AMQP 0-9-1: `*` matches one word, `#`
-//! matches any number of words.
+//! matches any number of words. Subscriptions and access policies share them.
+
+#![warn(missing_docs)]
 
 /// Returns true if a name is a pattern.
 pub fn is_pattern(name: &str) -> bool {
@@ -20,32 +22,43 @@ const BYTES_MAX: usize = 255;
 /// Returns true if a dotted name of at most 255 bytes matches. The time is proportional to the sum
 /// of both lengths in words, or at most to their product if words repeat.
 pub fn matches(pattern: &str, name: &str) -> bool {
+    matches_words(pattern, name, |_| true)
+}
+
+/// As [`matches()`], but `inner` may be a pattern. Returns true only if `outer` matches every name
+/// that `inner` matches. Wildcards are compared by position, so `*.#` does not cover `#.a`.
+pub fn covers(outer: &str, inner: &str) -> bool {
+    outer == inner || matches_words(outer, inner, |word| word != b"#")
+}
+
+/// Matches without allocating. `*` matches the words that `is_single` accepts.
+fn matches_words(pattern: &str, name: &str, is_single: impl Fn(&[u8]) -> bool) -> bool {
     if name.len() > BYTES_MAX {
         return false;
     }
-    let words: Vec<&str> = if name.is_empty() { Vec::new() } else { name.split('.').collect() };
-    let parts: Vec<&str> = pattern.split('.').collect();
-    let (mut part, mut word) = (0, 0);
-    // Position after the last `#`, and the first word that it does not match. The pattern before it
-    // is already matched.
+    let [mut parts, mut words] = [pattern, name].map(|text| text.as_bytes().split(|b| *b == b'.'));
+    if name.is_empty() {
+        words.next(); // it has no word
+    }
+    // The parts after the last `#`, and the words that it does not match. The pattern before it is
+    // already matched.
     let mut last = None;
     loop {
-        match (parts.get(part), words.get(word)) {
-            (Some(&"#"), _) => {
-                part += 1;
-                last = Some((part, word));
-            }
+        let part = parts.next();
+        if let Some(b"#") = part {
+            last = Some((parts.clone(), words.clone()));
+            continue;
+        }
+        match (part, words.next()) {
             // No word is left for this part, and there would be fewer if the last `#` matched more.
             (Some(_), None) => return false,
-            (Some(wanted), Some(given)) if *wanted == "*" || wanted == given => {
-                part += 1;
-                word += 1;
-            }
+            (Some(b"*"), Some(given)) if is_single(given) => {}
+            (Some(wanted), Some(given)) if wanted.iter().eq(given) => {}
             (None, None) => return true,
             _ => {
-                let Some((behind, first)) = last.as_mut() else { return false };
-                *first += 1;
-                (part, word) = (*behind, *first);
+                let Some((behind, rest)) = last.as_mut() else { return false };
+                rest.next();
+                (parts, words) = (behind.clone(), rest.clone());
             }
         }
     }
@@ -142,14 +155,27 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_pattern_covers_another_only_if_it_matches_all_its_names() {
+        let (names, patterns) = (lists(&["a", "b"], 5), lists(&["a", "*", "#"], 3));
+        for (outer, inner) in patterns.iter().flat_map(|p| patterns.iter().map(move |q| (p, q))) {
+            let is_subset = names.iter().all(|name| !plainly(inner, name) || plainly(outer, name));
+            assert!(
+                is_subset || !covers(&outer.join("."), &inner.join(".")),
+                "{outer:?} {inner:?}"
+            );
+        }
+        assert!(covers("a.#", "a.*.b.#") && covers("*.*", "a.*"));
+    }
+
     proptest! {
         #[test]
         fn matching_agrees_with_the_definition(
-            pattern in proptest::collection::vec(prop_oneof!["a", "b", Just("*".to_owned()), Just("#".to_owned())], 1..9),
+            pattern in proptest::collection::vec("[ab*#]", 1..9),
             words in proptest::collection::vec("[ab]", 0..9),
         ) {
-            let (p, w): (Vec<&str>, Vec<&str>) =
-                (pattern.iter().map(String::as_str).collect(), words.iter().map(String::as_str).collect());
+            let p: Vec<&str> = pattern.iter().map(String::as_str).collect();
+            let w: Vec<&str> = words.iter().map(String::as_str).collect();
             prop_assert_eq!(matches(&pattern.join("."), &words.join(".")), plainly(&p, &w));
         }
     }

@@ -1,0 +1,85 @@
+//! Ids of idempotent producers. With the id and the next sequence number of another producer, a
+//! client could make that producer's next batch count as a duplicate. Therefore an id belongs to
+//! the principal that allocated it; see [`weir_security::producer`].
+
+use crate::engine::{APPLIED_WITHIN, Engine};
+use crate::error::{Error, ErrorKind};
+use weir_core::features::LEVEL_SECURITY;
+use weir_core::machine::metadata::command::CommandKind;
+use weir_core::machine::metadata::state::MetadataState;
+use weir_core::machine::partition::producer::OWN_PRODUCERS;
+use weir_security::producer::{NUMBERS, tag};
+use weir_security::settings::AuthorizationMode;
+use weir_security::{Action, PrincipalKind, Resource, Session};
+
+impl Engine {
+    /// Allocates consecutive ids and returns the first. Those of an anonymous caller have no owner,
+    /// so that its producers continue when it gets a credential.
+    pub(crate) async fn allocate_producer_ids(
+        &self,
+        session: &Session,
+        count: u32,
+    ) -> Result<u64, Error> {
+        self.authorize(session, Action::Publish, Resource::Cluster)?;
+        let has_owner = self.access.mode() != AuthorizationMode::Off
+            && session.principal.kind != PrincipalKind::Anonymous
+            && self.view.metadata().feature_level() >= LEVEL_SECURITY;
+        // before the allocation, so that a broker that knows the id also has the key
+        let owner =
+            if has_owner { tag(&self.cluster_key().await?.secret, &session.principal) } else { 0 };
+        let first = self.propose(CommandKind::AllocateProducers(count)).await?;
+        if first + u64::from(count) > NUMBERS {
+            return Err(Error::new(ErrorKind::Invalid, "all producer ids are allocated"));
+        }
+        Ok(first + owner)
+    }
+
+    fn producer_tag(&self, session: &Session) -> Option<u64> {
+        Some(tag(&self.view.metadata().security.cluster_key.as_ref()?.secret, &session.principal))
+    }
+
+    /// Refuses a producer id of brokers, of another principal, or one that a client gets later.
+    pub(crate) async fn check_producer(
+        &self,
+        session: &Session,
+        topic: &str,
+        id: u64,
+    ) -> Result<(), Error> {
+        let (kind, why) = if id >= OWN_PRODUCERS {
+            (ErrorKind::ReservedProducer, "is reserved for brokers")
+        } else if !self.is_allocated(id).await {
+            (ErrorKind::InvalidProducer, "was not allocated")
+        } else if !self.may_use(session, topic, id) {
+            (ErrorKind::ReservedProducer, "belongs to another principal")
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(kind, format!("producer id {id} {why}; use ids from AllocateProducerIds")))
+    }
+
+    async fn is_allocated(&self, id: u64) -> bool {
+        let is_in = |meta: &MetadataState| {
+            id < meta.next_producer_id || (1..meta.next_producer_id).contains(&(id % NUMBERS))
+        };
+        if is_in(&self.view.metadata()) {
+            return true;
+        }
+        // another broker may have allocated it a moment ago
+        let mut seen = self.view.metadata.subscribe();
+        let allocated = tokio::time::timeout(APPLIED_WITHIN, seen.wait_for(|meta| is_in(meta)));
+        matches!(allocated.await, Ok(Ok(_)))
+    }
+
+    fn may_use(&self, session: &Session, topic: &str, id: u64) -> bool {
+        let (owner, mode) = (id - id % NUMBERS, self.access.mode());
+        if owner == 0 || mode == AuthorizationMode::Off || self.producer_tag(session) == Some(owner)
+        {
+            return true;
+        }
+        let is_refused = mode == AuthorizationMode::Enforce;
+        let caller = (&session.principal, Some(&*session.origin));
+        let request = (Action::Publish, Resource::Topic(topic));
+        self.access.record(caller, request, is_refused, "producer id of another principal");
+        !is_refused
+    }
+}

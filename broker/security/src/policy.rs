@@ -1,0 +1,299 @@
+//! The rules of all AccessPolicies, indexed by subject and namespace. A decision visits only the
+//! rules that the object's namespace has for the caller, and does not allocate. Grants that need no
+//! policy are in `authorizer.rs`.
+
+use crate::action::{Action, Resource};
+use crate::principal::{Principal, Subject};
+use std::collections::HashMap;
+use weir_pattern::covers;
+
+/// A rule of a policy, as input of a [`PolicyIndex`].
+#[derive(Clone, Debug, Default)]
+pub struct Rule {
+    /// Subjects in the text form of [`Subject`].
+    pub subjects: Vec<String>,
+    /// Allowed actions.
+    pub actions: Vec<Action>,
+    /// Names or patterns of topics, without a namespace.
+    pub topics: Vec<String>,
+    /// Names or patterns of subscriptions, without a namespace.
+    pub subscriptions: Vec<String>,
+}
+
+/// Identifies a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RuleName<'a> {
+    /// Full name of the policy.
+    pub policy: &'a str,
+    /// Position in the policy, starting with 1.
+    pub number: u32,
+}
+
+/// Objects that a principal may describe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Scope<'a> {
+    /// True for topics, false for subscriptions.
+    pub of_topics: bool,
+    /// Their namespace.
+    pub namespace: &'a str,
+    /// A name or a pattern.
+    pub pattern: &'a str,
+}
+
+/// A range of the text or of the patterns of an index.
+#[derive(Clone, Copy, Debug)]
+struct Span(u32, u32);
+
+#[derive(Debug)]
+struct Compiled {
+    policy: Span,
+    namespace: Span,
+    number: u32,
+    /// one bit for each [`Action`]
+    actions: u8,
+    topics: Span,
+    subscriptions: Span,
+}
+
+/// Positions of rules by the name of a subject, in the order of their namespaces.
+type BySubject = HashMap<Box<str>, Vec<u32>>;
+
+/// Compiled policies. Their texts share one allocation, which is limited to 4 GiB.
+#[derive(Debug, Default)]
+pub struct PolicyIndex {
+    text: String,
+    patterns: Vec<Span>,
+    rules: Vec<Compiled>,
+    principals: BySubject,
+    groups: BySubject,
+    namespaces: BySubject,
+}
+
+fn bit(action: Action) -> u8 {
+    1 << action as u8
+}
+
+impl PolicyIndex {
+    /// Compiles policies, each given by its full name and its rules.
+    pub fn compile<'a, R>(policies: impl Iterator<Item = (&'a str, R)>) -> Self
+    where
+        R: Iterator<Item = Rule>,
+    {
+        let split = |(name, rules): (&'a str, R)| Some((name.split_once('/')?.0, name, rules));
+        let mut policies: Vec<_> = policies.filter_map(split).collect();
+        policies.sort_by_key(|(namespace, ..)| *namespace);
+        let mut index = Self::default();
+        for (namespace, name, rules) in policies {
+            let policy = index.add_text(name);
+            let namespace = Span(policy.0, policy.0 + namespace.len() as u32);
+            for (number, rule) in (1..).zip(rules) {
+                let allowed = rule.actions.into_iter().filter(|a| *a != Action::Administer);
+                let actions = allowed.fold(0, |all, a| all | bit(a) | bit(Action::Describe));
+                if actions == 0 {
+                    continue;
+                }
+                rule.subjects.iter().for_each(|subject| index.add_subject(subject));
+                let topics = index.add_patterns(&rule.topics);
+                let subscriptions = index.add_patterns(&rule.subscriptions);
+                let rule = Compiled { policy, namespace, number, actions, topics, subscriptions };
+                index.rules.push(rule);
+            }
+        }
+        index.text.shrink_to_fit();
+        index.patterns.shrink_to_fit();
+        index.rules.shrink_to_fit();
+        index
+    }
+
+    fn add_text(&mut self, text: &str) -> Span {
+        let start = self.text.len() as u32;
+        self.text.push_str(text);
+        Span(start, self.text.len() as u32)
+    }
+
+    fn add_patterns(&mut self, patterns: &[String]) -> Span {
+        let start = self.patterns.len() as u32;
+        for pattern in patterns {
+            let span = self.add_text(pattern);
+            self.patterns.push(span);
+        }
+        Span(start, self.patterns.len() as u32)
+    }
+
+    /// Gives a subject the rule that is added next.
+    fn add_subject(&mut self, subject: &str) {
+        let (map, name) = match subject.split_once(':') {
+            Some(("group", name)) => (&mut self.groups, name),
+            Some(("namespace", name)) => (&mut self.namespaces, name),
+            _ => (&mut self.principals, subject),
+        };
+        let (rules, rule) = (map.entry(name.into()).or_default(), self.rules.len() as u32);
+        if rules.last() != Some(&rule) {
+            rules.push(rule);
+        }
+    }
+
+    fn text(&self, Span(start, end): Span) -> &str {
+        &self.text[start as usize..end as usize]
+    }
+
+    fn patterns(&self, Span(start, end): Span) -> impl Iterator<Item = &str> {
+        self.patterns[start as usize..end as usize].iter().map(|span| self.text(*span))
+    }
+
+    /// The rules of each subject that contains a principal.
+    fn rules_of<'a>(&'a self, principal: &Principal) -> impl Iterator<Item = &'a Vec<u32>> {
+        let namespace = principal.namespace.iter().filter_map(|name| self.namespaces.get(&**name));
+        let groups = principal.groups.iter().filter_map(|name| self.groups.get(&**name));
+        self.principals.get(&*principal.name).into_iter().chain(namespace).chain(groups)
+    }
+
+    /// Finds the first of a subject's rules that allows an action.
+    fn find(&self, rules: &[u32], action: Action, on: Resource<'_>) -> Option<RuleName<'_>> {
+        let (namespace, name) = on.split()?;
+        let rule = |at: &u32| &self.rules[*at as usize];
+        let first = rules.partition_point(|at| self.text(rule(at).namespace) < namespace);
+        let names = |rule: &&Compiled| {
+            let of = if let Resource::Topic(_) = on { rule.topics } else { rule.subscriptions };
+            self.patterns(of).any(|pattern| covers(pattern, name))
+        };
+        rules[first..]
+            .iter()
+            .map(rule)
+            .take_while(|rule| self.text(rule.namespace) == namespace)
+            .filter(|rule| rule.actions & bit(action) != 0)
+            .find(names)
+            .map(|rule| RuleName { policy: self.text(rule.policy), number: rule.number })
+    }
+
+    /// Returns a rule that allows an action, if there is one.
+    pub fn decide(&self, by: &Principal, action: Action, on: Resource<'_>) -> Option<RuleName<'_>> {
+        self.rules_of(by).find_map(|rules| self.find(rules, action, on))
+    }
+
+    /// Returns any rule that applies to a principal.
+    pub(crate) fn any_rule(&self, principal: &Principal) -> Option<RuleName<'_>> {
+        let rule = &self.rules[*self.rules_of(principal).next()?.first()? as usize];
+        Some(RuleName { policy: self.text(rule.policy), number: rule.number })
+    }
+
+    /// Lists the subjects that may take an action, each with one rule, in no particular order.
+    pub fn who_can(&self, action: Action, on: Resource<'_>) -> Vec<(Subject, RuleName<'_>)> {
+        let mut found = Vec::new();
+        let mut search = |map: &BySubject, subject: fn(String) -> Subject| {
+            for (name, rules) in map {
+                let rule = self.find(rules, action, on);
+                found.extend(rule.map(|rule| (subject(name.to_string()), rule)));
+            }
+        };
+        search(&self.principals, Subject::Principal);
+        search(&self.groups, Subject::Group);
+        search(&self.namespaces, Subject::Namespace);
+        found
+    }
+
+    /// Lists the objects that policies let a principal describe, possibly with repetitions.
+    pub fn scopes<'a>(&'a self, principal: &Principal) -> impl Iterator<Item = Scope<'a>> {
+        self.rules_of(principal).flatten().flat_map(move |at| {
+            let rule = &self.rules[*at as usize];
+            let namespace = self.text(rule.namespace);
+            let scopes = |span, of_topics| {
+                self.patterns(span).map(move |pattern| Scope { of_topics, namespace, pattern })
+            };
+            scopes(rule.topics, true).chain(scopes(rule.subscriptions, false))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    /// As full names, `a-b/x` is before `a/x`; as namespaces, `a` is first.
+    const NAMESPACES: &[&str] = &["a", "a-b", "b"];
+    const PRINCIPALS: &[&str] =
+        &["system:serviceaccount:a:x", "user:b/x", "subscription:a/x", "anonymous"];
+    const SETS: &[&str] = &["namespace:a", "namespace:b", "group:system:authenticated", "group:a"];
+
+    type Policy = (String, Vec<Rule>);
+
+    fn policies() -> impl Strategy<Value = Vec<Policy>> {
+        let texts = |of: Vec<&'static str>| vec(select(of).prop_map(str::to_owned), 0..3);
+        let names = || texts(vec!["x", "x.*", "*", "#"]);
+        let actions = vec(select(&Action::ALL[..]), 0..3);
+        let rule = (texts([PRINCIPALS, SETS].concat()), actions, names(), names()).prop_map(
+            |(subjects, actions, topics, subscriptions)| Rule {
+                subjects,
+                actions,
+                topics,
+                subscriptions,
+            },
+        );
+        vec((select(NAMESPACES), vec(rule, 0..5)), 0..8).prop_map(|all| {
+            let named = |((namespace, rules), n)| (format!("{namespace}/p{n}"), rules);
+            all.into_iter().zip(0..).map(named).collect()
+        })
+    }
+
+    fn compile(policies: &[Policy]) -> PolicyIndex {
+        PolicyIndex::compile(policies.iter().map(|p| (&*p.0, p.1.iter().cloned())))
+    }
+
+    /// All rules that allow an action, by the definition.
+    fn naive<'a>(
+        policies: &'a [Policy],
+        (principal, action, on): (&Principal, Action, Resource<'_>),
+    ) -> Vec<RuleName<'a>> {
+        let (namespace, name) = on.split().unwrap();
+        let mut found = Vec::new();
+        for (policy, rules) in policies.iter().filter(|p| p.0.starts_with(&format!("{namespace}/")))
+        {
+            for (number, Rule { subjects, actions, topics, subscriptions }) in (1..).zip(rules) {
+                let names = if let Resource::Topic(_) = on { topics } else { subscriptions };
+                let implies = |a: &Action| action == *a || action == Action::Describe;
+                if actions.iter().filter(|a| **a != Action::Administer).any(implies)
+                    && names.iter().any(|pattern| covers(pattern, name))
+                    && subjects
+                        .iter()
+                        .any(|s| Subject::try_from(s.clone()).unwrap().contains(principal))
+                {
+                    found.push(RuleName { policy, number });
+                }
+            }
+        }
+        found
+    }
+
+    proptest! {
+        /// Each of the 256 sets of policies decides 504 requests.
+        #[test]
+        fn decisions_equal_a_naive_evaluation_in_any_order_of_rules(policies in policies()) {
+            let mut other: Vec<_> = policies.iter().chain(&policies).rev().cloned().collect();
+            other.iter_mut().for_each(|(_, rules)| rules.reverse());
+            let (index, other) = (compile(&policies), compile(&other));
+            let short = ["x", "x.y", "z"];
+            let names = NAMESPACES.iter().flat_map(|n| short.map(|x| format!("{n}/{x}")));
+            let names: Vec<String> = names.collect();
+            for on in names.iter().flat_map(|n| [Resource::Topic(n), Resource::Subscription(n)]) {
+                for by in PRINCIPALS.iter().map(|name| Principal::parse(name).unwrap()) {
+                    for action in Action::ALL {
+                        let rules = naive(&policies, (&by, action, on));
+                        let decided = index.decide(&by, action, on);
+                        prop_assert!(decided.map_or(rules.is_empty(), |r| rules.contains(&r)));
+                        prop_assert_eq!(other.decide(&by, action, on).is_some(), decided.is_some());
+                        let is_listed = index.who_can(action, on).iter().any(|s| s.0.contains(&by));
+                        prop_assert_eq!(is_listed, decided.is_some());
+                    }
+                    let (namespace, name) = on.split().unwrap();
+                    let kind = (matches!(on, Resource::Topic(_)), namespace);
+                    let mut of = index.scopes(&by).filter(|s| (s.of_topics, s.namespace) == kind);
+                    let may_describe = index.decide(&by, Action::Describe, on).is_some();
+                    prop_assert_eq!(of.any(|s| covers(s.pattern, name)), may_describe);
+                }
+            }
+        }
+    }
+}

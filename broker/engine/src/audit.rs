@@ -85,7 +85,8 @@ impl Event {
 
     /// Adds an authenticated caller.
     pub fn by(self, session: &Session) -> Self {
-        Self { principal: session.principal.to_string(), ..self.at(&session.origin) }
+        let (principal, method) = (session.principal.to_string(), session.method);
+        Self { principal, method, ..self.at(&session.origin) }
     }
 }
 

@@ -2,6 +2,7 @@
 //! messages or metadata names its session, and is refused if the session may not make it. The
 //! requests are in `publish.rs`, `fetch.rs`, `cluster.rs` and `admin.rs`, and in the public fields.
 
+use crate::authenticate::Authenticator;
 use crate::budget::Budget;
 use crate::engine::Engine;
 use crate::inbox::Inboxes;
@@ -18,6 +19,8 @@ use weir_security::settings::Settings;
 #[derive(Clone)]
 pub struct Broker {
     pub(crate) engine: Engine,
+    /// Turns credentials into sessions.
+    pub authenticator: Arc<Authenticator>,
     /// Subscriptions in the partitions led here.
     pub subscriptions: Subscriptions,
     /// Scheduled messages in the partitions led here.
@@ -30,6 +33,7 @@ impl Broker {
     /// Adds subscriptions, schedules and inboxes to a running engine.
     pub fn new(engine: Engine) -> Self {
         Self {
+            authenticator: Arc::new(Authenticator::new(engine.clone())),
             subscriptions: Subscriptions::new(engine.clone()),
             schedules: Schedules::new(engine.clone()),
             inboxes: Arc::new(Inboxes::new(engine.clone())),

@@ -9,6 +9,7 @@
 //! ([`Connection::is_stalled`]). So there is always an answer for another reader.
 
 use crate::calls::Calls;
+use crate::login::LastLogin;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -205,6 +206,7 @@ pub struct Connection {
     pub origin: Arc<Origin>,
     /// Open calls.
     pub calls: Calls,
+    pub(crate) last_login: LastLogin,
     outcomes: Arc<Unwritten>,
     messages: Arc<Unwritten>,
     metadata: Arc<Unwritten>,

@@ -250,6 +250,17 @@ kinds! {
     /// The name of the failure domain is too long or has a control character.
     InvalidRack = "RACK",
 
+    /// The call has no valid credential. The audit log of the broker has the cause.
+    Unauthenticated = "UNAUTHENTICATED",
+    /// The credential of an open call has expired, and the session was not renewed.
+    Expired = "EXPIRED",
+    /// The credential was revoked, or the listener of an open call no longer accepts it.
+    Revoked = "REVOKED",
+    /// The session to renew belongs to another principal.
+    OtherPrincipal = "OTHER_PRINCIPAL",
+    /// The listener does not offer the SASL mechanism.
+    UnsupportedMechanism = "MECHANISM",
+
     /// The call of a broker does not begin with a valid hello.
     InvalidHello = "HELLO",
     /// The caller may not do this. The error is the same for objects that do not exist.

@@ -7,6 +7,7 @@
 pub mod access;
 mod admin;
 pub mod audit;
+pub mod authenticate;
 mod blocking;
 mod broker;
 pub mod budget;
@@ -22,6 +23,7 @@ pub mod fetch;
 pub mod forward;
 pub mod grants;
 pub mod inbox;
+pub mod login;
 pub mod metrics;
 pub mod model;
 mod monitoring;

@@ -1,6 +1,7 @@
 //! Prometheus metrics.
 
 mod access;
+mod authentication;
 mod credentials;
 mod partitions;
 mod series;
@@ -33,6 +34,7 @@ pub struct Metrics {
     pub seldom: Seldom,
     /// The audit log.
     pub audit: Audit,
+    pub(crate) authentication: authentication::AuthenticationMetrics,
     /// Messages that failed too often, by topic and what became of them.
     pub dead_letters: IntCounterVec,
     /// Batches whose records cannot be decoded, by outcome.
@@ -247,6 +249,7 @@ impl Default for Metrics {
             disk_full: gauge(&r, "weir_disk_full", "1 while the disk is full and refuses messages"),
             renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Size of quarantined stores"),
             audit: Audit::default(),
+            authentication: authentication::AuthenticationMetrics::new(&r),
             seldom: Default::default(),
             series: r,
         }

@@ -21,7 +21,8 @@ pub fn code(kind: ErrorKind) -> Code {
         NotLeader | Exclusive | NotDelivered | NotADeadLetter | Undecodable | TopicRecreated
         | SubscriptionRecreated | OutOfOrder | Fenced | UnknownProducer | TooFewBrokers
         | FeatureNotEnabled | BrokerPhase | OtherBroker | NameInUse | PlanNotPrepared
-        | ClusterFormed => Code::FailedPrecondition,
+        | ClusterFormed | OtherPrincipal | UnsupportedMechanism => Code::FailedPrecondition,
+        Unauthenticated | Expired | Revoked => Code::Unauthenticated,
         Conflict => Code::AlreadyExists,
         OffsetOutOfRange | RecordsRemoved => Code::OutOfRange,
         DamagedData => Code::DataLoss,
@@ -109,8 +110,10 @@ mod tests {
             Code::FailedPrecondition,
             "NOT_LEADER EXCLUSIVE NOT_DELIVERED NOT_A_DEAD_LETTER UNDECODABLE TOPIC_RECREATED \
              SUBSCRIPTION_RECREATED SEQUENCE SEQUENCE SEQUENCE TOO_FEW_BROKERS \
-             FEATURE_NOT_ENABLED PHASE OTHER_BROKER NAME_IN_USE NOT_PREPARED FORMED",
+             FEATURE_NOT_ENABLED PHASE OTHER_BROKER NAME_IN_USE NOT_PREPARED FORMED \
+             OTHER_PRINCIPAL MECHANISM",
         ),
+        (Code::Unauthenticated, "UNAUTHENTICATED EXPIRED REVOKED"),
         (Code::AlreadyExists, "CONFLICT"),
         (Code::OutOfRange, "OFFSET STORE"),
         (Code::DataLoss, "STORE"),

@@ -1,7 +1,7 @@
 //! A caller, and the connection on which it calls.
 
 use crate::principal::{Principal, PrincipalKind};
-use crate::settings::DEFAULT_LISTENER;
+use crate::settings::{DEFAULT_LISTENER, Mechanism};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -63,6 +63,8 @@ pub struct Session {
     pub origin: Arc<Origin>,
     /// Namespace of the names that the caller writes without one.
     pub namespace: Arc<str>,
+    /// How the caller has proved its identity, for the audit log.
+    pub method: &'static str,
 }
 
 impl Default for Session {
@@ -73,10 +75,15 @@ impl Default for Session {
 }
 
 impl Session {
-    /// Creates a session that does not expire.
+    /// Creates the session of a caller that is known by its connection.
     pub fn new(principal: Principal, origin: Arc<Origin>) -> Self {
         let namespace = principal.namespace.clone().unwrap_or_else(|| "default".into());
-        Self { principal, origin, namespace }
+        let method = match origin.channel {
+            Channel::InProcess | Channel::Unix(_) => "local",
+            Channel::Internal(Some(_)) => Mechanism::Certificate.name(),
+            _ => Mechanism::Anonymous.name(),
+        };
+        Self { principal, origin, namespace, method }
     }
 
     /// Session of a broker that acts for itself or for another broker.

@@ -161,6 +161,20 @@ pub enum Mechanism {
     Anonymous,
 }
 
+impl Mechanism {
+    /// Its name in settings, metrics and the audit log.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::ServiceAccount => "serviceAccount",
+            Self::Oidc => "oidc",
+            Self::Certificate => "certificate",
+            Self::Scram => "scram",
+            Self::Plain => "plain",
+            Self::Anonymous => "anonymous",
+        }
+    }
+}
+
 /// Verification of client certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]

@@ -131,6 +131,7 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
     let limits = (shares, config.deadlines);
     listen::serve_clients(&context, services, sockets.clients, sockets.admins, limits)?;
     spawn_monitors(&config.data, &engine, &weak_store, reserve, can_replace);
+    vital::spawn("the monitor of sessions", api.authenticator.clone().supervise());
     vital::spawn("the scheduler", api.schedules.clone().supervise());
     vital::spawn("push", weir_webhook::supervise(api, shares.push));
     vital::spawn("the policy compiler", grants::follow(engine.clone()));

@@ -87,7 +87,8 @@ pub(crate) fn serve_peers(
 /// Offers the services to clients in this process, if that is configured.
 pub(crate) fn register(config: &Config, services: &Routes) -> anyhow::Result<Option<Registration>> {
     let taken = || format!("another broker in this process has the name '{}'", config.name);
-    let register = || inproc::register(&config.name, services.clone()).with_context(taken);
+    let local = || GrpcContext::in_process(services.clone());
+    let register = || inproc::register(&config.name, local()).with_context(taken);
     config.inproc.then(register).transpose()
 }
 

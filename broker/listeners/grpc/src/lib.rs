@@ -2,13 +2,16 @@
 
 mod access;
 mod admin;
+mod authentication;
 mod log;
 mod metadata;
+mod methods;
 mod pages;
 mod publisher;
 mod requester;
 mod security;
 mod services;
+mod session;
 mod subscriber;
 
 use std::ops::Deref;
@@ -16,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use weir_engine::Broker;
 use weir_engine::budget::{Answers, Connection};
-use weir_security::Session;
+use weir_security::{Channel, Origin, Session};
 
 /// Replaces the filter of the logs; returns why a filter is refused.
 pub type SetLogFilter = fn(&str) -> Result<(), String>;
@@ -26,8 +29,6 @@ pub type SetLogFilter = fn(&str) -> Result<(), String>;
 pub struct GrpcContext {
     broker: Broker,
     set_log_filter: SetLogFilter,
-    /// Budget of requests without a connection.
-    local: Arc<Connection>,
     /// Counter that rotates the first partition of pull calls without a partition.
     pull_rotation: Arc<AtomicUsize>,
 }
@@ -43,19 +44,18 @@ impl Deref for GrpcContext {
 impl GrpcContext {
     /// Adds the state of the services to a running broker.
     pub fn new(broker: Broker, set_log_filter: SetLogFilter) -> Self {
-        let (local, pull_rotation) = Default::default();
-        Self { broker, set_log_filter, local, pull_rotation }
+        Self { broker, set_log_filter, pull_rotation: Arc::default() }
     }
 
     /// Connection of a request, for its share of the memory budget.
     fn connection<T>(&self, request: &tonic::Request<T>) -> Arc<Connection> {
-        request.extensions().get().unwrap_or(&self.local).clone()
+        request.extensions().get().cloned().unwrap_or_default()
     }
 
-    /// Session of a request.
+    /// Session of a request. One that has not passed `authentication.rs` is that of a stranger.
     fn session<T>(&self, request: &tonic::Request<T>) -> Session {
-        let origin = &self.connection(request).origin;
-        if origin.peer.is_some() { Session::anonymous(origin.clone()) } else { Session::default() }
+        let unknown = || Arc::new(Origin { channel: Channel::Plain, ..Origin::default() });
+        request.extensions().get().cloned().unwrap_or_else(|| Session::anonymous(unknown()))
     }
 
     /// Memory budget for the messages in answers to a request.

@@ -149,6 +149,8 @@ impl Security for GrpcContext {
         Ok(Response::new(v1::SecurityReport {
             broker: self.broker.name(&self.session(&request)).or_status()?,
             authorization_mode: format!("{:?}", self.authorization_mode()),
+            unknown_key_ids: self.authenticator.unknown_key_ids(),
+            service_accounts: self.authenticator.service_accounts(),
             policy_version: self.policy_version(),
             ..Default::default()
         }))

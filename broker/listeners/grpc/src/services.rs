@@ -39,6 +39,7 @@ impl GrpcContext {
         let publisher = v1::publisher_server::PublisherServer::new(c());
         let subscriber = v1::subscriber_server::SubscriberServer::new(c());
         let requester = v1::requester_server::RequesterServer::new(c());
+        let session = v1::session_server::SessionServer::new(c());
         let metadata = v1::metadata_server::MetadataServer::new(c());
         let admin = v1::admin_server::AdminServer::new(c());
         let access = v1::access_server::AccessServer::new(self.clone());
@@ -49,12 +50,13 @@ impl GrpcContext {
             "Subscriber",
             "Requester",
             "Log",
+            "Session",
             "Metadata",
             "Admin",
             "Security",
             "Access"
         )?;
-        Ok(Routes::new(reflection)
+        let services = Routes::new(reflection)
             .add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
             .add_service(CallLayer::new(
                 publisher.max_decoding_message_size(limit),
@@ -75,7 +77,9 @@ impl GrpcContext {
             .add_service(CallLayer::new(security, metrics, requests))
             .add_service(CallLayer::new(access, metrics, requests))
             .add_service(CallLayer::new(v1::log_server::LogServer::new(c()), metrics, requests))
-            .add_service(CallLayer::new(metadata, metrics, requests)))
+            .add_service(CallLayer::new(session, metrics, requests))
+            .add_service(CallLayer::new(metadata, metrics, requests));
+        Ok(self.authenticated(self.with_sasl(services)))
     }
 
     /// Builds the services of the admin listener.
@@ -86,11 +90,12 @@ impl GrpcContext {
         let access = v1::access_server::AccessServer::new(self.clone());
         let security = v1::security_server::SecurityServer::new(self.clone());
         let metadata = v1::metadata_server::MetadataServer::new(self.clone());
-        Ok(Routes::new(reflection!(self, "Admin", "Metadata", "Security", "Access")?)
+        let services = Routes::new(reflection!(self, "Admin", "Metadata", "Security", "Access")?)
             .add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
             .add_service(CallLayer::new(admin, metrics, requests))
             .add_service(CallLayer::new(security, metrics, requests))
             .add_service(CallLayer::new(access, metrics, requests))
-            .add_service(CallLayer::new(metadata, metrics, requests)))
+            .add_service(CallLayer::new(metadata, metrics, requests));
+        Ok(self.authenticated(services))
     }
 }

@@ -342,7 +342,7 @@ async fn invalid_messages_and_oversized_frames_are_refused_and_the_connection_st
     assert!(matches!(code, Code::OutOfRange | Code::ResourceExhausted), "{code:?}");
     assert_eq!(
         send_raw(&channel, "/weir.v1.Publisher/Nothing", Vec::new()).await,
-        Code::Unimplemented
+        Code::PermissionDenied
     );
     // the connection still works, and nothing was stored
     let after = status(&mut metadata).await;

@@ -1,0 +1,173 @@
+//! The layer around all services for clients and administrators. It turns the connection and the
+//! metadata `authorization` into a session before the body of a request is read. When the session
+//! ends, the requests and the responses of its calls end independently of each other. So a client
+//! cannot keep a consumer attached by not reading.
+
+use crate::GrpcContext;
+use crate::methods::{self, Needs};
+use axum::body::{Body, Bytes, HttpBody};
+use axum::extract::Request;
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, HeaderName};
+use axum::response::Response;
+use axum::routing::Route;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use http_body::Frame;
+use std::convert::Infallible;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tonic::Status;
+use tonic::service::Routes;
+use tower::ServiceExt as _;
+use weir_engine::Broker;
+use weir_engine::authenticate::Credential;
+use weir_engine::budget::Connection;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::login::{End, Login};
+use weir_rpc::status;
+
+/// Metadata of responses with the id of the session.
+const SESSION: HeaderName = HeaderName::from_static("weir-session");
+
+impl GrpcContext {
+    /// Makes all callers of these services the principal `local`. Only for calls in this process.
+    pub fn in_process(services: Routes) -> Routes {
+        services.into_axum_router().layer(axum::Extension(Arc::<Connection>::default())).into()
+    }
+
+    /// Puts the layer around services. Their requests get the extensions `Session` and
+    /// `Arc<Login>`.
+    pub(crate) fn authenticated(&self, services: Routes) -> Routes {
+        let broker = Arc::new(self.broker.clone());
+        let layer = tower::layer::layer_fn(move |route: Route| {
+            let broker = broker.clone();
+            tower::service_fn(move |request| {
+                let (broker, route) = (broker.clone(), route.clone());
+                async move {
+                    let response = call(&broker, route, request).await;
+                    Ok::<_, Infallible>(response.unwrap_or_else(|e| refuse(&broker, e).into_http()))
+                }
+            })
+        });
+        services.into_axum_router().layer(layer).into()
+    }
+}
+
+/// Counts and converts an error that does not pass the layer of `weir_rpc`.
+pub(crate) fn refuse(broker: &Broker, error: Error) -> Status {
+    broker.metrics().rejected.with_label_values(&[error.kind.reason()]).inc();
+    status::of(error)
+}
+
+async fn call(broker: &Arc<Broker>, route: Route, request: Request) -> Result<Response, Error> {
+    let (mut parts, body) = request.into_parts();
+    let needs = methods::needs(parts.uri.path())
+        .ok_or_else(|| Error::new(ErrorKind::Denied, "this port does not have the method"))?;
+    let connection = (parts.extensions.get::<Arc<Connection>>())
+        .ok_or_else(|| Error::new(ErrorKind::Unauthenticated, "the call has no connection"))?;
+    if needs == Needs::Nothing {
+        let Ok(response) = route.oneshot(Request::from_parts(parts, body)).await;
+        return Ok(response);
+    }
+    // removed, so that no service can log it
+    let header = parts.headers.remove(AUTHORIZATION);
+    let presented = header.as_ref().map_or(&[][..], |header| header.as_bytes());
+    let login = match broker.authenticator.resume(connection, presented) {
+        Some(login) => login,
+        // boxed, so that the futures of other calls stay small
+        None => Box::pin(authenticate(broker, connection, presented)).await?,
+    };
+    parts.extensions.insert(login.session.clone());
+    parts.extensions.insert(login.clone());
+    let body = Body::new(Requests { body, end: login.end() });
+    let mut response = pin!(route.oneshot(Request::from_parts(parts, body)));
+    let Ok(mut response) = if needs == Needs::SessionAtStart {
+        response.await
+    } else {
+        let (mut end, broker) = (login.end(), broker.clone());
+        let guarded = std::future::poll_fn(|cx| end.guard(cx, |cx| response.as_mut().poll(cx)));
+        let Ok(response) = guarded.await?;
+        Ok(response.map(|body| Body::new(Responses { body: Some(body), end, broker })))
+    };
+    if let Some(id) = login.id().and_then(|id| id.parse().ok()) {
+        response.headers_mut().insert(SESSION, id);
+    }
+    Ok(response)
+}
+
+async fn authenticate(
+    broker: &Broker,
+    connection: &Connection,
+    presented: &[u8],
+) -> Result<Arc<Login>, Error> {
+    let basic;
+    let credential = match str::from_utf8(presented).ok().and_then(|text| text.split_once(' ')) {
+        None if presented.is_empty() => Credential::None,
+        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
+            Credential::Bearer(token.trim())
+        }
+        Some((scheme, encoded)) if scheme.eq_ignore_ascii_case("basic") => {
+            basic = BASE64.decode(encoded.trim()).unwrap_or_default();
+            let mut parts = basic.splitn(2, |byte| *byte == b':');
+            match (parts.next().map(str::from_utf8), parts.next()) {
+                (Some(Ok(user)), Some(password)) => Credential::Password(user, password),
+                _ => Credential::Malformed,
+            }
+        }
+        _ => Credential::Malformed,
+    };
+    broker.authenticator.authenticate(connection, presented, credential).await
+}
+
+type Polled = Poll<Option<Result<Frame<Bytes>, Status>>>;
+
+fn poll(body: &mut Body, cx: &mut Context<'_>) -> Polled {
+    Pin::new(body).poll_frame(cx).map_err(|error| Status::from_error(error.into_inner()))
+}
+
+/// The body of a request, which fails once its session has ended.
+struct Requests {
+    body: Body,
+    end: End,
+}
+
+impl HttpBody for Requests {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        let Self { body, end } = self.get_mut();
+        let frame = ready!(end.guard(cx, |cx| poll(body, cx)));
+        Poll::Ready(frame.unwrap_or_else(|error| Some(Err(status::of(error)))))
+    }
+}
+
+/// The body of a response, which ends with the status of its session.
+struct Responses {
+    /// `None` after that status
+    body: Option<Body>,
+    end: End,
+    broker: Arc<Broker>,
+}
+
+impl HttpBody for Responses {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        let this = self.get_mut();
+        let Some(body) = &mut this.body else { return Poll::Ready(None) };
+        Poll::Ready(ready!(this.end.guard(cx, |cx| poll(body, cx))).unwrap_or_else(|error| {
+            this.body = None;
+            let mut trailers = HeaderMap::new();
+            let added = refuse(&this.broker, error).add_header(&mut trailers);
+            Some(added.map(|()| Frame::trailers(trailers)))
+        }))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.as_ref().is_none_or(Body::is_end_stream)
+    }
+}

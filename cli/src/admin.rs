@@ -19,3 +19,9 @@ pub(crate) struct Listed {
 
 /// Consequence of a missing dead-letter topic.
 const DEAD_MISSING: &str = "until it is created, messages that fail too often stay in their topic";
+
+/// Returns true if a dead-letter topic is named, and the caller may see that it does not exist.
+async fn is_missing(client: &weir_client::Client, topic: &str) -> bool {
+    let found = client.topic(topic, weir_proto::v1::Action::Describe);
+    !topic.is_empty() && found.await.is_err_and(|error| !error.is_denied())
+}

@@ -33,6 +33,19 @@ pub(crate) fn part(text: &str) -> Result<String, String> {
     if names::is_part(text) { Ok(text.to_owned()) } else { Err(names::refusal(text)) }
 }
 
+/// Parses `namespace/name`.
+pub(crate) fn qualified(text: &str) -> Result<(String, String), String> {
+    let (namespace, name) = text.split_once('/').ok_or("use namespace/name")?;
+    Ok((part(namespace)?, part(name)?))
+}
+
+/// Parses the full name of a principal.
+pub(crate) fn principal(text: &str) -> Result<String, &'static str> {
+    weir_security::Principal::parse(text)
+        .map(|_| text.to_owned())
+        .ok_or("use a full name such as system:serviceaccount:shop:checkout or user:shop/erp")
+}
+
 /// Returns a parser for whole numbers within bounds.
 pub(crate) fn number<T: TryFrom<u64>>(
     bounds: RangeInclusive<u64>,

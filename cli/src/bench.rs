@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use weir_broker::outln;
 use weir_client::consumer::{From, read_partition};
 use weir_client::producer::{Options, Position, Producer, Receipt};
-use weir_client::{Client, Compression, Error, Record};
+use weir_client::{Client, Compression, Record};
 
 #[derive(Subcommand)]
 #[command(after_help = "Examples:
@@ -345,8 +345,7 @@ async fn produce_share(
 
 async fn consume(client: &Client, load: &Reading) -> anyhow::Result<Measurement> {
     let progress = bar(load.records);
-    let cluster = client.cluster();
-    let topic = cluster.topic(&load.topic).ok_or_else(|| Error::no_topic(&load.topic))?;
+    let topic = client.topic(&load.topic, weir_proto::v1::Action::Read).await?;
     let (sender, mut receiver) = mpsc::channel(64);
     let started = Instant::now();
     for partition in 0..topic.partitions.len() as u32 {

@@ -15,7 +15,7 @@ use weir_broker::output::{self, Unwritten};
 use weir_client::consumer::{self, From, Message, PassedOver, Read};
 use weir_client::proto::SubscriptionSpec;
 use weir_client::subscriber::{self, Subscriber};
-use weir_client::{Client, Error, full_name};
+use weir_client::Client;
 
 /// Time that a consumer waits for its partitions if it is stopped while it opens them, so that it
 /// can close them in an orderly way. A second signal ends the wait.
@@ -122,8 +122,7 @@ pub(crate) async fn consume(client: &Client, args: Consume, output: Output) -> a
     let begin = if args.until_end { From::Earliest } else { From::Latest };
     let mut left = args.max.unwrap_or(u64::MAX);
     let topic = args.topic.expect("clap requires one");
-    let cluster = client.cluster();
-    let count = cluster.topic(&topic).ok_or_else(|| Error::no_topic(&topic))?.partitions.len();
+    let count = client.topic(&topic, weir_proto::v1::Action::Read).await?.partitions.len();
     let (sender, mut receiver) = mpsc::channel(16);
     for partition in 0..count as u32 {
         tokio::spawn(consumer::read_partition_with_gaps(
@@ -242,7 +241,7 @@ async fn consume_subscription(
             () = stop.requested() => Ok(()), // the second signal
         };
     };
-    let full = full_name(name);
+    let full = client.full_name(name);
     let printed = tokio::select! {
         printed = print_subscription(&mut subscriber, &mut skipped, args, has_topics, output) => {
             printed

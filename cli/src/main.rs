@@ -3,14 +3,19 @@
 
 #![deny(clippy::print_stdout, clippy::print_stderr)] // see `weir_broker::output`
 
+mod access;
 mod admin;
 mod args;
 mod bench;
 mod cluster;
 mod consume;
+mod context;
+mod kubectl;
+mod private;
 mod publish;
 mod redrive;
 mod scheduled;
+mod security;
 mod serve;
 mod verify;
 
@@ -41,15 +46,13 @@ static MEMORY: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
   weir bench produce --topic orders --records 1000000 --size 100"
 )]
 struct Cli {
-    /// Addresses of brokers to connect to, host:port, separated by commas.
-    #[arg(long, global = true, env = "WEIR_SERVER", default_value = "127.0.0.1:7420")]
-    #[arg(allow_negative_numbers = true)]
-    server: String,
     /// Output format.
     #[arg(short, long, global = true, value_enum, default_value_t = Output::Text)]
     output: Output,
     #[command(subcommand)]
     command: Command,
+    #[command(flatten)]
+    connection: context::Connection,
 }
 
 /// Accepts a negative number as the value of every argument. Otherwise `-1` would be an unknown
@@ -110,6 +113,15 @@ enum Command {
     /// Manages the brokers of the cluster.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
+    /// Prints the identity that brokers see.
+    #[command(after_help = "Example: weir whoami --ca-file ca.crt --token-file token")]
+    Whoami,
+    /// Explains grants, and writes the policies for missing ones.
+    #[command(subcommand)]
+    Access(access::Access),
+    /// Reports the security of the brokers, and revokes credentials.
+    #[command(subcommand)]
+    Security(security::Security),
     /// Publishes each line of standard input, or a file, as a message.
     Publish(publish::Publish),
     /// Prints the messages of a topic or a subscription.
@@ -150,6 +162,11 @@ fn asks_for_json(arguments: &[std::ffi::OsString]) -> bool {
 }
 
 fn execute(arguments: Vec<std::ffi::OsString>) -> anyhow::Result<()> {
+    if arguments.first().is_some_and(|name| std::path::Path::new(name).ends_with(kubectl::PROGRAM))
+    {
+        let plugin = kubectl::Plugin::try_parse_from(arguments)?;
+        return tokio::runtime::Runtime::new()?.block_on(kubectl::run(plugin));
+    }
     let cli = Cli::try_parse_from(arguments)?;
     let few = matches!(cli.command, Command::Serve(_) | Command::Bench(_));
     let reads_lines = matches!(cli.command, Command::Publish(_));
@@ -162,10 +179,25 @@ fn execute(arguments: Vec<std::ffi::OsString>) -> anyhow::Result<()> {
     done?
 }
 
+/// Ends the program with this code and without a message, because the output has the result.
+#[derive(Debug)]
+pub(crate) struct Exit(pub(crate) u8);
+
+impl Display for Exit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "exit code {}", self.0)
+    }
+}
+
+impl std::error::Error for Exit {}
+
 fn report(done: anyhow::Result<()>, output: Output) -> ExitCode {
     let Err(error) = done else { return ExitCode::SUCCESS };
     if error.downcast_ref().is_some_and(Unwritten::is_unread) {
         return ExitCode::from(output::UNREAD);
+    }
+    if let Some(Exit(code)) = error.downcast_ref() {
+        return ExitCode::from(*code);
     }
     let usage = error.downcast_ref::<clap::Error>();
     if let Some(help) = usage.filter(|usage| !usage.use_stderr()) {
@@ -189,6 +221,7 @@ fn reason(error: &anyhow::Error) -> &str {
     match error.downcast_ref() {
         Some(Error::Refused { reason, .. }) if !reason.is_empty() => reason,
         Some(Error::Deadline { .. }) => "DEADLINE",
+        Some(Error::Setup(_)) => "SETUP",
         Some(Error::Address(_)) => "ADDRESS",
         Some(Error::WrongPort { .. }) => "WRONG_PORT",
         _ if error.is::<clap::Error>() => "USAGE",
@@ -217,28 +250,23 @@ fn usage(message: impl Display) -> anyhow::Error {
 const WRONG_USAGE: u8 = 2;
 
 async fn run(cli: Cli) -> anyhow::Result<()> {
-    let client = || -> anyhow::Result<Client> { Ok(Client::new(&cli.server)?) };
+    let client = connected(cli.connection);
     match cli.command {
         Command::Serve(serve) => serve::run(serve, cli.output).await,
-        Command::Topic(command) => {
-            admin::topic(&connected(client()?).await?, command, cli.output).await
-        }
+        Command::Topic(command) => admin::topic(&client.await?, command, cli.output).await,
         Command::Subscription(command) => {
-            admin::subscription(&connected(client()?).await?, command, cli.output).await
+            admin::subscription(&client.await?, command, cli.output).await
         }
         Command::Scheduled(command) => {
-            scheduled::scheduled(&connected(client()?).await?, command, cli.output).await
+            scheduled::scheduled(&client.await?, command, cli.output).await
         }
-        Command::Cluster(command) => {
-            cluster::cluster(&connected(client()?).await?, command, cli.output).await
-        }
-        Command::Publish(publish) => {
-            publish::publish(&connected(client()?).await?, publish, cli.output).await
-        }
-        Command::Consume(consume) => {
-            consume::consume(&connected(client()?).await?, consume, cli.output).await
-        }
-        Command::Bench(bench) => bench::run(&connected(client()?).await?, bench, cli.output).await,
+        Command::Cluster(command) => cluster::cluster(&client.await?, command, cli.output).await,
+        Command::Whoami => security::whoami(&client.await?, cli.output).await,
+        Command::Access(command) => access::access(&client.await?, command, cli.output).await,
+        Command::Security(command) => security::security(&client.await?, command, cli.output).await,
+        Command::Publish(publish) => publish::publish(&client.await?, publish, cli.output).await,
+        Command::Consume(consume) => consume::consume(&client.await?, consume, cli.output).await,
+        Command::Bench(bench) => bench::run(&client.await?, bench, cli.output).await,
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "weir", &mut script);
@@ -247,13 +275,14 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     }
 }
 
-async fn connected(client: Client) -> anyhow::Result<Client> {
+async fn connected(connection: context::Connection) -> anyhow::Result<Client> {
     use anyhow::Context as _;
+    let client = connection.client()?;
     match client.connect(Duration::from_secs(5)).await {
         Ok(_) => Ok(client),
-        Err(error @ weir_client::Error::WrongPort { .. }) => Err(error.into()),
-        Err(error) => Err(error)
+        Err(error @ weir_client::Error::Deadline { .. }) => Err(error)
             .context("no broker was reached; start one with `weir serve`, or check --server"),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -293,6 +322,9 @@ mod tests {
         "credit",
         "seconds",
         "keys",
+        "since",
+        "for",
+        "token-lifetime",
     ];
 
     /// Arguments that are names. The values of the test that are not names are invalid for them.

@@ -212,7 +212,7 @@ async fn publish_later(
     delay: Duration,
     output: Output,
 ) -> anyhow::Result<()> {
-    client.cluster().topic(topic).ok_or_else(|| weir_client::Error::no_topic(topic))?;
+    client.topic(topic, weir_proto::v1::Action::Publish).await?;
     let (mut count, mut number, mut ended) = (0u64, 1, false);
     let (mut next, mut last) = (None, None);
     while !ended {

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 use weir_client::consumer::Message;
 use weir_client::subscriber::Subscriber;
-use weir_client::{Client, Error, full_name, proto};
+use weir_client::{Client, Error, proto};
 
 /// Header of a dead letter with the subscription that failed to process it.
 const FAILED: &str = "weir-dead-subscription";
@@ -26,7 +26,7 @@ pub(crate) struct Redriven {
 /// Returns the dead letters that were not redriven before, at most `max` of them. They are in the
 /// dead-letter topic of the subscription, and in the topics that were it earlier.
 pub(crate) async fn redrive(client: &Client, name: &str, max: u64) -> anyhow::Result<Redriven> {
-    let request = proto::OpenRedriveRequest { subscription: full_name(name) };
+    let request = proto::OpenRedriveRequest { subscription: client.full_name(name) };
     let opened = client.admin().await?.open_redrive(request).await.map_err(Error::from)?;
     client.refresh().await?;
     let mut done = Redriven::default();
@@ -54,7 +54,7 @@ async fn redrive_topic(
     let mut subscriber = Subscriber::open(client, own, Default::default())
         .await
         .map_err(|error| explain_exclusive(error, is_running))?;
-    let (full, mut back, mut left) = (full_name(name), HashSet::new(), 0);
+    let (full, mut back, mut left) = (client.full_name(name), HashSet::new(), 0);
     while done.count < max {
         // Messages may have been delivered twice, so only the brokers know the remaining backlog.
         if waiting == 0 {

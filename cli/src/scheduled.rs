@@ -3,7 +3,7 @@
 use crate::{Output, args};
 use clap::Subcommand;
 use serde_json::json;
-use weir_client::{Client, full_name, schedule};
+use weir_client::{Client, schedule};
 
 #[derive(Subcommand)]
 pub(crate) enum Scheduled {
@@ -32,7 +32,7 @@ pub(crate) async fn scheduled(
     output: Output,
 ) -> anyhow::Result<()> {
     let Scheduled::Cancel { topic, partition, offset, topic_id } = command;
-    let full = full_name(&topic);
+    let full = client.full_name(&topic);
     let topic_id = topic_id.unwrap_or(0);
     let message = schedule::Scheduled { topic, partition, offset, topic_id };
     schedule::cancel(client, &message).await?;

@@ -741,7 +741,7 @@ fn a_port_that_is_not_for_clients_is_reported_with_its_service_and_the_right_por
     }
     let tls = format!("https://{}", port("client"));
     let (_, _, said) = served.run(&["--server", &tls, "topic", "list"], "");
-    assert!(said.contains("brokers do not support TLS"), "{said}");
+    assert!(said.contains("this port does not use TLS"), "{said}");
     // the admin port announces the address for clients
     served.good(&["--server", &port("admin"), "topic", "apply", "-f", "-"], ORDERS);
     served.good(&["--server", &port("admin"), "publish", "orders"], "one\n");
@@ -804,7 +804,7 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
     .unwrap();
     let wrong = wrong.to_str().unwrap();
     // for each command, its arguments and its expected output
-    let lines: [(&str, &str, &[&str]); 25] = [
+    let lines: &[(&str, &str, &[&str])] = &[
         (
             "topic apply",
             concat!(
@@ -876,6 +876,13 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
         ("cluster add", r#"{"id": 1, "name": "weir-0", "phase": "active"}"#, &["weir-0"]),
         ("cluster drain", r#"{"id": 1, "phase": "active"}"#, &["1", "--cancel"]),
         ("cluster finalize-upgrade", r#"{"featureLevel": 3, "raised": false}"#, &[]),
+        ("whoami", r#"{"principal": "anonymous", "namespace": "default"}"#, &[]),
+        ("access can", r#"{"allowed": true, "mode": "Off"}"#, &["i", "Publish", "orders"]),
+        ("access who-can", "[]", &["Publish", "orders"]),
+        ("access suggest", r#"{"kind": "List", "items": []}"#, &[]),
+        ("access request", r#"{"items": [{"kind": "AccessPolicy"}]}"#, &["Read", "orders"]),
+        ("security status", r#"{"brokers": [{"name": "weir-0", "authorization": "Off"}]}"#, &[]),
+        ("security revoke", r#"{"principal": "user:a/b"}"#, &["--principal", "user:a/b"]),
         ("bench", r#"{"records": 5}"#, &["produce", "--topic", "orders", "--records", "5"]),
         (
             "bench verify",
@@ -886,7 +893,7 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
         ("topic delete", r#"{"name": "default/orders", "deleted": true}"#, &["orders"]),
         ("topic list", r#"[{"name": "default/dead"}]"#, &[]),
     ];
-    for (command, expected, more) in lines {
+    for &(command, expected, more) in lines {
         let words: Vec<&str> =
             command.split(' ').chain(more.iter().copied()).chain(["-o", "json"]).collect();
         let input = if more.contains(&"-") {

@@ -1,6 +1,6 @@
 //! Applies files of manifests.
 
-use super::DEAD_MISSING;
+use super::{DEAD_MISSING, is_missing};
 use crate::Output;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -22,13 +22,18 @@ pub(crate) struct Apply {
     pub(super) file: Vec<PathBuf>,
 }
 
+pub(crate) fn topic_request(topic: &ValidatedTopic) -> v1::ApplyTopicRequest {
+    v1::ApplyTopicRequest { name: topic.name.clone(), spec: Some(topic.spec), ..Default::default() }
+}
+
+pub(crate) fn subscription_request(of: &ValidatedSubscription) -> v1::ApplySubscriptionRequest {
+    let (name, spec) = (of.name.clone(), Some(of.spec.clone()));
+    v1::ApplySubscriptionRequest { name, spec, ..Default::default() }
+}
+
 /// Applies a validated topic, and returns the version of the metadata that contains it.
 pub(crate) async fn apply_topic(client: &Client, topic: &ValidatedTopic) -> anyhow::Result<u64> {
-    let request = v1::ApplyTopicRequest {
-        name: topic.name.clone(),
-        spec: Some(topic.spec),
-        ..Default::default()
-    };
+    let request = topic_request(topic);
     let applied = client.admin().await?.apply_topic(request).await.map_err(Error::from)?;
     Ok(applied.into_inner().version)
 }
@@ -38,8 +43,7 @@ pub(crate) async fn apply_subscription(
     client: &Client,
     subscription: &ValidatedSubscription,
 ) -> anyhow::Result<()> {
-    let (name, spec) = (subscription.name.clone(), Some(subscription.spec.clone()));
-    let request = v1::ApplySubscriptionRequest { name, spec, ..Default::default() };
+    let request = subscription_request(subscription);
     client.admin().await?.apply_subscription(request).await.map_err(Error::from)?;
     Ok(())
 }
@@ -80,7 +84,10 @@ pub(super) async fn apply_files(
     output: Output,
 ) -> anyhow::Result<()> {
     let (declared, mut wrong) = read(files);
-    let manifest::Declared { topics, subscriptions, origins, .. } = declared;
+    let manifest::Declared { topics, subscriptions, policies, users, origins } = declared;
+    if !policies.is_empty() || !users.is_empty() {
+        output.note("policies and users are skipped; use kubectl or `weir serve --manifests`");
+    }
     if wrong.is_empty() && topics.is_empty() && subscriptions.is_empty() {
         anyhow::bail!("the files of -f contain no Topic and no Subscription");
     }
@@ -118,10 +125,10 @@ pub(super) async fn apply_files(
     if output == Output::Json {
         outln!("{}", json!({"applied": applied, "wrong": wrong}))?;
     }
-    let known = client.refresh_to(version, KNOWN_WITHIN).await.unwrap_or_else(|_| client.cluster());
+    let _ = client.refresh_to(version, KNOWN_WITHIN).await;
     for ValidatedSubscription { name, spec } in &subscriptions {
         let dead = &spec.dead_letter_topic;
-        if !dead.is_empty() && known.topic(dead).is_none() {
+        if is_missing(client, dead).await {
             output.note(format_args!(
                 "subscription {name}: dead-letter topic {dead} does not exist; {DEAD_MISSING}"
             ));

@@ -1,12 +1,12 @@
 //! `weir subscription`.
 
 use super::apply::{Apply, apply_files};
-use super::{DEAD_MISSING, Listed};
+use super::{DEAD_MISSING, Listed, is_missing};
 use crate::{Output, args, counted};
 use clap::Subcommand;
 use serde_json::json;
 use weir_broker::outln;
-use weir_client::{Client, Error, full_name};
+use weir_client::{Client, Error};
 use weir_proto::v1;
 
 /// Argument for an existing subscription.
@@ -87,7 +87,7 @@ pub(crate) async fn subscription(
         Subscription::Delete(SubscriptionName { name }) => {
             let request = v1::DeleteRequest { name: name.clone(), ..Default::default() };
             client.admin().await?.delete_subscription(request).await.map_err(Error::from)?;
-            let json = json!({"name": full_name(&name), "deleted": true});
+            let json = json!({"name": client.full_name(&name), "deleted": true});
             output.done(format_args!("subscription {name} deleted"), json)?;
         }
         Subscription::Seek { of: SubscriptionName { name }, to, to_snapshot } => {
@@ -100,7 +100,7 @@ pub(crate) async fn subscription(
             }
             output.done(
                 format_args!("{name} moved"),
-                json!({"name": full_name(&name), "moved": true}),
+                json!({"name": client.full_name(&name), "moved": true}),
             )?;
         }
         Subscription::Snapshot { of: SubscriptionName { name }, snapshot, delete } => {
@@ -112,7 +112,7 @@ pub(crate) async fn subscription(
                 false => (admin.take_snapshot(request).await, "taken"),
             };
             answer.map_err(Error::from)?;
-            let full = full_name(&name);
+            let full = client.full_name(&name);
             let json = json!({"subscription": full, "snapshot": snapshot, (done): true});
             output.done(format_args!("snapshot {snapshot} of {name} {done}"), json)?;
         }
@@ -121,7 +121,8 @@ pub(crate) async fn subscription(
         }
         Subscription::Redrive { of: SubscriptionName { name }, max } => {
             let done = crate::redrive::redrive(client, &name, max).await?;
-            let json = json!({"name": full_name(&name), "putBack": done.count, "left": done.left});
+            let json =
+                json!({"name": client.full_name(&name), "putBack": done.count, "left": done.left});
             let text = format!("{} of {name} redriven", counted(done.count, "dead letter"));
             output.done(text, json)?;
             if output != Output::Json {
@@ -168,9 +169,7 @@ pub(crate) async fn read_by(
 
 async fn list_snapshots(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
     let cluster = client.cluster();
-    let full = full_name(name);
-    let found = cluster.subscription(&full);
-    let found = found.ok_or_else(|| Error::no_subscription(name))?;
+    let found = &client.subscription(name, v1::Action::Describe).await?;
     let statuses = read_by(client, found).await?;
     let mut rows = Vec::new();
     for snapshot in cluster.metadata.subscriptions.iter().filter(|s| s.snapshot_of == found.id) {
@@ -287,12 +286,9 @@ async fn positions(
 }
 
 async fn describe_subscription(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
-    let cluster = client.cluster();
-    let full = full_name(name);
-    let found = cluster.subscription(&full);
-    let found = found.ok_or_else(|| Error::no_subscription(name))?;
+    let found = &client.subscription(name, v1::Action::Describe).await?;
     let spec = found.spec.clone().unwrap_or_default();
-    let topic = spec.topic.clone();
+    let (full, topic) = (&found.name, spec.topic.clone());
     let rows = positions(client, found).await?;
     let many = weir_proto::is_pattern(&topic);
     let now_ms = crate::publish::now_ms();
@@ -302,7 +298,7 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
     let backlog: u64 = rows.iter().map(|(_, s)| s.backlog).sum();
     let bytes: u64 = rows.iter().map(|(_, s)| s.backlog_bytes).sum();
     let dead = spec.dead_letter_topic.as_str();
-    let dead_missing = !dead.is_empty() && cluster.topic(dead).is_none();
+    let dead_missing = is_missing(client, dead).await;
     if output == Output::Json {
         let row = |(p, s): &(v1::PartitionStatus, v1::SubscriptionStatus)| {
             json!({"topic": p.topic, "partition": p.partition, "position": s.position,

@@ -6,7 +6,7 @@ use crate::{Output, args};
 use clap::Subcommand;
 use serde_json::json;
 use weir_broker::outln;
-use weir_client::{Client, Error, full_name};
+use weir_client::{Client, Error};
 use weir_proto::v1;
 
 /// Argument for an existing topic.
@@ -74,7 +74,7 @@ pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> an
             }
         }
         Topic::Describe(TopicName { name }) => {
-            let topic = cluster.topic(&name).ok_or_else(|| Error::no_topic(&name))?;
+            let topic = &client.topic(&name, v1::Action::Describe).await?;
             let statuses = client.describe(std::slice::from_ref(&topic.name)).await?;
             if output == Output::Json {
                 outln!("{}", topic_json(topic, &statuses))?;
@@ -117,7 +117,7 @@ pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> an
             client.admin().await?.delete_topic(request).await.map_err(Error::from)?;
             output.done(
                 format_args!("topic {name} deleted"),
-                json!({"name": full_name(&name), "deleted": true}),
+                json!({"name": client.full_name(&name), "deleted": true}),
             )?;
         }
     }

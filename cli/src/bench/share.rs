@@ -9,8 +9,8 @@ use clap::Args;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use weir_client::Client;
 use weir_client::subscriber::{self, Subscriber};
-use weir_client::{Client, full_name};
 
 /// Time without a message after which the backlog is read. It may have fewer messages than were
 /// requested.
@@ -105,7 +105,7 @@ pub(super) async fn run(client: &Client, work: &Share) -> anyhow::Result<Measure
 /// Waits until the subscription has no backlog and delivers no more messages. `done` is the number
 /// of delivered messages.
 async fn until_exhausted(client: &Client, subscription: &str, done: &AtomicU64) {
-    let subscription = full_name(subscription);
+    let subscription = client.full_name(subscription);
     let mut before = None;
     loop {
         tokio::time::sleep(QUIET).await;

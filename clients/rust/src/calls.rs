@@ -1,13 +1,16 @@
 //! Calls that are repeated with a backoff until the right broker answers them.
 
-use crate::connection::{Client, page_of};
+use crate::connection::Client;
 use crate::error::{Error, is_transient};
-use crate::transport::Transport;
+use crate::transport::{Transport, answer_of};
 use std::time::Duration;
+use weir_proto::v1::permission::Object;
 use weir_proto::{pages, v1};
 
 /// Time within which a broker must return a page of partition statuses, which it reads from disk.
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(1);
+/// Time within which a broker must say whether an action is allowed.
+const CHECK_WITHIN: Duration = Duration::from_secs(5);
 /// Topics of one request. Even the longest names take less than the 4 MiB that a broker accepts.
 const TOPICS_OF_REQUEST_MAX: usize = 5_000;
 
@@ -24,7 +27,7 @@ impl Client {
             asked.push(async move {
                 let page = |request| {
                     let mut client = client.clone();
-                    async move { page_of(client.describe(request), DESCRIBE_WITHIN).await }
+                    async move { answer_of(client.describe(request), DESCRIBE_WITHIN).await }
                 };
                 let mut partitions = Vec::new();
                 for topics in requested(topics) {
@@ -44,25 +47,51 @@ impl Client {
         Ok(out)
     }
 
-    /// Returns a client for administrative calls, connected to the admin listener of any broker.
+    /// Returns the transport to a broker that has just answered.
+    pub async fn any_broker(&self) -> Result<Transport, Error> {
+        self.channel(&self.anywhere(|address| async { Ok(address) }).await?)
+    }
+
+    /// Returns a client for administrative calls to any broker.
     pub async fn admin(&self) -> Result<v1::admin_client::AdminClient<Transport>, Error> {
-        let within = Duration::from_secs(10);
-        let started = tokio::time::Instant::now();
-        loop {
-            let cluster = self.connect(within).await?;
-            let by = cluster.metadata.answered_by;
-            let brokers = cluster.metadata.brokers.iter().filter(|b| !b.admin_address.is_empty());
-            // The broker that answered is preferred, because it is running.
-            if let Some(broker) = brokers.max_by_key(|b| b.id == by) {
-                return Ok(v1::admin_client::AdminClient::new(
-                    self.channel(&broker.admin_address)?,
-                ));
-            }
-            if started.elapsed() >= within {
-                let last = "no broker has announced its admin address yet".to_owned();
-                return Err(Error::Deadline { after: within, last });
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await; // the cluster is still forming
+        Ok(v1::admin_client::AdminClient::new(self.any_broker().await?))
+    }
+
+    /// Returns a topic from the latest metadata, which lists only topics that the caller may see.
+    ///
+    /// # Errors
+    /// For a topic that is not listed: the broker's denial of `action`, or else `NO_TOPIC`.
+    pub async fn topic(&self, name: &str, action: v1::Action) -> Result<v1::Topic, Error> {
+        if let Some(topic) = self.cluster().topic(name) {
+            return Ok(topic.clone());
+        }
+        self.check_access(action, Object::Topic(name.to_owned())).await?;
+        Err(Error::no_topic(name))
+    }
+
+    /// Returns a subscription, as [`Self::topic`] returns a topic.
+    pub async fn subscription(
+        &self,
+        name: &str,
+        action: v1::Action,
+    ) -> Result<v1::Subscription, Error> {
+        if let Some(subscription) = self.cluster().subscription(name) {
+            return Ok(subscription.clone());
+        }
+        self.check_access(action, Object::Subscription(name.to_owned())).await?;
+        Err(Error::no_subscription(&self.full_name(name)))
+    }
+
+    /// Fails if the broker that sent the metadata would deny an action. Other errors are ignored.
+    pub(crate) async fn check_access(&self, action: v1::Action, on: Object) -> Result<(), Error> {
+        let Some(address) = self.cluster().answered_by() else { return Ok(()) };
+        let mut access = v1::access_client::AccessClient::new(self.channel(&address)?);
+        let permission = Some(v1::Permission { action: action.into(), object: Some(on) });
+        let check = access.check(v1::CheckAccessRequest { permission, ..Default::default() });
+        match answer_of(check, CHECK_WITHIN).await.map_err(Error::from) {
+            Ok(answer) if !answer.refusal.is_empty() => Err(Error::denied(answer.refusal)),
+            Err(error) if error.is_denied() => Err(error),
+            _ => Ok(()),
         }
     }
 
@@ -121,12 +150,15 @@ impl Client {
                 return Err(Error::Deadline { after: within, last: failed });
             }
             tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
-            if let Ok(cluster) = self.refresh().await {
-                let found = cluster.topic(topic).ok_or_else(|| Error::no_topic(topic))?;
-                if found.partitions.len() <= partition as usize {
-                    let message = format!("topic {topic} has no partition {partition}");
-                    return Err(Error::missing("NO_PARTITION", message));
-                }
+            match self.refresh().await {
+                Ok(_) => {}
+                Err(error @ (Error::Setup(_) | Error::Refused { .. })) => return Err(error),
+                Err(_) => continue,
+            }
+            let found = self.topic(topic, v1::Action::Describe).await?;
+            if found.partitions.len() <= partition as usize {
+                let message = format!("topic {topic} has no partition {partition}");
+                return Err(Error::missing("NO_PARTITION", message));
             }
         }
     }

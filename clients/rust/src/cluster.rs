@@ -2,11 +2,6 @@
 
 use weir_proto::v1;
 
-/// Returns `namespace/name`. A name without a namespace belongs to `default`.
-pub fn full_name(name: &str) -> String {
-    if name.contains('/') { name.to_owned() } else { format!("default/{name}") }
-}
-
 /// The latest metadata that the client received.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
@@ -15,15 +10,25 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Returns `namespace/name`. A name without a namespace is in that of the caller, or in
+    /// `default` before a broker has answered.
+    pub fn full_name(&self, name: &str) -> String {
+        match self.metadata.namespace.as_str() {
+            _ if name.contains('/') => name.to_owned(),
+            "" => format!("{}/{name}", weir_proto::names::NAMESPACE_DEFAULT),
+            namespace => format!("{namespace}/{name}"),
+        }
+    }
+
     /// Returns a subscription by name, with or without its namespace.
     pub fn subscription(&self, name: &str) -> Option<&v1::Subscription> {
-        let full = full_name(name);
+        let full = self.full_name(name);
         self.metadata.subscriptions.iter().find(|s| s.name == full)
     }
 
     /// Returns a topic by name, with or without its namespace.
     pub fn topic(&self, name: &str) -> Option<&v1::Topic> {
-        let full = full_name(name);
+        let full = self.full_name(name);
         self.metadata.topics.iter().find(|t| t.name == full)
     }
 

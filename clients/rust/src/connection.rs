@@ -2,7 +2,8 @@
 
 use crate::cluster::{Cluster, is_older};
 use crate::error::Error;
-use crate::transport::{self, Scheme, Transport};
+use crate::keyring::Keyring;
+use crate::transport::{self, Scheme, Transport, answer_of, diagnosis};
 use futures::StreamExt as _;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,12 +19,11 @@ const NO_METADATA: &str = "a gRPC server without the service weir.v1.Metadata an
     such as the peer port of a broker (7421)";
 /// Explains a server that does not support HTTP/2.
 const HTTP1: &str = "an HTTP/1 server answers there, such as the metrics port of a broker (9464)";
-/// Explains why a connection with `https://` may fail.
-const NO_TLS: &str = "brokers do not support TLS; https:// requires a proxy in front of them";
 
 struct Inner {
     seeds: Vec<String>,
-    /// Scheme for the addresses that brokers return.
+    keyring: Arc<Keyring>,
+    /// Scheme of addresses without a prefix, such as those that brokers return.
     scheme: Scheme,
     channels: Mutex<HashMap<String, Transport>>,
     /// Local seeds by the advertised address of their broker. They replace that address.
@@ -44,20 +44,19 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// Creates a client from a comma-separated list of addresses: `host:port`, optionally with
-    /// `http://` or `https://`; `unix:PATH` for the socket of a broker; `inproc:NAME` for a broker
-    /// in this process. With `https://` all brokers are reached through TLS. The client connects
-    /// when it is first used.
-    pub fn new(servers: &str) -> Result<Self, Error> {
+    pub(crate) fn open(servers: &str, keyring: Arc<Keyring>) -> Result<Self, Error> {
+        let has_tls = keyring.sources.ca.is_some() || keyring.sources.certificate.is_some();
+        let default = if has_tls { Scheme::Https } else { Scheme::Http };
         let seeds: Vec<String> = servers.split(',').map(|s| s.trim().to_owned()).collect();
         let mut first = None;
         for seed in &seeds {
-            let (scheme, _) = Scheme::parse(seed)?;
+            let (scheme, _) = default.resolve(seed)?;
             first = first.or((!scheme.is_local()).then_some(scheme));
         }
         Ok(Self(Arc::new(Inner {
             seeds,
-            scheme: first.unwrap_or_default(),
+            keyring,
+            scheme: first.unwrap_or(default),
             channels: Mutex::default(),
             local_seeds: Mutex::default(),
             cluster: Mutex::default(),
@@ -80,14 +79,12 @@ impl Client {
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
-        let channel = match Scheme::parse(address)? {
-            // Addresses from the metadata have no scheme.
-            (Scheme::Http, bare) if bare == address => transport::open(self.0.scheme, address)?,
-            // Not cached, because another broker may be registered under the name later.
-            (Scheme::Inproc, address) => return transport::open(Scheme::Inproc, address),
-            (scheme, address) => transport::open(scheme, address)?,
-        };
-        channels.insert(address.to_owned(), channel.clone());
+        let (scheme, rest) = self.0.scheme.resolve(address)?;
+        let channel = transport::open(scheme, rest, &self.0.keyring)?;
+        // Another broker may be registered under the name of one in this process later.
+        if scheme != Scheme::Inproc {
+            channels.insert(address.to_owned(), channel.clone());
+        }
         Ok(channel)
     }
 
@@ -112,6 +109,11 @@ impl Client {
     /// Returns the latest metadata without a request.
     pub fn cluster(&self) -> Arc<Cluster> {
         self.0.cluster.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns `namespace/name`, as [`Cluster::full_name`] does with the latest metadata.
+    pub fn full_name(&self, name: &str) -> String {
+        self.cluster().full_name(name)
     }
 
     /// Addresses of all known brokers and seeds, starting at a random one.
@@ -144,7 +146,7 @@ impl Client {
                 tokio::time::sleep(ASK_NEXT_AFTER * at as u32).await;
                 let page = |request| {
                     let mut client = client.clone();
-                    async move { page_of(client.get(request), ANSWER_WITHIN).await }
+                    async move { answer_of(client.get(request), ANSWER_WITHIN).await }
                 };
                 (address, pages::metadata(Default::default(), page).await)
             });
@@ -169,14 +171,28 @@ impl Client {
                 }
                 Err(status) => {
                     self.give_up(&address);
-                    last = format!("{address}: {}", explain_status(&status, &address, &known));
-                    let is_wrong = status.code() == tonic::Code::Unimplemented && !known.is_known();
-                    wrong = wrong
-                        .or(is_wrong.then_some(Error::WrongPort { address, what: NO_METADATA }));
+                    last = format!("{address}: {}", status.message());
+                    if wrong.is_none() {
+                        wrong = self.diagnose(address, status).await;
+                    }
                 }
             }
         }
         Err(wrong.unwrap_or(Error::Deadline { after: ANSWER_WITHIN, last }))
+    }
+
+    /// Returns the error for a failed request for metadata that a repetition would not repair.
+    async fn diagnose(&self, address: String, status: tonic::Status) -> Option<Error> {
+        if !self.cluster().is_known() {
+            if status.code() == tonic::Code::Unimplemented {
+                return Some(Error::WrongPort { address, what: NO_METADATA });
+            }
+            let (scheme, address) = self.0.scheme.resolve(&address).ok()?;
+            if let Some(message) = diagnosis::of_first_call(scheme, address, &status).await {
+                return Some(Error::Setup(message));
+            }
+        }
+        Some(Error::from(status)).filter(Error::is_denied)
     }
 
     /// Replaces a timeout of the first connection by [`Error::WrongPort`] if an HTTP/1 server
@@ -209,12 +225,14 @@ impl Client {
         self.cluster()
     }
 
-    /// Waits until a broker answers, for at most `within`.
+    /// Waits until a broker answers, for at most `within`. It fails at once if the setup is
+    /// wrong or the credential is refused.
     pub async fn connect(&self, within: Duration) -> Result<Arc<Cluster>, Error> {
         let started = tokio::time::Instant::now();
         loop {
             match self.refresh().await {
                 Ok(cluster) => return Ok(cluster),
+                Err(error @ (Error::Setup(_) | Error::Refused { .. })) => return Err(error),
                 Err(error) if started.elapsed() >= within => {
                     return Err(self.explain(error).await);
                 }
@@ -247,22 +265,4 @@ impl Client {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-}
-
-/// Describes a failed request for metadata.
-fn explain_status(status: &tonic::Status, address: &str, known: &Cluster) -> String {
-    match Scheme::split(address).0 {
-        _ if status.code() == tonic::Code::Unimplemented => NO_METADATA.to_owned(),
-        Scheme::Https if !known.is_known() => format!("{}; {NO_TLS}", status.message()),
-        _ => status.message().to_owned(),
-    }
-}
-
-/// Returns one page, or `DEADLINE_EXCEEDED` if it does not arrive in time.
-pub(crate) async fn page_of<T>(
-    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    within: Duration,
-) -> Result<T, tonic::Status> {
-    let late = |_| Err(tonic::Status::deadline_exceeded("no answer"));
-    tokio::time::timeout(within, call).await.unwrap_or_else(late).map(tonic::Response::into_inner)
 }

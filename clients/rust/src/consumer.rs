@@ -260,7 +260,7 @@ async fn read<T>(
         return Ok(());
     }
     let mut backoff = backoff();
-    let name = Arc::from(crate::full_name(topic));
+    let name = Arc::from(client.full_name(topic));
     let mut request = v1::FetchRequest {
         topic: topic.to_owned(),
         partition: Some(partition),

@@ -44,6 +44,10 @@ pub enum Error {
          https://host:port, unix:PATH, or inproc:NAME for a broker in this process"
     )]
     Address(String),
+    /// A file cannot be used, or the settings for TLS do not fit the broker. The text says what to
+    /// set.
+    #[error("{0}")]
+    Setup(String),
     /// The producer or consumer was closed.
     #[error("closed")]
     Closed,
@@ -51,12 +55,12 @@ pub enum Error {
 
 impl Error {
     /// Returns the error for a topic that does not exist.
-    pub fn no_topic(name: &str) -> Self {
+    pub(crate) fn no_topic(name: &str) -> Self {
         Self::missing("NO_TOPIC", format!("topic {name} does not exist"))
     }
 
     /// Returns the error for a subscription that does not exist.
-    pub fn no_subscription(name: &str) -> Self {
+    pub(crate) fn no_subscription(name: &str) -> Self {
         Self::missing("NO_SUBSCRIPTION", format!("subscription {name} does not exist"))
     }
 
@@ -70,8 +74,20 @@ impl Error {
         Self::missing("NO_TOPIC", format!("topic {topic} {text}"))
     }
 
+    pub(crate) fn denied(message: String) -> Self {
+        Self::Refused { code: tonic::Code::PermissionDenied, reason: "DENIED".to_owned(), message }
+    }
+
     pub(crate) fn missing(reason: &str, message: String) -> Self {
         Self::Refused { code: tonic::Code::NotFound, reason: reason.to_owned(), message }
+    }
+
+    /// Returns true if the credential was refused or a grant is missing. The client does not repeat
+    /// such a request.
+    pub fn is_denied(&self) -> bool {
+        use tonic::Code::{PermissionDenied, Unauthenticated};
+        matches!(self, Self::Refused { code: PermissionDenied | Unauthenticated, reason, .. }
+            if reason != "EXPIRED")
     }
 
     /// Returns true if a broker was temporarily unable to serve the request.
@@ -99,5 +115,5 @@ pub fn is_transient(status: &tonic::Status) -> bool {
     matches!(
         status.code(),
         Unavailable | Unknown | Cancelled | Aborted | ResourceExhausted | DeadlineExceeded
-    ) || reason == "NOT_LEADER"
+    ) || matches!(reason.as_str(), "NOT_LEADER" | "EXPIRED")
 }

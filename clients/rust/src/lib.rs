@@ -5,20 +5,25 @@
 
 #![warn(missing_docs)]
 
+mod builder;
 mod calls;
 mod cluster;
 mod connection;
 pub mod consumer;
+mod credentials;
 mod error;
+mod keyring;
 pub mod producer;
 pub mod requester;
 pub mod schedule;
 pub mod subscriber;
 pub mod transport;
 
+pub use builder::{Builder, POD_VOLUME};
 pub(crate) use calls::{BACKOFF_MAX, backoff};
-pub use cluster::{Cluster, full_name};
+pub use cluster::Cluster;
 pub use connection::Client;
+pub use credentials::{Credential, Credentials};
 pub use error::{Error, is_transient};
 /// The API of the brokers, for calls that this crate does not wrap.
 pub use weir_proto::v1 as proto;

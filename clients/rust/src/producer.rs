@@ -120,13 +120,15 @@ pub struct Producer(Arc<Inner>);
 impl Producer {
     /// Opens a producer for an existing topic.
     pub async fn open(client: &Client, topic: &str, options: Options) -> Result<Self, Error> {
-        let cluster = client.connect(options.deadline).await?;
-        let missing = || Error::Refused {
-            code: tonic::Code::NotFound,
-            reason: "NO_TOPIC".into(),
-            message: format!("topic {topic} does not exist; create it with `weir topic apply`"),
+        client.connect(options.deadline).await?;
+        let count = match client.topic(topic, weir_proto::v1::Action::Publish).await {
+            Ok(found) => found.partitions.len() as u32,
+            Err(error) if error.is_denied() => return Err(error),
+            Err(error) => {
+                let message = format!("{error}; create it with `weir topic apply`");
+                return Err(Error::missing("NO_TOPIC", message));
+            }
         };
-        let count = cluster.topic(topic).ok_or_else(missing)?.partitions.len() as u32;
         let memory = Arc::new(Semaphore::new((options.memory_bytes / MEMORY_UNIT_BYTES).max(1)));
         let inner = Inner {
             client: client.clone(),

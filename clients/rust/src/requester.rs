@@ -15,6 +15,8 @@ use weir_records::Record;
 pub const REPLY_TO: &str = "weir-reply-to";
 /// Header of a request that the reply repeats, so that it can be assigned to the request.
 pub const CORRELATION_ID: &str = "weir-correlation-id";
+/// Time for which requests fail at once after an inbox was denied.
+const DENIED_PAUSE: Duration = Duration::from_secs(5);
 
 type Pending = Arc<Mutex<HashMap<Bytes, oneshot::Sender<Record>>>>;
 
@@ -22,8 +24,8 @@ type Pending = Arc<Mutex<HashMap<Bytes, oneshot::Sender<Record>>>>;
 pub struct Requester {
     client: Client,
     pending: Pending,
-    /// Address of the inbox, or an empty text while there is no inbox.
-    address: watch::Receiver<String>,
+    /// Address of the inbox, an empty text while there is no inbox, or the denial of one.
+    address: watch::Receiver<Result<String, Error>>,
     producers: tokio::sync::Mutex<HashMap<String, Producer>>,
     task: tokio::task::JoinHandle<()>,
 }
@@ -37,7 +39,7 @@ impl Drop for Requester {
 impl Requester {
     /// Opens an inbox at any broker. If that broker fails, another inbox replaces it.
     pub fn open(client: &Client) -> Self {
-        let (announced, address) = watch::channel(String::new());
+        let (announced, address) = watch::channel(Ok(String::new()));
         let pending = Pending::default();
         let task = tokio::spawn(keep_inbox(client.clone(), pending.clone(), announced));
         Self { client: client.clone(), pending, address, producers: Default::default(), task }
@@ -60,7 +62,8 @@ impl Requester {
 
     async fn send(&self, topic: &str, mut request: Record) -> Result<Record, Error> {
         let mut address = self.address.clone();
-        let address = address.wait_for(|a| !a.is_empty()).await.map_err(|_| Error::Closed)?.clone();
+        let known = address.wait_for(|a| !a.as_ref().is_ok_and(String::is_empty));
+        let address = known.await.map_err(|_| Error::Closed)?.clone()?;
         let id = Bytes::from(format!("{:016x}{:016x}", fastrand::u64(..), fastrand::u64(..)));
         request.set_header(REPLY_TO, address);
         request.set_header(CORRELATION_ID, id.clone());
@@ -95,15 +98,22 @@ impl Drop for PendingEntry<'_> {
 }
 
 /// Reads an inbox, and opens another one whenever it ends.
-async fn keep_inbox(client: Client, pending: Pending, announced: watch::Sender<String>) {
+async fn keep_inbox(
+    client: Client,
+    pending: Pending,
+    announced: watch::Sender<Result<String, Error>>,
+) {
     let mut backoff = backoff();
     loop {
-        if let Err(error) = read_inbox(&client, &pending, &announced).await {
-            tracing::debug!(%error, "the inbox ended; opening another one");
-        } else {
-            backoff = crate::backoff();
+        match read_inbox(&client, &pending, &announced).await {
+            Ok(()) => backoff = crate::backoff(),
+            Err(error) if error.is_denied() || matches!(error, Error::Setup(_)) => {
+                let _ = announced.send(Err(error));
+                tokio::time::sleep(DENIED_PAUSE).await;
+            }
+            Err(error) => tracing::debug!(%error, "the inbox ended; opening another one"),
         }
-        announced.send_replace(String::new());
+        let _ = announced.send(Ok(String::new()));
         tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
     }
 }
@@ -112,7 +122,7 @@ async fn keep_inbox(client: Client, pending: Pending, announced: watch::Sender<S
 async fn read_inbox(
     client: &Client,
     pending: &Pending,
-    announced: &watch::Sender<String>,
+    announced: &watch::Sender<Result<String, Error>>,
 ) -> Result<(), Error> {
     let cluster = client.connect(Duration::from_secs(10)).await?;
     // A broker that has just started has not announced its address yet.
@@ -122,7 +132,7 @@ async fn read_inbox(
     let mut replies = requester.inbox(v1::InboxRequest {}).await?.into_inner();
     while let Some(reply) = replies.message().await? {
         let Some(message) = reply.message else {
-            announced.send_replace(reply.address);
+            let _ = announced.send(Ok(reply.address));
             continue;
         };
         let record = Record::from(message);

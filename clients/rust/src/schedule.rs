@@ -48,8 +48,8 @@ pub async fn schedule(
     topic: &str,
     list: Vec<(Record, SystemTime)>,
 ) -> Result<Vec<Scheduled>, Error> {
-    let cluster = client.connect(ANSWER_WITHIN).await?;
-    let found = cluster.topic(topic).ok_or_else(|| Error::no_topic(topic))?;
+    client.connect(ANSWER_WITHIN).await?;
+    let found = client.topic(topic, v1::Action::Publish).await?;
     let (partitions, topic_id) = (found.partitions.len() as u32, found.id);
     let mut calls: std::collections::BTreeMap<u32, Vec<(usize, v1::Message)>> = Default::default();
     for (at, (record, when)) in list.into_iter().enumerate() {
@@ -116,14 +116,13 @@ pub async fn cancel(client: &Client, scheduled: &Scheduled) -> Result<(), Error>
         }
     };
     let cluster = client.refresh().await?;
-    let partitions = cluster.topic(&topic).map(|t| t.partitions.len() as u64);
-    let partitions = partitions.ok_or_else(|| Error::no_topic(&topic))?;
+    let partitions = client.topic(&topic, v1::Action::Publish).await?.partitions.len() as u64;
     if u64::from(partition) >= partitions {
         let text =
             format!("topic {topic} has {partitions} partitions, there is no partition {partition}");
         return Err(Error::missing("NO_PARTITION", text));
     }
-    let full = crate::full_name(&topic);
+    let full = cluster.full_name(&topic);
     let held = cluster
         .metadata
         .topics

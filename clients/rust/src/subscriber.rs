@@ -12,7 +12,7 @@ pub use self::seek::{seek, seek_to_snapshot};
 use self::credit::Quota;
 use self::partition::{OpenPartitions, SubscriptionPartition, follow_growth};
 use crate::consumer::PassedOver;
-use crate::{Client, Error, full_name};
+use crate::{Client, Error};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -71,9 +71,12 @@ impl Subscriber {
         subscription: &str,
         options: Options,
     ) -> Result<Self, Error> {
-        let cluster = client.connect(Duration::from_secs(10)).await?;
-        let full = full_name(subscription);
-        let found = cluster.subscription(&full).ok_or_else(|| Error::no_subscription(&full))?;
+        client.connect(Duration::from_secs(10)).await?;
+        let found = client.subscription(subscription, weir_proto::v1::Action::Consume).await?;
+        let (cluster, full) = (client.cluster(), &found.name);
+        if found.topics.is_empty() && !found.access_denied.is_empty() {
+            return Err(Error::denied(found.access_denied));
+        }
         let wanted = found.spec.as_ref().map(|s| s.topic.clone()).unwrap_or_default();
         let has_pattern = weir_proto::is_pattern(&wanted);
         if !has_pattern && found.topics.is_empty() {

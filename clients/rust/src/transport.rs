@@ -1,9 +1,16 @@
-//! Transports to brokers. The prefix of an address selects one: `http://` (the default),
-//! `https://`, `unix:PATH`, or `inproc:NAME` for a broker in this process.
+//! Transports to brokers. The prefix of an address selects one: `http://`, `https://`, `unix:PATH`,
+//! or `inproc:NAME` for a broker in this process.
 
+pub(crate) mod diagnosis;
+mod link;
+mod login;
+
+use self::link::Link;
 use crate::Error;
+use crate::keyring::Keyring;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -12,16 +19,24 @@ use tonic::body::Body;
 use tonic::codegen::http::uri::Authority;
 use tonic::codegen::{Service, StdError, http};
 use tonic::service::Routes;
-use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 use weir_proto::inproc;
 
-/// A transport for calls to one broker. Cheap to clone.
-#[derive(Clone, Debug)]
-pub enum Transport {
+/// A transport for calls to one broker, with the credential of its client. Cheap to clone.
+#[derive(Clone)]
+pub struct Transport(Kind);
+
+#[derive(Clone)]
+enum Kind {
     /// A TCP or Unix socket.
-    Socket(Channel),
+    Socket(Arc<Link>),
     /// The services of a broker in this process.
     Inproc(Routes),
+}
+
+impl std::fmt::Debug for Transport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Transport")
+    }
 }
 
 impl Service<http::Request<Body>> for Transport {
@@ -29,19 +44,14 @@ impl Service<http::Request<Body>> for Transport {
     type Error = StdError;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StdError>> {
-        match self {
-            Self::Socket(channel) => channel.poll_ready(cx).map_err(Into::into),
-            Self::Inproc(_) => Poll::Ready(Ok(())),
-        }
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), StdError>> {
+        Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        match self {
-            Self::Socket(channel) => {
-                channel.call(request).map(|answer| answer.map_err(Into::into)).boxed()
-            }
-            Self::Inproc(services) => {
+        match &mut self.0 {
+            Kind::Socket(link) => link.clone().call(request).boxed(),
+            Kind::Inproc(services) => {
                 services.call(request).map(|answer| answer.map_err(Into::into)).boxed()
             }
         }
@@ -49,9 +59,8 @@ impl Service<http::Request<Body>> for Transport {
 }
 
 /// Scheme of an address.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scheme {
-    #[default]
     Http,
     Https,
     Unix,
@@ -91,6 +100,14 @@ impl Scheme {
         if is_valid { Ok((scheme, rest)) } else { Err(Error::Address(address.to_owned())) }
     }
 
+    /// Parses an address, which has this scheme unless it names another.
+    pub(crate) fn resolve(self, address: &str) -> Result<(Self, &str), Error> {
+        match Self::parse(address)? {
+            (Self::Http, rest) if !address.starts_with("http://") => Ok((self, rest)),
+            named => Ok(named),
+        }
+    }
+
     /// Returns true if the address is valid on this machine only. Other clients reach the broker at
     /// its advertised address.
     pub(crate) fn is_local(self) -> bool {
@@ -117,28 +134,25 @@ pub(crate) async fn speaks_http1(address: &str, within: Duration) -> bool {
 }
 
 /// Creates a transport that connects when it is first used.
-pub(crate) fn open(scheme: Scheme, address: &str) -> Result<Transport, Error> {
-    let bad = || Error::Address(address.to_owned());
-    let uri = match scheme {
-        Scheme::Inproc => return inproc::find(address).map(Transport::Inproc).ok_or_else(bad),
-        Scheme::Unix => format!("unix:{address}"),
-        Scheme::Http => format!("http://{address}"),
-        Scheme::Https => format!("https://{address}"),
-    };
-    let mut endpoint = Endpoint::from_shared(uri).map_err(|_| bad())?;
-    if scheme == Scheme::Https {
-        endpoint =
-            endpoint.tls_config(ClientTlsConfig::new().with_native_roots()).map_err(|_| bad())?;
-    }
-    let channel = endpoint
-        .connect_timeout(Duration::from_secs(2))
-        .tcp_nodelay(true)
-        .initial_stream_window_size(weir_proto::STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(weir_proto::CONNECTION_WINDOW_BYTES)
-        .http2_keep_alive_interval(Duration::from_secs(1))
-        .keep_alive_timeout(Duration::from_secs(2))
-        .connect_lazy();
-    Ok(Transport::Socket(channel))
+pub(crate) fn open(
+    scheme: Scheme,
+    address: &str,
+    keyring: &Arc<Keyring>,
+) -> Result<Transport, Error> {
+    let unknown = || Error::Address(address.to_owned());
+    Ok(Transport(match scheme {
+        Scheme::Inproc => Kind::Inproc(inproc::find(address).ok_or_else(unknown)?),
+        _ => Kind::Socket(Link::open(scheme, address, keyring)?),
+    }))
+}
+
+/// Returns the answer to a call, or `DEADLINE_EXCEEDED` if it does not arrive in time.
+pub(crate) async fn answer_of<T>(
+    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+    within: Duration,
+) -> Result<T, tonic::Status> {
+    let late = |_| Err(tonic::Status::deadline_exceeded("no answer"));
+    tokio::time::timeout(within, call).await.unwrap_or_else(late).map(tonic::Response::into_inner)
 }
 
 #[cfg(test)]

@@ -400,7 +400,7 @@ pub(crate) async fn delete_subscription(client: &Client, name: &str) {
 /// all partitions of these topics have reported, because a leader that is slow to answer is missing
 /// from the result.
 pub(crate) async fn backlog(client: &Client, subscription: &str, topics: &[&str]) -> u64 {
-    let full = weir_client::full_name(subscription);
+    let full = client.full_name(subscription);
     let left = Mutex::new(0);
     until("all leaders report their backlog", async || {
         let cluster = refreshed(client).await;

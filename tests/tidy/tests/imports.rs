@@ -35,9 +35,9 @@ const IMPORTS: &[(&str, &str)] = &[
     // the operator and clients know brokers only by their wire protocol
     ("crds", "proto security"),
     ("operator", "crds proto security stderr tls"),
-    ("client", "proto records"),
+    ("client", "proto records security tls"),
     ("stories", "client"),
-    ("cli", "broker checker client crds proto records"),
+    ("cli", "broker checker client crds proto records security tls"),
     ("e2e", "crds"),
     ("sim", "checker core store"),
     ("fuzz", "core crds engine proto records rpc sim store webhook"),

@@ -44,6 +44,8 @@ pub struct Pull {
     /// First offset of the last batch that could not be decoded. Parts of it may be delivered in
     /// several responses, and it is reported once.
     undecodable: Option<u64>,
+    /// Renews the session of the stream.
+    _client: Client,
 }
 
 impl Pull {
@@ -105,10 +107,10 @@ impl Pull {
                     ..Default::default()
                 };
                 let _ = requests.try_send(first);
-                let client = v1::subscriber_client::SubscriberClient::new(channel);
-                let mut client = client.max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
+                let calls = v1::subscriber_client::SubscriberClient::new(channel);
+                let mut calls = calls.max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
                 let responses =
-                    client.streaming_pull(ReceiverStream::new(receiver)).await?.into_inner();
+                    calls.streaming_pull(ReceiverStream::new(receiver)).await?.into_inner();
                 Ok(Self {
                     requests,
                     responses,
@@ -118,6 +120,7 @@ impl Pull {
                     partition,
                     passed_over: None,
                     undecodable: None,
+                    _client: client.clone(),
                 })
             }
         };

@@ -197,6 +197,18 @@ impl PartitionBuffer {
         out
     }
 
+    /// Waits until there is a record. Returns false if there will be no more.
+    pub(super) async fn wait_for_records(&self) -> bool {
+        loop {
+            match &*self.lock() {
+                batches if batches.open.is_some() || !batches.closed.is_empty() => return true,
+                batches if batches.is_ended => return false,
+                _ => {}
+            }
+            self.changed.notified().await;
+        }
+    }
+
     /// Declares that no more records will be added.
     pub(super) fn end(&self) {
         self.lock().is_ended = true;

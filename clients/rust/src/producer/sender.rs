@@ -143,6 +143,13 @@ impl PartitionSender {
             let last = match self.stream().await {
                 Ok(StreamEnd::Finished) => return,
                 Ok(StreamEnd::Reopen(why) | StreamEnd::Refused(why)) => why,
+                Err(error) if error.is_denied() => {
+                    self.fail_all(&error);
+                    if !self.buffer.wait_for_records().await {
+                        return;
+                    }
+                    error.to_string()
+                }
                 Err(error) => error.to_string(),
             };
             self.expire(&last);
@@ -205,6 +212,23 @@ impl PartitionSender {
         self.producer_id = None;
     }
 
+    /// Fails all records with an error that a repetition would meet again.
+    fn fail_all(&mut self, error: &Error) {
+        for batch in self.in_flight.drain(..) {
+            let mut error = error.clone();
+            if let Error::Refused { message, .. } = &mut error
+                && batch.id < self.uncertain_before
+            {
+                message.push_str("; the record was sent before, and may be stored");
+            }
+            batch.waiting.complete(Err(error));
+        }
+        for waiting in self.buffer.take_late(Duration::ZERO) {
+            waiting.complete(Err(error.clone()));
+        }
+        self.producer_id = None;
+    }
+
     /// Ensures that there is a producer id, to which all batches in flight belong.
     async fn allocate_id(&mut self, address: &str) -> Result<(), Error> {
         if self.producer_id.is_none() {
@@ -232,6 +256,10 @@ impl PartitionSender {
     /// Opens a stream to the leader, and sends batches until the stream ends.
     async fn stream(&mut self) -> Result<StreamEnd, Error> {
         let Some(address) = self.client.cluster().leader(&self.topic, self.partition) else {
+            if self.client.cluster().topic(&self.topic).is_none() {
+                let topic = v1::permission::Object::Topic(self.topic.clone());
+                self.client.check_access(v1::Action::Publish, topic).await?;
+            }
             return Ok(StreamEnd::Reopen("the partition has no leader".to_owned()));
         };
         self.last_leader = Some(address.clone());
@@ -356,7 +384,10 @@ impl PartitionSender {
                 if is_unstored && at == 0 && self.in_flight[0].id >= self.uncertain_before {
                     return Some(StreamEnd::Refused(error.message));
                 }
-                if is_unstored || error.code == tonic::Code::Unavailable as i32 {
+                if is_unstored
+                    || matches!(error.reason.as_str(), "QUOTA" | "EXPIRED")
+                    || error.code == tonic::Code::Unavailable as i32
+                {
                     return Some(StreamEnd::Reopen(error.message));
                 }
                 self.in_flight[at].refusal = Some(error);

@@ -1,7 +1,7 @@
 //! Moves the position of a subscription in all partitions.
 
 use crate::consumer::{From, offsets_of};
-use crate::{Client, Cluster, Error, full_name};
+use crate::{Client, Cluster, Error};
 use std::time::Duration;
 use weir_proto::v1;
 use weir_proto::v1::seek_request::To;
@@ -58,10 +58,13 @@ async fn check_all(
 }
 
 async fn seek_all(client: &Client, subscription: &str, to: To, topic_id: u64) -> Result<(), Error> {
-    let cluster = client.connect(Duration::from_secs(10)).await?;
-    let full = full_name(subscription);
-    let topics = cluster.subscription(&full).map(|s| s.topics.clone());
-    let topics = topics.ok_or_else(|| Error::no_subscription(&full))?;
+    client.connect(Duration::from_secs(10)).await?;
+    let v1::Subscription { name: full, topics, access_denied, .. } =
+        client.subscription(subscription, v1::Action::Seek).await?;
+    if topics.is_empty() && !access_denied.is_empty() {
+        return Err(Error::denied(access_denied));
+    }
+    let cluster = client.cluster();
     if let To::Offset(offset) = to {
         check_all(client, &cluster, &topics, (offset, topic_id)).await?;
     }

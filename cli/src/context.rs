@@ -1,0 +1,178 @@
+//! The cluster that a command calls, and the identity that it uses: flags, then either a context of
+//! the configuration file or the environment.
+
+mod exec;
+
+pub(crate) use self::exec::Exec;
+
+use anyhow::Context as _;
+use clap::Args;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use weir_client::{Client, Error};
+
+/// Address of `weir serve`.
+const SERVER_DEFAULT: &str = "127.0.0.1:7420";
+
+// The global flags, which are also the fields of a context. A doc comment would replace the help.
+#[derive(Args, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+#[command(next_help_heading = "Connection")]
+pub(crate) struct Connection {
+    /// Addresses of brokers to connect to, host:port, separated by commas. Default: WEIR_SERVER,
+    /// the current context, or 127.0.0.1:7420.
+    #[arg(long, global = true, allow_negative_numbers = true)]
+    pub(crate) server: Option<String>,
+    /// Context of ~/.config/weir/config.yaml (WEIR_CONFIG). It replaces the other variables.
+    #[arg(long, global = true, env = "WEIR_CONTEXT")]
+    #[serde(skip)]
+    pub(crate) context: Option<String>,
+    /// CAs of the brokers, PEM; turns TLS on. Default: WEIR_CA_FILE, or
+    /// /var/run/secrets/weir.dev/ca.crt.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) ca_file: Option<PathBuf>,
+    /// Name in the certificates of the brokers. Default: WEIR_TLS_SERVER_NAME, or their host.
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) tls_server_name: Option<String>,
+    /// File with a token. Default: WEIR_TOKEN_FILE, or /var/run/secrets/weir.dev/token.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) token_file: Option<PathBuf>,
+    /// Client certificate, PEM. Default: WEIR_CERT_FILE.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) cert_file: Option<PathBuf>,
+    /// Private key of that certificate, PEM. Default: WEIR_KEY_FILE.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) key_file: Option<PathBuf>,
+    /// StreamUser, namespace/name. Default: WEIR_USER.
+    #[arg(long, global = true)]
+    pub(crate) user: Option<String>,
+    /// File with the password of that user. Default: WEIR_PASSWORD_FILE.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) password_file: Option<PathBuf>,
+    /// Send a token or a password without TLS, because a service mesh encrypts it.
+    #[arg(long, global = true)]
+    pub(crate) allow_plaintext_credentials: bool,
+    /// Program that prints a token.
+    #[arg(skip)]
+    pub(crate) exec: Option<Exec>,
+}
+
+/// The configuration file.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) struct Contexts {
+    pub(crate) current_context: Option<String>,
+    pub(crate) contexts: BTreeMap<String, Connection>,
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
+}
+
+impl Contexts {
+    pub(crate) fn path() -> PathBuf {
+        let home = || std::env::home_dir().unwrap_or_else(|| "/".into()).join(".config");
+        let folder = variable("XDG_CONFIG_HOME").map(PathBuf::from).filter(|f| f.is_absolute());
+        let default = || folder.unwrap_or_else(home).join("weir/config.yaml");
+        variable("WEIR_CONFIG").map_or_else(default, PathBuf::from)
+    }
+
+    /// Reads the file. One that does not exist has no contexts.
+    pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
+        if !path.exists() {
+            return Ok(Self::default());
+        }
+        let read = || anyhow::Ok(serde_yaml_ng::from_slice(&std::fs::read(path)?)?);
+        read().with_context(|| format!("cannot read the contexts of {}", path.display()))
+    }
+
+    /// Replaces the file, and omits the fields that are not set.
+    pub(crate) fn write(&self, path: &Path) -> anyhow::Result<()> {
+        let mut file = serde_yaml_ng::to_value(self)?;
+        let contexts = file["contexts"].as_mapping_mut().into_iter().flat_map(|c| c.values_mut());
+        for fields in contexts.filter_map(serde_yaml_ng::Value::as_mapping_mut) {
+            fields.retain(|_, value| !value.is_null() && *value != false);
+        }
+        crate::private::write(path, serde_yaml_ng::to_string(&file)?)
+    }
+}
+
+impl Connection {
+    /// Creates the client, which has not connected yet.
+    pub(crate) fn client(self) -> anyhow::Result<Client> {
+        let (builder, server) = match self.chosen_context()? {
+            Some(context) => {
+                let merged = self.over(context);
+                (merged.builder()?, merged.server)
+            }
+            None => (self.builder()?.environment(), self.server.or(variable("WEIR_SERVER"))),
+        };
+        Ok(builder.build(server.as_deref().unwrap_or(SERVER_DEFAULT))?)
+    }
+
+    /// Returns the named context. The current one applies only if no server is named, so that its
+    /// credential is not sent to another cluster.
+    fn chosen_context(&self) -> anyhow::Result<Option<Self>> {
+        if self.context.is_none() && (self.server.is_some() || variable("WEIR_SERVER").is_some()) {
+            return Ok(None);
+        }
+        let path = Contexts::path();
+        let Contexts { current_context, mut contexts } = Contexts::read(&path)?;
+        let Some(name) = self.context.clone().or(current_context) else { return Ok(None) };
+        let Some(mut context) = contexts.remove(&name) else {
+            let (path, names) = (path.display(), Vec::from_iter(contexts.into_keys()).join(", "));
+            anyhow::bail!(Error::Setup(format!(
+                "{path} has no context '{name}'; it has [{names}]"
+            )));
+        };
+        let Self { ca_file, token_file, cert_file, key_file, password_file, .. } = &mut context;
+        for file in [ca_file, token_file, cert_file, key_file, password_file].into_iter().flatten()
+        {
+            *file = path.with_file_name(&file);
+        }
+        Ok(Some(context))
+    }
+
+    /// Completes flags with a context. The identity comes from only one of them.
+    fn over(self, context: Self) -> Self {
+        let files = [&self.token_file, &self.cert_file, &self.key_file, &self.password_file];
+        let has_identity = self.user.is_some() || files.into_iter().any(Option::is_some);
+        let identity = if has_identity { self.clone() } else { context.clone() };
+        Self {
+            server: self.server.or(context.server),
+            ca_file: self.ca_file.or(context.ca_file),
+            tls_server_name: self.tls_server_name.or(context.tls_server_name),
+            allow_plaintext_credentials: self.allow_plaintext_credentials
+                || context.allow_plaintext_credentials,
+            ..identity
+        }
+    }
+
+    fn builder(&self) -> Result<weir_client::Builder, Error> {
+        let wrong = |text: &str| Err(Error::Setup(text.to_owned()));
+        let mut builder = Client::builder();
+        if let Some(path) = &self.ca_file {
+            builder = builder.ca_file(path);
+        }
+        if let Some(name) = &self.tls_server_name {
+            builder = builder.server_name(name);
+        }
+        if self.allow_plaintext_credentials {
+            builder = builder.allow_plaintext_credentials();
+        }
+        match (&self.cert_file, &self.key_file) {
+            (Some(chain), Some(key)) => builder = builder.certificate_files(chain, key),
+            (None, None) => {}
+            _ => return wrong("set both --cert-file and --key-file"),
+        }
+        match (&self.token_file, &self.exec, &self.user, &self.password_file) {
+            (None, None, None, None) => Ok(builder),
+            (Some(path), None, None, None) => Ok(builder.token_file(path)),
+            (None, Some(exec), None, None) => Ok(builder.credentials(exec.clone().into_source())),
+            (None, None, Some(user), Some(path)) => Ok(builder.user(user, path)),
+            (None, None, ..) => wrong("set both --user and --password-file"),
+            _ => wrong("set only one of --token-file, --user, and exec in a context"),
+        }
+    }
+}

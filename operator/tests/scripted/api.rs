@@ -8,8 +8,6 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard};
-use weir_crds::{Subscription, Topic};
-use weir_operator::declared::Declared as _;
 
 /// Objects by path.
 pub(crate) type Objects = BTreeMap<String, Value>;
@@ -38,6 +36,10 @@ struct State {
     when_read: Option<(String, Change)>,
     /// changes of objects below this path are refused with this code
     refuses: Option<(String, u16)>,
+    /// all requests below this path are forbidden
+    forbids: Option<String>,
+    /// the next event of the watch of each collection
+    announced: BTreeMap<String, Value>,
 }
 
 type Change = Box<dyn FnOnce(&mut Objects) + Send>;
@@ -107,8 +109,12 @@ impl State {
         {
             return refused(StatusCode::from_u16(*code).unwrap(), "denied by a webhook");
         }
+        if self.forbids.as_ref().is_some_and(|below| path.starts_with(below)) {
+            return refused(StatusCode::FORBIDDEN, "Forbidden");
+        }
         let answered = match *method {
             Method::GET => self.read(path),
+            Method::POST => self.create(path, body),
             Method::PATCH => self.patch(path, body),
             Method::DELETE => self.delete(path, body),
             _ => refused(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed"),
@@ -128,10 +134,20 @@ impl State {
             let within = format!("{path}/");
             let items: Vec<&Value> =
                 seen.iter().filter(|(p, _)| p.starts_with(&within)).map(|(_, o)| o).collect();
-            let list = json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items});
+            let list = json!({"kind": "List", "apiVersion": "v1", "items": items,
+                "metadata": {"resourceVersion": "1"}});
             return answer(StatusCode::OK, &list);
         }
         refused(StatusCode::NOT_FOUND, "NotFound")
+    }
+
+    fn create(&mut self, collection: &str, body: &[u8]) -> Response<Body> {
+        let object: Value = serde_json::from_slice(body).unwrap();
+        let path = format!("{collection}/{}", object["metadata"]["name"].as_str().unwrap());
+        if self.objects.contains_key(&path) {
+            return refused(StatusCode::CONFLICT, "AlreadyExists");
+        }
+        self.patch(&path, body)
     }
 
     fn patch(&mut self, path: &str, body: &[u8]) -> Response<Body> {
@@ -150,14 +166,12 @@ impl State {
         let mut after = before.clone();
         if let Value::Array(operations) = &patch {
             // a JSON patch that adds or removes a finalizer
-            let finalizer = if object.contains("/topics/") {
-                Topic::FINALIZER
-            } else {
-                Subscription::FINALIZER
-            };
             for operation in operations.iter().filter(|o| o["op"] != "test") {
-                let add = operation["op"] == "add";
-                after["metadata"]["finalizers"] = if add { json!([finalizer]) } else { json!([]) };
+                after["metadata"]["finalizers"] = match &operation["value"] {
+                    Value::Null => json!([]),
+                    Value::String(one) => json!([one]),
+                    all => all.clone(),
+                };
             }
         } else if subresource {
             after["status"] = patch["status"].clone();
@@ -222,11 +236,34 @@ impl Server {
             let server = server.clone();
             async move {
                 let (parts, body) = request.into_parts();
+                if parts.uri.query().is_some_and(|query| query.contains("watch=true")) {
+                    return Ok(server.watch(parts.uri.path()).await);
+                }
                 let body = body.collect_bytes().await.unwrap();
                 Ok::<_, Infallible>(server.state().handle(&parts.method, parts.uri.path(), &body))
             }
         });
         Client::new(service, "shop")
+    }
+
+    /// Responds to a watch with one event.
+    async fn watch(&self, collection: &str) -> Response<Body> {
+        loop {
+            if let Some(event) = self.state().announced.remove(collection) {
+                return answer(StatusCode::OK, &event);
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Sends an event to the watch of a collection, without changing the stored objects.
+    pub(crate) fn announce(&self, collection: &str, kind: &str, object: Value) {
+        self.state().announced.insert(collection.into(), json!({"type": kind, "object": object}));
+    }
+
+    /// Forbids all requests below a path.
+    pub(crate) fn forbid(&self, below: &str) {
+        self.state().forbids = Some(below.to_owned());
     }
 
     /// Returns the current state of an object.

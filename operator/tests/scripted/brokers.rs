@@ -27,6 +27,7 @@ pub(crate) struct State {
     pub(crate) is_behind: bool,
     /// feature level of the cluster
     pub(crate) feature_level: u32,
+    pub(crate) security: crate::security::Stored,
     ids: u64,
 }
 
@@ -138,6 +139,7 @@ impl Scripted {
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
         let router = tonic::transport::Server::builder()
             .add_service(v1::metadata_server::MetadataServer::new(scripted.clone()))
+            .add_service(v1::security_server::SecurityServer::new(scripted.clone()))
             .add_service(v1::admin_server::AdminServer::new(scripted.clone()));
         tokio::spawn(router.serve_with_incoming(incoming));
         (scripted, Brokers::at(&address.to_string()))
@@ -369,13 +371,13 @@ impl v1::admin_server::Admin for Scripted {
 }
 
 /// Creates an error in the form of real brokers.
-fn refusal(code: Code, reason: &str, text: &str) -> Status {
+pub(crate) fn refusal(code: Code, reason: &str, text: &str) -> Status {
     use tonic_types::{ErrorDetails, StatusExt as _};
     let details =
         ErrorDetails::with_error_info(reason, "weir.dev", std::collections::HashMap::new());
     Status::with_error_details(code, text, details)
 }
 
-fn not_found() -> Status {
+pub(crate) fn not_found() -> Status {
     refusal(Code::NotFound, "NOT_FOUND", "not found")
 }

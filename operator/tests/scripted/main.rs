@@ -1,11 +1,14 @@
 //! Tests of the reconcilers against an API server and brokers in memory: the number of requests,
 //! the result if the operator ends after any change, and the effect of stale reads.
 
+mod access;
 mod api;
 mod brokers;
 mod disruption;
 mod refusals;
+mod security;
 mod statuses;
+mod tokens;
 mod upgrades;
 mod world;
 

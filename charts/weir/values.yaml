@@ -22,7 +22,7 @@ cluster:
   finalizeUpgrade: ""
   # How long the cluster must be healthy before the operator finalizes an upgrade, from 0s to 30d. Empty: 1h.
   finalizeAfter: ""
-  # Clients that may connect to the brokers: {enabled: false} for no NetworkPolicy, {from: [...]} for these clients only. Empty: all clients.
+  # Clients that may connect to the brokers: {enabled: false} for no NetworkPolicy, {from: [...]} for these clients only. Empty: those in the release's namespace and in allowedNamespaces.
   # `helm test` is one of the clients: its pod has the label app.kubernetes.io/name: weir-test.
   networkPolicy: {}
   # CPU and memory of each broker. Empty: requests of 250m and 512Mi, and a memory limit of 2Gi.
@@ -32,11 +32,40 @@ cluster:
   # Taints that brokers tolerate.
   tolerations: []
 
+# Security of the cluster `default`. Its brokers and the operator use mutual TLS in every mode.
+security:
+  # Enforce: clients need TLS, a credential and a grant. Optional: all are served, and missing grants are logged. "Off": no TLS and no checks.
+  # Empty: Enforce, except that a cluster from a version without security stays open until you set a mode.
+  mode: ""
+  # What ServiceAccounts may do in their own namespace without an AccessPolicy.
+  sameNamespace: [Publish, Read, Consume]
+  # Callers that may do everything, such as [{serviceAccount: weir/ops}].
+  administrators: []
+  # spec.listeners of the StreamCluster. They replace the listener of the mode, which accepts ServiceAccounts and client certificates.
+  listeners: []
+  # spec.tls of the StreamCluster: client certificates, and the lifetimes of serving certificates.
+  tls: {}
+  # spec.tokenIssuers of the StreamCluster: OpenID Connect providers and other Kubernetes clusters.
+  tokenIssuers: []
+  # spec.serviceAccountTokens of the StreamCluster, such as {outageGrace: 0s}.
+  serviceAccountTokens: {}
+  # spec.quotas of the StreamCluster.
+  quotas: {}
+  # spec.push of the StreamCluster: further hosts to which Subscriptions may push.
+  push: {}
+  # spec.audit of the StreamCluster, such as {sessions: true}.
+  audit: {}
+# Existing namespaces, besides the release's, in which the operator may use Secrets and run brokers.
+# A namespace needs this for StreamClusters, StreamUsers and secret push headers, but not for Topics and AccessPolicies.
+secretNamespaces: []
+
 image:
   # Image of the operator and the brokers.
   repository: weir
   # Tag of the image. Empty: the chart's appVersion.
   tag: ""
+  # Digest of the image, sha256:...; it takes precedence over the tag.
+  digest: ""
   # Pull policy of the image.
   pullPolicy: IfNotPresent
 # Secrets for a private registry, [{name: ...}], in the release's namespace: for the operator, its Jobs, and the default cluster.
@@ -59,6 +88,8 @@ operator:
   domain: cluster.local
 
 monitoring:
+  # Namespaces, besides the release's, from which the NetworkPolicy admits Prometheus to the brokers' metrics; "*" for all.
+  namespaces: []
   podMonitor:
     # Create PodMonitors for the brokers and the operator (needs the Prometheus operator).
     enabled: false

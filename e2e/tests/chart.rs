@@ -65,6 +65,57 @@ fn secrets_of_a_private_registry_are_in_every_pod() {
     }
 }
 
+#[test]
+#[ignore = "needs Helm: make e2e"]
+fn each_security_mode_is_a_valid_cluster_with_a_test_pod_that_fits_it() {
+    for (mode, wanted) in [
+        ("", "Enforce Required [ServiceAccount, Certificate]"),
+        ("Enforce", "Enforce Required [ServiceAccount, Certificate]"),
+        ("Optional", "Audit Optional [ServiceAccount, Certificate, Anonymous]"),
+        ("Off", "Off Off [Anonymous]"),
+    ] {
+        for text in rendered(&format!("security.mode={mode},security.audit.sessions=true"), &[]) {
+            let cluster = documents(&text, "StreamCluster").remove(0);
+            let cluster: weir_crds::StreamCluster = serde_json::from_value(cluster).unwrap();
+            // an upgrade with the default values must not lock out the clients of an open cluster
+            assert_eq!(cluster.spec.listeners.is_empty(), mode.is_empty());
+            let settings = cluster.spec.settings("weir").unwrap();
+            let (grants, port) = (settings.authorization, &settings.listeners[0]);
+            assert_eq!(format!("{:?} {:?} {:?}", grants.mode, port.tls, port.authentication), wanted);
+            assert!(settings.audit_sessions && grants.same_namespace.len() == 3);
+            let pod = documents(&text, "Pod").remove(0);
+            assert_eq!(pod.to_string().contains(&cluster.audience()), mode != "Off");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
+fn secrets_and_workloads_are_granted_only_in_the_listed_namespaces() {
+    for text in rendered("secretNamespaces={shop,weir}", &[]) {
+        let bound = |kind: &str| -> Vec<_> {
+            let all = documents(&text, kind).into_iter();
+            let found = all.filter(|b| b["roleRef"]["name"] == "weir-operator-secrets");
+            found.map(|binding| binding["metadata"]["namespace"].clone()).collect()
+        };
+        assert_eq!(bound("RoleBinding"), ["weir", "shop"]);
+        assert!(bound("ClusterRoleBinding").is_empty());
+        let roles = |verb: &str, resource: &str| -> Vec<_> {
+            let has = |list: &serde_json::Value, item: &str| list.as_array().is_some_and(|list| list.contains(&item.into()));
+            let mut all = documents(&text, "ClusterRole");
+            all.retain(|role| {
+                let mut rules = role["rules"].as_array().unwrap().iter();
+                rules.any(|rule| has(&rule["verbs"], verb) && has(&rule["resources"], resource))
+            });
+            all.iter().map(|role| role["metadata"]["name"].clone()).collect()
+        };
+        for (verb, resource) in [("get", "secrets"), ("create", "statefulsets"), ("patch", "pods")] {
+            assert_eq!(roles(verb, resource), ["weir-operator-secrets"]);
+        }
+        assert_eq!(roles("create", "accesspolicies"), ["weir-admin"]);
+    }
+}
+
 /// Returns the settings of a pod that OpenShift's class `restricted-v2` refuses.
 fn refused(pod: &serde_json::Value) -> Vec<String> {
     const VOLUMES: [&str; 8] = [
@@ -182,8 +233,10 @@ fn the_examples_of_the_notes_fit_the_values() {
         ("cluster.brokers=null", "spec: {partitions: 6}}"),
         (
             "pullSecrets[0].name=registry",
-            r#"--overrides='{"spec":{"imagePullSecrets":[{"name":"registry"}]}}' \"#,
+            r#""imagePullSecrets":[{"name":"registry"}]"#,
         ),
+        ("security.mode=Enforce", r#""audience":"weir.dev/weir/default""#),
+        ("security.mode=Optional", "WARNING: security.mode is Optional"),
     ] {
         for text in notes(values) {
             assert!(text.contains(example), "{values}: {text}");
@@ -252,6 +305,10 @@ fn values_that_cannot_be_right_are_refused() {
         "monitoring.rules.runbookUrl=docs/runbook.md",
         "cluster.networkPolicy.form=x",
         "operator.logLevel=inof",
+        "security.mode=false",
+        "security.sameNamespace={Administer}",
+        "secretNamespaces={*}",
+        "image.digest=latest",
     ] {
         let mut command = Command::new(&helm);
         command.args(["template", "weir", "--kube-version", "1.34.0", "--set", bad]).arg(&chart);

@@ -67,9 +67,35 @@ async fn definitions_refuse_invalid_resources_and_have_columns_and_descriptions(
         assert!(refused.contains(message), "{yaml}: {refused:?} does not say {message:?}");
     }
     println!("{} invalid resources refused", invalid::cases().len());
+    security(&server).await?;
     scaled(&server).await?;
     columns(&server).await?;
     kubectl_explains(&server).await
+}
+
+/// The examples of policies and users are accepted, and invalid variants of them are refused.
+async fn security(server: &ApiServer) -> anyhow::Result<()> {
+    let policy = include_str!("../../examples/security/policy.yaml");
+    let user = include_str!("../../examples/security/user.yaml");
+    for (valid, part, changed, message) in [
+        (policy, "allow: [Publish]", "allow: [Seek]", "Consume and Seek need subscriptions"),
+        (policy, "[Consume, Seek]", "[Read]", "Publish and Read need topics"),
+        (policy, "subscriptions: [mail]", "", "a rule needs topics or subscriptions"),
+        (policy, "[Publish]", "[Administer]", "Unsupported value"),
+        (policy, "[orders]", "[bank/orders]", "spec.rules[0].topics[0]"),
+        (policy, "[orders]", "[]", "at least 1 items"),
+        (policy, "[mail]", "[Mail]", "spec.rules[2].subscriptions[0]"),
+        (policy, "{user: erp}", "{user: erp, group: a}", "spec.rules[1].from[1]"),
+        (policy, "namespace: weir", "namespace: other", "clusterRef cannot change"),
+        (user, "name: default", "name: other", "clusterRef cannot change"),
+        (user, "spec:", "spec:\n  mechanisms: [SCRAM-SHA-1]", "Unsupported value"),
+    ] {
+        apply(&server.client, "default", valid).await?;
+        let refused = apply(&server.client, "default", &valid.replace(part, changed)).await;
+        let refused = refused.expect_err(message).to_string();
+        assert!(refused.contains(message), "{refused:?} does not say {message:?}");
+    }
+    Ok(())
 }
 
 /// `kubectl scale` changes the spec, within what the rules allow.
@@ -95,6 +121,8 @@ async fn columns(server: &ApiServer) -> anyhow::Result<()> {
         ("streamclusters", ["Brokers", "Ready"]),
         ("topics", ["Partitions", "Ready"]),
         ("subscriptions", ["Topic", "Backlog"]),
+        ("accesspolicies", ["Brokers", "Ready"]),
+        ("streamusers", ["Secret", "Ready"]),
     ] {
         let request = http::Request::get(format!("/apis/weir.dev/v1alpha1/{plural}"))
             .header("Accept", "application/json;as=Table;v=v1;g=meta.k8s.io")

@@ -1,5 +1,56 @@
 {{- define "weir.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ with .Values.image.digest }}@{{ . }}{{ end }}
+{{- end }}
+
+{{- /* The listeners of the default cluster, as a YAML list; empty if the operator chooses them. */ -}}
+{{- define "weir.listeners" -}}
+{{- with .Values.security }}
+{{- if .listeners }}{{ toYaml .listeners }}
+{{- else if eq (toString .mode) "Enforce" }}- {name: grpc, tls: {mode: Required}, authentication: [serviceAccount, certificate]}
+{{- else if eq (toString .mode) "Optional" }}- {name: grpc, tls: {mode: Optional}, authentication: [serviceAccount, certificate, anonymous]}
+{{- else if eq (toString .mode) "Off" }}- {name: grpc, tls: {mode: "Off"}, authentication: [anonymous]}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* The spec of a pod in the restricted profile whose container `weir` is a client of the first listener. */ -}}
+{{- define "weir.client" -}}
+{{- $listener := include "weir.listeners" . | fromYamlArray | first | default dict -}}
+automountServiceAccountToken: false
+{{- with .Values.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+securityContext:
+  runAsNonRoot: true
+  {{- if not (include "weir.arbitraryUser" .) }}
+  runAsUser: 65532
+  {{- end }}
+  seccompProfile:
+    type: RuntimeDefault
+{{- $secured := ne (toString (dig "tls" "mode" "" $listener)) "Off" }}
+{{- if $secured }}
+volumes:
+  - name: weir
+    projected:
+      sources:
+        - serviceAccountToken: {audience: weir.dev/{{ .Release.Namespace }}/default, path: token}
+        - configMap: {name: weir-default-ca}
+{{- end }}
+containers:
+  - name: weir
+    imagePullPolicy: {{ .Values.image.pullPolicy }}
+    env:
+      - name: WEIR_SERVER
+        value: default.{{ .Release.Namespace }}.svc:{{ $listener.port | default 7420 }}
+    {{- if $secured }}
+    volumeMounts:
+      - {name: weir, mountPath: /var/run/secrets/weir.dev}
+    {{- end }}
+    securityContext:
+      allowPrivilegeEscalation: false
+      readOnlyRootFilesystem: true
+      capabilities:
+        drop: [ALL]
 {{- end }}
 
 {{- /* Not empty where the platform chooses the users of pods, and refuses those that ask for one. */ -}}

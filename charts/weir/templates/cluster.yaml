@@ -18,6 +18,28 @@ spec:
     className: {{ . }}
     {{- end }}
   allowedNamespaces: {{- toYaml .Values.cluster.allowedNamespaces | nindent 4 }}
+  {{- with include "weir.listeners" . }}
+  listeners: {{- . | nindent 4 }}
+  {{- end }}
+  {{- with .Values.security }}
+  authorization:
+    {{- with .mode }}
+    mode: {{ eq . "Optional" | ternary "Audit" . | quote }}
+    {{- end }}
+    sameNamespace: {{ .sameNamespace | default list | toJson }}
+    {{- with .administrators }}
+    administrators: {{- toYaml . | nindent 6 }}
+    {{- end }}
+  {{- range $field, $value := omit . "mode" "sameNamespace" "administrators" "listeners" }}
+  {{- with $value }}
+  {{ $field }}: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- end }}
+  {{- end }}
+  {{- with .Values.monitoring.namespaces }}
+  monitoring:
+    namespaces: {{- toYaml . | nindent 6 }}
+  {{- end }}
   deletionPolicy: {{ .Values.cluster.deletionPolicy }}
   {{- with .Values.cluster.finalizeUpgrade }}
   finalizeUpgrade: {{ . }}

@@ -47,6 +47,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: WEIR_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: WEIR_SERVICE_ACCOUNT
+              value: {{ include "weir.operator" . }}
             - name: WEIR_BROKER_IMAGE
               value: {{ include "weir.image" . }}
             - name: WEIR_BROKER_IMAGE_PULL_POLICY

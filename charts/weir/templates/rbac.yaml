@@ -19,38 +19,96 @@ metadata:
   labels: {{- include "weir.labels" . | nindent 4 }}
 rules:
   - apiGroups: [weir.dev]
-    resources: [streamclusters, topics, subscriptions]
+    resources: [streamclusters, topics, subscriptions, accesspolicies, streamusers]
     verbs: [get, list, watch, patch]
   - apiGroups: [weir.dev]
-    resources: [streamclusters/status, topics/status, subscriptions/status]
+    resources: [streamclusters/status, topics/status, subscriptions/status, accesspolicies/status, streamusers/status]
     verbs: [patch]
   - apiGroups: [weir.dev]
     resources: [streamclusters/finalizers]
     verbs: [update]
   - apiGroups: [apps]
     resources: [statefulsets]
+    verbs: [get, list, watch]
+  - apiGroups: [""]
+    resources: [services, serviceaccounts, pods]
+    verbs: [get, list, watch]
+  # the CA for clients is copied into each namespace that uses a cluster
+  - apiGroups: [""]
+    resources: [configmaps]
     verbs: [get, list, watch, create, patch]
-  - apiGroups: [""]
-    resources: [services, configmaps, serviceaccounts]
-    verbs: [get, list, watch, create, patch]
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [get, list, watch, delete]
-  - apiGroups: [""]
-    resources: [persistentvolumeclaims]
-    verbs: [get, list, patch]
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
-    verbs: [get, list, watch, create, patch, delete]
+    verbs: [get, list, watch]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
+  - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
+    verbs: [get]
+---
+# Bound only in single namespaces. It includes the brokers' objects, because a pod can mount any Secret of its namespace.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weir-operator-secrets
+  labels: {{- include "weir.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, list, watch, create, patch]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    verbs: [create, patch]
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    verbs: [create, patch]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [create, patch, delete]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [patch, delete]
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [get, list, patch]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [create, patch]
+  - apiGroups: [networking.k8s.io]
+    resources: [networkpolicies]
+    verbs: [create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates/status]
+    verbs: [patch]
+  - apiGroups: [cert-manager.io]
+    resources: [issuers]
+    verbs: [get]
+{{- range prepend (.Values.secretNamespaces | default list) .Release.Namespace | uniq }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: weir-operator-secrets
+  namespace: {{ . | quote }}
+  labels: {{- include "weir.labels" $ | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: weir-operator-secrets
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "weir.operator" $ }}
+    namespace: {{ $.Release.Namespace }}
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -113,6 +113,8 @@ impl ApiServer {
             "--service-account-signing-key-file=sa.key".to_owned(),
             "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
             "--token-auth-file=tokens.csv".to_owned(),
+            "--feature-gates=MutatingAdmissionPolicy=true".to_owned(),
+            "--runtime-config=admissionregistration.k8s.io/v1beta1=true".to_owned(),
             "--authorization-mode=RBAC".to_owned(),
         ];
         let kubeconfig_file = home.join("kubeconfig");

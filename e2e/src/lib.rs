@@ -57,6 +57,8 @@ pub async fn apply(client: &Client, namespace: &str, yaml: &str) -> Result<(), k
             Some("Topic") => ApiResource::erase::<Topic>(&()),
             Some("Subscription") => ApiResource::erase::<Subscription>(&()),
             Some("StreamCluster") => ApiResource::erase::<StreamCluster>(&()),
+            Some("AccessPolicy") => ApiResource::erase::<weir_crds::access::AccessPolicy>(&()),
+            Some("StreamUser") => ApiResource::erase::<weir_crds::access::StreamUser>(&()),
             other => panic!("kind {other:?}"),
         };
         let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);

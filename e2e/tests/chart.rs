@@ -81,7 +81,10 @@ fn each_security_mode_is_a_valid_cluster_with_a_test_pod_that_fits_it() {
             assert_eq!(cluster.spec.listeners.is_empty(), mode.is_empty());
             let settings = cluster.spec.settings("weir").unwrap();
             let (grants, port) = (settings.authorization, &settings.listeners[0]);
-            assert_eq!(format!("{:?} {:?} {:?}", grants.mode, port.tls, port.authentication), wanted);
+            assert_eq!(
+                format!("{:?} {:?} {:?}", grants.mode, port.tls, port.authentication),
+                wanted
+            );
             assert!(settings.audit_sessions && grants.same_namespace.len() == 3);
             let pod = documents(&text, "Pod").remove(0);
             assert_eq!(pod.to_string().contains(&cluster.audience()), mode != "Off");
@@ -101,7 +104,9 @@ fn secrets_and_workloads_are_granted_only_in_the_listed_namespaces() {
         assert_eq!(bound("RoleBinding"), ["weir", "shop"]);
         assert!(bound("ClusterRoleBinding").is_empty());
         let roles = |verb: &str, resource: &str| -> Vec<_> {
-            let has = |list: &serde_json::Value, item: &str| list.as_array().is_some_and(|list| list.contains(&item.into()));
+            let has = |list: &serde_json::Value, item: &str| {
+                list.as_array().is_some_and(|list| list.contains(&item.into()))
+            };
             let mut all = documents(&text, "ClusterRole");
             all.retain(|role| {
                 let mut rules = role["rules"].as_array().unwrap().iter();
@@ -109,7 +114,8 @@ fn secrets_and_workloads_are_granted_only_in_the_listed_namespaces() {
             });
             all.iter().map(|role| role["metadata"]["name"].clone()).collect()
         };
-        for (verb, resource) in [("get", "secrets"), ("create", "statefulsets"), ("patch", "pods")] {
+        for (verb, resource) in [("get", "secrets"), ("create", "statefulsets"), ("patch", "pods")]
+        {
             assert_eq!(roles(verb, resource), ["weir-operator-secrets"]);
         }
         assert_eq!(roles("create", "accesspolicies"), ["weir-admin"]);
@@ -231,10 +237,7 @@ fn the_examples_of_the_notes_fit_the_values() {
         ("cluster.brokers=1", "spec: {partitions: 6, replicas: 1}}"),
         ("cluster.brokers=3", "spec: {partitions: 6}}"),
         ("cluster.brokers=null", "spec: {partitions: 6}}"),
-        (
-            "pullSecrets[0].name=registry",
-            r#""imagePullSecrets":[{"name":"registry"}]"#,
-        ),
+        ("pullSecrets[0].name=registry", r#""imagePullSecrets":[{"name":"registry"}]"#),
         ("security.mode=Enforce", r#""audience":"weir.dev/weir/default""#),
         ("security.mode=Optional", "WARNING: security.mode is Optional"),
     ] {

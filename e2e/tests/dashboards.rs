@@ -163,6 +163,7 @@ fn every_panel_and_rule_gives_data() {
     let mut serve = Command::new(weir());
     serve.args(["serve", "--listen", "127.0.0.1:0", "-o", "json", "--brokers", "3", "--manifests"]);
     serve.arg(weir_e2e::repository().join("examples")).arg("--data").arg(folder.join("data"));
+    serve.arg("--secure");
     let mut serve = Running(serve.stdout(Stdio::piped()).env("WEIR_LOG", "warn").spawn().unwrap());
     let mut line = String::new();
     BufReader::new(serve.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
@@ -193,6 +194,8 @@ fn every_panel_and_rule_gives_data() {
     let run = |arguments: &[&str]| {
         Command::new(weir())
             .args(["--server", &client])
+            .env("WEIR_CA_FILE", said["ca_file"].as_str().unwrap())
+            .env("WEIR_TOKEN_FILE", said["admin_token_file"].as_str().unwrap())
             .args(arguments)
             .stdout(Stdio::null())
             .stderr(Stdio::null())

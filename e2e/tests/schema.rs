@@ -70,6 +70,7 @@ async fn definitions_refuse_invalid_resources_and_have_columns_and_descriptions(
     security(&server).await?;
     scaled(&server).await?;
     columns(&server).await?;
+    volume_is_injected(&server).await?;
     kubectl_explains(&server).await
 }
 
@@ -95,7 +96,40 @@ async fn security(server: &ApiServer) -> anyhow::Result<()> {
         let refused = refused.expect_err(message).to_string();
         assert!(refused.contains(message), "{refused:?} does not say {message:?}");
     }
+    // the operator reads the signing keys with this request
+    let request = http::Request::get("/openid/v1/jwks").body(Vec::new())?;
+    assert!(server.client.request_text(request).await?.contains("\"kid\""));
     Ok(())
+}
+
+/// The example of a client is accepted, and the admission policy gives a labelled pod its volume.
+async fn volume_is_injected(server: &ApiServer) -> anyhow::Result<()> {
+    let create = async |path: &str, yaml: &str| -> anyhow::Result<Value> {
+        let request = http::Request::post(path).header("Content-Type", "application/yaml");
+        Ok(server.client.request(request.body(yaml.into())?).await?)
+    };
+    let client = include_str!("../../examples/security/client.yaml").split("\n---");
+    let policy = include_str!("../../examples/security/inject-volume.yaml").split("\n---");
+    for (yaml, path) in client.chain(policy).zip([
+        "/api/v1/namespaces/default/serviceaccounts",
+        "/apis/apps/v1/namespaces/default/deployments",
+        "/apis/admissionregistration.k8s.io/v1beta1/mutatingadmissionpolicies",
+        "/apis/admissionregistration.k8s.io/v1beta1/mutatingadmissionpolicybindings",
+    ]) {
+        create(&format!("{path}?fieldValidation=Strict"), yaml).await?;
+    }
+    let pod = "metadata: {name: a, labels: {weir.dev/client: default}}\nspec: {serviceAccountName: \
+        mail, automountServiceAccountToken: false, containers: [{name: a, image: a}]}";
+    let mut created = String::new();
+    for _ in 0..100 {
+        created = format!("{:?}", create("/api/v1/namespaces/default/pods?dryRun=All", pod).await);
+        let parts = ["weir.dev/weir/default", "/var/run/secrets/weir.dev"];
+        if created.starts_with("Ok") && parts.iter().all(|part| created.contains(part)) {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    anyhow::bail!("the pod has no volume: {created}")
 }
 
 /// `kubectl scale` changes the spec, within what the rules allow.

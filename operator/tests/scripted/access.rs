@@ -3,7 +3,7 @@
 use crate::api::Server;
 use crate::brokers::Scripted;
 use crate::world::condition;
-use crate::{ADDRESS, context, delete, ready_cluster, reconcile};
+use crate::{ADDRESS, context, delete, ready_cluster};
 use k8s_openapi::ByteString;
 use kube::runtime::{reflector, watcher::Event};
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use tonic::Code;
 use weir_crds::StreamCluster;
 use weir_crds::access::{AccessPolicy, StreamUser};
 use weir_operator::context::Context;
-use weir_operator::orphans;
+use weir_operator::{declared, orphans};
 use weir_proto::v1;
 use weir_security::scram::{Hash, Verifier};
 
@@ -68,9 +68,19 @@ impl Shop {
     async fn reconcile(&self, path: &str) {
         let Some(object) = self.server.get(path) else { return };
         if path == USER {
-            reconcile::<StreamUser>(object, &self.context).await.unwrap();
+            declared::reconcile::<StreamUser>(
+                Arc::new(serde_json::from_value(object).unwrap()),
+                self.context.clone(),
+            )
+            .await
+            .unwrap();
         } else {
-            reconcile::<AccessPolicy>(object, &self.context).await.unwrap();
+            declared::reconcile::<AccessPolicy>(
+                Arc::new(serde_json::from_value(object).unwrap()),
+                self.context.clone(),
+            )
+            .await
+            .unwrap();
         }
     }
 

@@ -41,6 +41,8 @@ impl Embedded {
             client_socket: None,
             inproc: true,
             deadlines: Default::default(),
+            settings: None,
+            reload_every: weir_broker::config::RELOAD_EVERY,
             peer_listen: *peer_listen,
             admin_listen: any,
             metrics_listen: any,

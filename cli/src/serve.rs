@@ -177,6 +177,8 @@ fn config(serve: &Serve, list: &[Addresses], at: usize) -> Config {
         client_socket: serve.socket.clone().filter(|_| !many),
         inproc: false,
         deadlines: Default::default(),
+        settings: None,
+        reload_every: weir_broker::config::RELOAD_EVERY,
         peer_listen: me.peer,
         admin_listen: me.admin,
         metrics_listen: me.metrics,

@@ -47,6 +47,8 @@ fn config(data: &Path) -> Config {
         client_socket: None,
         inproc: true,
         deadlines: Default::default(),
+        settings: None,
+        reload_every: weir_broker::config::RELOAD_EVERY,
         peer_listen: any,
         admin_listen: any,
         metrics_listen: any,

@@ -2,6 +2,7 @@
 //! channel keeps a certificate that was replaced.
 
 use crate::internal::{Admits, Member};
+use crate::read_ahead::ReadAhead;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -38,7 +39,7 @@ pub fn connector(
             let stream: Box<dyn Stream> = match config {
                 Some(config) => {
                     let name = ServerName::try_from(name)?;
-                    Box::new(TlsConnector::from(config).connect(name, tcp).await?)
+                    Box::new(TlsConnector::from(config).connect(name, ReadAhead::new(tcp)).await?)
                 }
                 None => Box::new(tcp),
             };

@@ -10,7 +10,9 @@ pub mod dial;
 mod error;
 mod identity;
 pub mod internal;
+mod read_ahead;
 
 pub use certificate::Certificate;
 pub use error::Error;
 pub use identity::{Identity, Leaf};
+pub use read_ahead::ReadAhead;

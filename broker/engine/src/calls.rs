@@ -1,5 +1,5 @@
 //! Open calls of a connection. At the limit of a listener, connections without calls are closed
-//! for new ones (`guard.rs`).
+//! for new ones (`weir-net`).
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;

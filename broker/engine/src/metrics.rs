@@ -5,6 +5,7 @@ mod authentication;
 mod credentials;
 mod partitions;
 mod series;
+mod tls;
 
 pub use series::Description;
 
@@ -32,6 +33,8 @@ pub struct Metrics {
     pub rejected: IntCounterVec,
     /// What is logged seldom, though it may come with every message.
     pub seldom: Seldom,
+    /// Handshakes and certificates.
+    pub tls: tls::TlsMetrics,
     /// The audit log.
     pub audit: Audit,
     pub(crate) authentication: authentication::AuthenticationMetrics,
@@ -193,6 +196,7 @@ impl Default for Metrics {
         info.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
         Self {
             traffic: Traffic::new(&r),
+            tls: tls::TlsMetrics::new(&r),
             publish_seconds: latency(
                 &r,
                 "weir_publish_seconds",

@@ -2,6 +2,8 @@
 //! `weir serve` write it. Omitted fields have secure values; a broker without the file has
 //! [`Settings::open`].
 
+mod check;
+
 use crate::action::Action;
 use crate::principal::Subject;
 use schemars::JsonSchema;
@@ -23,6 +25,8 @@ pub struct Settings {
     pub internal: Option<Internal>,
     /// Listeners for clients.
     pub listeners: Vec<Listener>,
+    /// Limits of each client address, before authentication.
+    pub per_address: AddressLimits,
     /// Which client certificates are accepted. Without it, clients are not asked for one.
     pub client_certificates: Option<ClientCertificates>,
     /// Grants that need no AccessPolicy, and whether grants are enforced.
@@ -46,6 +50,7 @@ impl Settings {
         };
         Self {
             listeners: vec![listener],
+            per_address: AddressLimits::any_rate(),
             authorization: Authorization { mode: AuthorizationMode::Off, ..Default::default() },
             push: Push { unrestricted: true, ..Default::default() },
             ..Default::default()
@@ -120,6 +125,32 @@ pub struct Listener {
     pub allow_plaintext_credentials: bool,
     /// Namespace of names without one. Default: that of the caller.
     pub namespace: Option<String>,
+}
+
+/// Limits of one IP address at the listeners of one broker. Raise them if a load balancer or
+/// source NAT gives many clients the same address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(!deny_unknown_fields)]
+pub struct AddressLimits {
+    /// New connections each second; 0 for no limit. Loopback addresses have no limit.
+    pub connections_per_second: u32,
+    /// Percentage of the broker's limit of connections.
+    #[schemars(range(min = 1, max = 100))]
+    pub share_percent: u32,
+}
+
+impl Default for AddressLimits {
+    fn default() -> Self {
+        Self { connections_per_second: 64, share_percent: 25 }
+    }
+}
+
+impl AddressLimits {
+    /// The default share, without a limit of new connections.
+    pub fn any_rate() -> Self {
+        Self { connections_per_second: 0, ..Self::default() }
+    }
 }
 
 /// Protocol of a listener.

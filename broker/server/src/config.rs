@@ -4,16 +4,20 @@ use crate::data_dir;
 use clap::Parser;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use weir_core::features::LEVEL_MAX;
 use weir_engine::clock;
 use weir_net::Deadlines;
 use weir_proto::limits::RACK_CHARS_MAX;
 use weir_proto::names;
 use weir_rpc::declare;
+use weir_security::settings::Listener;
 
 /// Highest feature level that this program supports.
 pub const FEATURE_LEVEL_MAX: u32 = LEVEL_MAX.number();
+
+/// Default interval of reading the settings and their files.
+pub const RELOAD_EVERY: Duration = Duration::from_secs(1);
 
 /// Shown below the help.
 pub const EXAMPLE: &str = "Example for the first of three brokers on one machine:
@@ -31,6 +35,13 @@ pub struct Config {
     /// Folder of the data; created if missing.
     #[arg(long, env = "WEIR_DATA")]
     pub data: PathBuf,
+    /// File of listeners, certificates, authorization and quotas (broker.yaml); changes apply
+    /// without a restart. Without it, every caller may do everything.
+    #[arg(long, env = "WEIR_SETTINGS", value_name = "FILE")]
+    pub settings: Option<PathBuf>,
+    /// Interval of reading the settings and their files.
+    #[arg(skip = RELOAD_EVERY)]
+    pub reload_every: Duration,
     /// Listen address for clients (gRPC).
     #[arg(long, env = "WEIR_CLIENT_LISTEN", default_value = "127.0.0.1:7420", value_parser = listen_address)]
     pub client_listen: SocketAddr,
@@ -64,7 +75,8 @@ pub struct Config {
     /// cluster and never forms another.
     #[arg(long, env = "WEIR_CLUSTER_ID", default_value = "", value_parser = cluster_id)]
     pub cluster_id: String,
-    /// Limit of connections to each gRPC listener. One address can have a quarter of them.
+    /// Limit of connections to all client listeners together, and to each other gRPC port. By
+    /// default, one address can have a quarter of them.
     #[arg(long, env = "WEIR_CONNECTIONS_MAX", default_value_t = 8_192, value_parser = at_least_one)]
     pub connections_max: usize,
     /// Start although acknowledged records are lost. WRITE is the number from the error message of
@@ -132,6 +144,11 @@ impl Config {
             Some((flag, at)) => Err(format!("{flag} {at}: {UNREACHABLE}")),
             None => Ok(()),
         }
+    }
+
+    /// The address that clients use for a declared listener.
+    pub(crate) fn advertised_for(&self, listener: &Listener, bound: SocketAddr) -> String {
+        listener.advertise.get(&self.name).cloned().unwrap_or_else(|| self.advertised(bound))
     }
 
     /// The address others use for a listener.

@@ -20,7 +20,7 @@ const PUSH_FILES: usize = 2;
 /// Limits of concurrent connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shares {
-    /// Client listener.
+    /// All client listeners together.
     pub clients: usize,
     /// Unix socket for clients.
     pub socket: usize,

@@ -12,18 +12,22 @@ mod identity;
 mod listen;
 pub mod logging;
 pub mod output;
+mod reload;
+mod settings;
 pub mod verify;
 
 use anyhow::Context as _;
 use config::Config;
 use data_dir::CanReplace;
 use disk_space::DiskReserve;
-use listen::Sockets;
+use listen::Ports;
+use reload::InUse;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
-use weir_core::features::FeatureLevel;
+use tokio::sync::watch;
+use weir_core::features::{FeatureLevel, LEVEL_SECURITY};
 use weir_core::ids::{BrokerId, METADATA_GROUP, ReplicaId};
 use weir_core::limits::Limits;
 use weir_core::machine::metadata::command::CommandKind;
@@ -42,12 +46,11 @@ use weir_peer::introductions::Introductions;
 use weir_peer::peers::Peers;
 use weir_peer::remote::RemoteBrokers;
 use weir_peer::service::{self, PeerService};
-use weir_security::settings::Settings;
 use weir_store::rocks::RocksStore;
 
 /// A broker running in this process.
 pub struct Running {
-    /// Bound address of the client listener.
+    /// Bound address of the main client listener at the start.
     pub client: SocketAddr,
     /// Bound address of the admin listener.
     pub admin: SocketAddr,
@@ -61,6 +64,7 @@ pub struct Running {
     pub view: Arc<BrokerView>,
     driver: Driver,
     context: GrpcContext,
+    report: weir_grpc::Report,
     store: Weak<RocksStore>,
     _registration: Option<weir_proto::inproc::Registration>,
 }
@@ -82,29 +86,21 @@ pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 pub async fn start(config: Config) -> anyhow::Result<Running> {
     let peers = config.peer_list().map_err(anyhow::Error::msg)?;
     prepare(&config)?;
-    let sockets = Sockets::bind(&config).await?;
-    let [client, peer, admin, metrics_at] = sockets.addresses()?;
     let shares =
         files::shares(files::raise(), config.connections_max).map_err(anyhow::Error::msg)?;
+    let metrics = Arc::new(Metrics::default());
+    let ports = Ports::open(&config, shares, &metrics).await?;
     let reserve = disk_space::DiskReserve::open(&config.data);
-    let dialer = weir_tls::dial::Dialer::default();
-    let can_replace = identity::others_can_replace(
-        peers.clone(),
-        config.name.clone(),
-        config.data.clone(),
-        dialer.clone(),
-    );
+    let (name, data, dialer) = (config.name.clone(), config.data.clone(), ports.dialer.clone());
+    let can_replace = identity::others_can_replace(peers.clone(), name, data, dialer.clone());
     let data_dir::Opened { store, rebuilt } =
         data_dir::open(&config.data, config.accept_loss, can_replace.clone()).await?;
-    let expected = expected_cluster_id(&config);
-    let me = own_entry(&config, [client, peer, admin]);
+    let (expected, me) = (expected_cluster_id(&config), own_entry(&config, &ports));
     let formation = Arc::new(identity::open(me.clone(), peers, expected, store.clone(), dialer)?);
-    let (running, for_peers) = (Arc::new(OnceLock::new()), Arc::new(OnceLock::new()));
-    let metrics = Arc::new(Metrics::default());
+    let for_peers = Arc::new(OnceLock::new());
     report_recovery(&store, rebuilt, &metrics);
-    listen::serve_metrics(sockets.scrapers, running.clone(), &config, shares, &metrics);
     let service = PeerService { formation: formation.clone(), context: for_peers.clone() };
-    listen::serve_peers(sockets.peers, service, (shares, config.deadlines), &metrics);
+    ports.serve_peers(&config, service, &metrics);
     let (identity, known) = formation.establish().await?;
     let broker = BrokerId(identity.broker_id);
     data_dir::record_cluster_id(&config.data, &identity.cluster_id)
@@ -114,10 +110,10 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
     let introductions = Arc::new(Introductions::new(&formation, known));
     let remote = Arc::new(RemoteBrokers::new(formation));
     let (view, driver) = start_core(&config, &identity, store, &introductions, metrics.clone())?;
-    let settings = tokio::sync::watch::channel(Arc::new(Settings::open())).1;
+    let settings = ports.settings.clone();
     let engine = Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings);
     let api = weir_engine::Broker::new(engine.clone());
-    let context = GrpcContext::new(api.clone(), logging::set_filter);
+    let context = GrpcContext::new(api.clone(), logging::set_filter, ports.report());
     let _ = for_peers.set(service::PeerContext {
         filters: api.subscriptions.filters.clone(),
         inboxes: api.inboxes.clone(),
@@ -125,19 +121,13 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
         introductions,
         remote,
     });
-    let _ = running.set(api.clone());
-    let services = context.client_services()?;
-    let registration = listen::register(&config, &services).inspect_err(|_| drop(driver.stop()))?;
-    let limits = (shares, config.deadlines);
-    listen::serve_clients(&context, services, sockets.clients, sockets.admins, limits)?;
+    let registration =
+        ports.serve_clients(&config, &context).inspect_err(|_| drop(driver.stop()))?;
     spawn_monitors(&config.data, &engine, &weak_store, reserve, can_replace);
-    vital::spawn("the monitor of sessions", api.authenticator.clone().supervise());
-    vital::spawn("the scheduler", api.schedules.clone().supervise());
-    vital::spawn("push", weir_webhook::supervise(api, shares.push));
-    vital::spawn("the policy compiler", grants::follow(engine.clone()));
-    vital::spawn("the readiness monitor", catch_up::watch(engine.clone()));
+    spawn_tasks(&engine, api, shares);
     let me = Broker { id: broker.0, ..me };
-    vital::spawn("the address updater", keep_addresses(engine, me));
+    vital::spawn("the address updater", keep_addresses(engine, me, ports.in_use.clone()));
+    let [client, peer, admin, metrics_at] = ports.addresses;
     tracing::info!(%broker, %client, %admin, %peer, metrics = %metrics_at, "serving");
     Ok(Running {
         client,
@@ -148,6 +138,7 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
         view,
         driver,
         context,
+        report: ports.report(),
         store: weak_store,
         _registration: registration,
     })
@@ -171,10 +162,11 @@ fn expected_cluster_id(config: &Config) -> String {
 }
 
 /// Returns the entry of this broker for the metadata, without an id.
-fn own_entry(config: &Config, [client, peer, admin]: [SocketAddr; 3]) -> Broker {
+fn own_entry(config: &Config, ports: &Ports) -> Broker {
+    let [_, peer, admin, _] = ports.addresses;
     Broker {
         name: config.name.clone(),
-        client_address: config.advertised(client),
+        client_address: ports.in_use.borrow().listeners[0].advertised.clone(),
         peer_address: config.advertised(peer),
         admin_address: config.advertised(admin),
         rack: config.rack.clone(),
@@ -233,6 +225,15 @@ fn start_core(
     });
     driver::start(&driver, core, store, view.clone(), metrics, peers)?;
     Ok((view, driver))
+}
+
+/// Starts the tasks that act without a request.
+fn spawn_tasks(engine: &Engine, api: weir_engine::Broker, shares: files::Shares) {
+    vital::spawn("the monitor of sessions", api.authenticator.clone().supervise());
+    vital::spawn("the scheduler", api.schedules.clone().supervise());
+    vital::spawn("push", weir_webhook::supervise(api, shares.push));
+    vital::spawn("the policy compiler", grants::follow(engine.clone()));
+    vital::spawn("the readiness monitor", catch_up::watch(engine.clone()));
 }
 
 /// Monitors the disk and the store.
@@ -294,9 +295,16 @@ fn open_core(
 }
 
 /// Updates this broker's addresses, rack and version in the metadata whenever they differ.
-async fn keep_addresses(engine: Engine, me: Broker) {
+async fn keep_addresses(engine: Engine, mut me: Broker, in_use: watch::Receiver<InUse>) {
     loop {
         let meta = engine.view.metadata();
+        if let [main, further @ ..] = &in_use.borrow().listeners[..] {
+            me.client_address.clone_from(&main.advertised);
+            if meta.feature_level() >= LEVEL_SECURITY {
+                me.listeners =
+                    further.iter().map(|l| (l.name.clone(), l.advertised.clone())).collect();
+            }
+        }
         let update = meta.broker(BrokerId(me.id)).and_then(|known| update_of(known, &me));
         let wait_ms = if update.is_some() { 200 } else { 1_000 };
         if let Some(update) = update
@@ -319,6 +327,11 @@ fn update_of(known: &Broker, me: &Broker) -> Option<Broker> {
 }
 
 impl Running {
+    /// Returns the part of the answer to `GetSecurity` that is about ports and certificates.
+    pub fn report(&self) -> weir_proto::v1::SecurityReport {
+        (self.report)()
+    }
+
     /// What a listener in the same process may ask of the broker.
     pub fn api(&self) -> &weir_engine::Broker {
         &self.context

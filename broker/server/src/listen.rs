@@ -1,151 +1,186 @@
-//! The sockets of a broker, and the servers on them. All are bound before the store is opened, so
-//! that an address in use fails the start at once.
+//! The ports of a broker, and the servers on them. All are bound before the store is opened, so
+//! that an address in use fails the start at once. Each accepts connections once its server exists.
 
 use crate::config::Config;
 use crate::files::Shares;
+use crate::reload::{InUse, Open, Reloader, bind};
 use anyhow::Context as _;
-use std::io::ErrorKind;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::os::unix::fs::FileTypeExt as _;
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
-use tokio::net::{TcpListener, UnixListener};
+use tokio::sync::{SetOnce, watch};
 use tonic::service::Routes;
-use tonic::transport::Server;
 use weir_engine::metrics::Metrics;
 use weir_engine::{Broker, vital};
-use weir_grpc::GrpcContext;
-use weir_net::{Brief, Deadlines};
+use weir_grpc::{GrpcContext, GrpcServer, Report};
+use weir_http::HttpServer;
+use weir_net::{Callers, Limits, Listener, Port, Socket, Transport};
 use weir_peer::service::PeerService;
 use weir_proto::inproc::{self, Registration};
-use weir_proto::v1::peer_server::PeerServer;
+use weir_proto::v1::{self, peer_server::PeerServer};
 use weir_rpc::call_layer::CallLayer;
+use weir_security::settings::{DEFAULT_LISTENER, Protocol, Settings};
+use weir_tls::dial::Dialer;
 
-/// Bound sockets that are not served yet.
-pub(crate) struct Sockets {
-    pub(crate) clients: (TcpListener, Option<UnixListener>),
-    pub(crate) peers: TcpListener,
-    pub(crate) admins: TcpListener,
-    pub(crate) scrapers: TcpListener,
+/// A server that is created later in the start.
+type Later<L> = Arc<SetOnce<Arc<L>>>;
+
+#[derive(Clone, Default)]
+struct Servers {
+    clients: Later<GrpcServer>,
+    peers: Later<GrpcServer>,
+    admins: Later<GrpcServer>,
+    http: Later<HttpServer>,
 }
 
-impl Sockets {
-    pub(crate) async fn bind(config: &Config) -> anyhow::Result<Self> {
-        Ok(Self {
-            clients: (
-                bind(config.client_listen, "clients").await?,
-                config.client_socket.as_deref().map(bind_unix).transpose()?,
-            ),
-            peers: bind(config.peer_listen, "peers").await?,
-            admins: bind(config.admin_listen, "administrators").await?,
-            scrapers: bind(config.metrics_listen, "metrics").await?,
+/// The bound ports, and what follows the settings.
+pub(crate) struct Ports {
+    /// Bound addresses for clients, peers, administrators and metrics.
+    pub(crate) addresses: [SocketAddr; 4],
+    pub(crate) settings: watch::Receiver<Arc<Settings>>,
+    pub(crate) in_use: watch::Receiver<InUse>,
+    pub(crate) dialer: Dialer,
+    /// of the peer port and the admin port
+    internal: [Arc<Limits>; 2],
+    servers: Servers,
+    running: Arc<OnceLock<Broker>>,
+}
+
+impl Ports {
+    /// Binds all ports, serves probes, and waits until the certificates can be used.
+    pub(crate) async fn open(
+        config: &Config,
+        shares: Shares,
+        metrics: &Arc<Metrics>,
+    ) -> anyhow::Result<Self> {
+        let unix = config.client_socket.as_deref().map(|path| {
+            let text = || format!("cannot listen on {} for clients; is it in use?", path.display());
+            Socket::unix(path).with_context(text)
+        });
+        let unix = unix.transpose()?;
+        let (peers, peer) = bind(config.peer_listen, "peers")?;
+        let (admins, admin) = bind(config.admin_listen, "administrators")?;
+        let (scrapers, metrics_at) = bind(config.metrics_listen, "metrics")?;
+        let limits = |max| Limits::new(max, config.deadlines, metrics.clone());
+        let (servers, running) = (Servers::default(), Arc::<OnceLock<_>>::default());
+        let open = opener(servers.clone(), limits(shares.clients));
+        let mut reloader = Reloader::new(config.clone(), metrics.clone(), open);
+        let (settings, in_use) = (reloader.settings.subscribe(), reloader.in_use.subscribe());
+        let plain = watch::Sender::new(Arc::new(Transport::plain(Callers::Clients)));
+        let port = |name: &str, limits: &Arc<Limits>, transport: &watch::Sender<_>| Port {
+            name: name.into(),
+            limits: limits.clone(),
+            transport: transport.subscribe(),
+        };
+        let _ = servers.http.set(http_server(config, in_use.clone(), running.clone()));
+        serve(scrapers, port("metrics", &limits(shares.metrics), &plain), &servers.http);
+        reloader.start().await?;
+        let internal = [shares.peers, shares.admins].map(limits);
+        serve(peers, port("peer", &internal[0], &reloader.peer), &servers.peers);
+        serve(admins, port("admin", &internal[1], &reloader.admin), &servers.admins);
+        if let Some(unix) = unix {
+            serve(unix, port(DEFAULT_LISTENER, &limits(shares.socket), &plain), &servers.clients);
+        }
+        warn_if_exposed(config, &settings.borrow());
+        let addresses = [in_use.borrow().listeners[0].bound, peer, admin, metrics_at];
+        let dialer = reloader.dialer.clone();
+        vital::spawn("the reloading of settings", async move {
+            let _keeps_its_ports = plain;
+            reloader.run().await;
+        });
+        Ok(Self { addresses, settings, in_use, dialer, internal, servers, running })
+    }
+
+    /// Returns the source of the report about ports and certificates.
+    pub(crate) fn report(&self) -> Report {
+        let (in_use, internal) = (self.in_use.clone(), self.internal.clone());
+        Arc::new(move || {
+            let mut counts = BTreeMap::new();
+            internal.iter().for_each(|port| port.connections_by_authority(&mut counts));
+            let internal_connections = counts.into_iter().collect();
+            v1::SecurityReport { internal_connections, ..in_use.borrow().report.clone() }
         })
     }
 
-    /// Returns the addresses for clients, peers, administrators and metrics.
-    pub(crate) fn addresses(&self) -> std::io::Result<[SocketAddr; 4]> {
-        let Self { clients: (clients, _), peers, admins, scrapers } = self;
-        Ok([
-            clients.local_addr()?,
-            peers.local_addr()?,
-            admins.local_addr()?,
-            scrapers.local_addr()?,
-        ])
+    /// Serves other brokers.
+    pub(crate) fn serve_peers(
+        &self,
+        config: &Config,
+        service: PeerService,
+        metrics: &Arc<Metrics>,
+    ) {
+        let service = PeerServer::new(service)
+            .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
+        let service = CallLayer::new(service, metrics, &Default::default());
+        let _ = self.servers.peers.set(GrpcServer::new(Routes::new(service), config.deadlines));
+    }
+
+    /// Serves clients and administrators, also clients in this process if that is configured.
+    pub(crate) fn serve_clients(
+        &self,
+        config: &Config,
+        context: &GrpcContext,
+    ) -> anyhow::Result<Option<Registration>> {
+        let (clients, admins) = (context.client_services()?, context.admin_services()?);
+        let taken = || format!("another broker in this process has the name '{}'", config.name);
+        let local = || GrpcContext::in_process(clients.clone());
+        let register = || inproc::register(&config.name, local()).with_context(taken);
+        let registration = config.inproc.then(register).transpose()?;
+        let _ = self.running.set(Broker::clone(context));
+        let _ = self.servers.clients.set(GrpcServer::new(clients, config.deadlines));
+        let _ = self.servers.admins.set(GrpcServer::new(admins, config.deadlines));
+        Ok(registration)
     }
 }
 
-/// Serves metrics and probes, also before the broker is `running`.
-pub(crate) fn serve_metrics(
-    scrapers: TcpListener,
-    running: Arc<OnceLock<Broker>>,
+/// Serves each declared listener with the server of its protocol. All share `limits`, so that a new
+/// listener takes no file from the store.
+fn opener(servers: Servers, limits: Arc<Limits>) -> Open {
+    Box::new(move |listener, socket, transport| {
+        let port = Port { name: listener.name.as_str().into(), limits: limits.clone(), transport };
+        match listener.protocol {
+            Protocol::Grpc => serve(socket, port, &servers.clients),
+        }
+    })
+}
+
+fn serve<L: Listener>(socket: Socket, mut port: Port, server: &Later<L>) {
+    let server = server.clone();
+    vital::spawn("a listener", async move {
+        let server = tokio::select! {
+            server = server.wait() => server.clone(),
+            _ = port.transport.wait_for(|_| false) => return,
+        };
+        weir_net::serve(socket, port, server).await;
+    });
+}
+
+fn http_server(
     config: &Config,
-    shares: Shares,
-    metrics: &Arc<Metrics>,
-) {
-    let scrapers = Brief::new(scrapers, shares.metrics, config.deadlines, metrics.clone());
+    in_use: watch::Receiver<InUse>,
+    running: Arc<OnceLock<Broker>>,
+) -> Arc<HttpServer> {
     let data = config.data.clone();
-    let disk_space = move || weir_store::room::of(&data);
-    vital::serve("the metrics server", weir_http::serve(scrapers, disk_space, running));
+    let why_starting = move || match &*in_use.borrow().report.reload_error {
+        "" => "waiting to form or join a cluster".to_owned(),
+        error => format!("waiting for valid certificates: {error}"),
+    };
+    HttpServer::new(move || weir_store::room::of(&data), why_starting, running)
 }
 
-/// Serves other brokers.
-pub(crate) fn serve_peers(
-    peers: TcpListener,
-    service: PeerService,
-    (shares, deadlines): (Shares, Deadlines),
-    metrics: &Arc<Metrics>,
-) {
-    let service = PeerServer::new(service)
-        .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-    let service = CallLayer::new(service, metrics, &Default::default());
-    let peers = weir_net::incoming(peers, shares.peers, deadlines, metrics.clone());
-    let server = server(deadlines).add_service(service).serve_with_incoming(peers);
-    vital::serve("the peer server", server);
-}
-
-/// Offers the services to clients in this process, if that is configured.
-pub(crate) fn register(config: &Config, services: &Routes) -> anyhow::Result<Option<Registration>> {
-    let taken = || format!("another broker in this process has the name '{}'", config.name);
-    let local = || GrpcContext::in_process(services.clone());
-    let register = || inproc::register(&config.name, local()).with_context(taken);
-    config.inproc.then(register).transpose()
-}
-
-/// Serves clients and administrators.
-pub(crate) fn serve_clients(
-    context: &GrpcContext,
-    services: Routes,
-    (clients, socket): (TcpListener, Option<UnixListener>),
-    admins: TcpListener,
-    (shares, deadlines): (Shares, Deadlines),
-) -> anyhow::Result<()> {
-    let metrics = || context.metrics().clone();
-    let clients = weir_net::incoming(clients, shares.clients, deadlines, metrics());
-    let clients = server(deadlines).add_routes(services.clone()).serve_with_incoming(clients);
-    let admins = weir_net::incoming(admins, shares.admins, deadlines, metrics());
-    let admins =
-        server(deadlines).add_routes(context.admin_services()?).serve_with_incoming(admins);
-    vital::serve("the client server", clients);
-    if let Some(socket) = socket {
-        let incoming = weir_net::incoming_unix(socket, shares.socket, deadlines, metrics());
-        let server = server(deadlines).add_routes(services).serve_with_incoming(incoming);
-        vital::serve("the socket's server", server);
+fn warn_if_exposed(config: &Config, settings: &Settings) {
+    let open = [
+        (config.client_listen, config.settings.is_none()),
+        (config.peer_listen, settings.internal.is_none()),
+        (config.admin_listen, settings.internal.is_none()),
+    ];
+    if let Some((address, _)) = open.iter().find(|(at, is_open)| *is_open && !at.ip().is_loopback())
+    {
+        tracing::warn!(
+            %address,
+            "listening beyond this machine without TLS or authentication: every caller can read \
+             and delete all data; secure the broker with --settings"
+        );
     }
-    vital::serve("the admin server", admins);
-    Ok(())
-}
-
-async fn bind(address: SocketAddr, what: &str) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address)
-        .await
-        .with_context(|| format!("cannot listen on {address} for {what}; is it in use?"))
-}
-
-/// Binds a Unix socket; replaces a socket that a stopped broker left at the path.
-fn bind_unix(path: &Path) -> anyhow::Result<UnixListener> {
-    let stale = path.metadata().is_ok_and(|m| m.file_type().is_socket())
-        && std::os::unix::net::UnixStream::connect(path)
-            .is_err_and(|e| e.kind() == ErrorKind::ConnectionRefused);
-    if stale {
-        let _ = std::fs::remove_file(path);
-    }
-    UnixListener::bind(path)
-        .with_context(|| format!("cannot listen on {} for clients; is it in use?", path.display()))
-}
-
-/// HTTP/2 windows for the requests of one stream and of one connection, in bytes. They bound the
-/// bytes that a connection holds outside the memory budget: those that no call has read yet.
-const REQUEST_WINDOW_BYTES: u32 = 2 << 20;
-const REQUESTS_WINDOW_BYTES: u32 = 8 << 20;
-
-fn server(deadlines: Deadlines) -> Server {
-    Server::builder()
-        .tcp_nodelay(true)
-        .initial_stream_window_size(REQUEST_WINDOW_BYTES)
-        .initial_connection_window_size(REQUESTS_WINDOW_BYTES)
-        .max_frame_size(weir_proto::FRAME_BYTES)
-        .max_concurrent_streams(1_024)
-        .http2_keepalive_interval(Some(deadlines.ping_after))
-        .http2_keepalive_timeout(Some(deadlines.answer_within))
 }

@@ -27,8 +27,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("rpc", "core engine proto security"),
     ("peer", "core engine proto records rpc security tls"),
     // listeners know neither the core, the store, the peers nor each other
-    ("net", "engine security"),
-    ("grpc", "engine proto records rpc security"),
+    ("net", "engine security tls"),
+    ("grpc", "engine net proto records rpc security"),
     ("http", "engine net security"),
     ("webhook", "engine security"),
     ("broker", "core engine grpc http net peer proto rpc security stderr store tls webhook"),

@@ -10,9 +10,12 @@ mod pages;
 mod publisher;
 mod requester;
 mod security;
+mod server;
 mod services;
 mod session;
 mod subscriber;
+
+pub use server::GrpcServer;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -24,11 +27,15 @@ use weir_security::{Channel, Origin, Session};
 /// Replaces the filter of the logs; returns why a filter is refused.
 pub type SetLogFilter = fn(&str) -> Result<(), String>;
 
+/// Reports the ports and certificates that are in use.
+pub type Report = Arc<dyn Fn() -> weir_proto::v1::SecurityReport + Send + Sync>;
+
 /// Shared state of all services.
 #[derive(Clone)]
 pub struct GrpcContext {
     broker: Broker,
     set_log_filter: SetLogFilter,
+    report: Report,
     /// Counter that rotates the first partition of pull calls without a partition.
     pull_rotation: Arc<AtomicUsize>,
 }
@@ -43,8 +50,8 @@ impl Deref for GrpcContext {
 
 impl GrpcContext {
     /// Adds the state of the services to a running broker.
-    pub fn new(broker: Broker, set_log_filter: SetLogFilter) -> Self {
-        Self { broker, set_log_filter, pull_rotation: Arc::default() }
+    pub fn new(broker: Broker, set_log_filter: SetLogFilter, report: Report) -> Self {
+        Self { broker, set_log_filter, report, pull_rotation: Arc::default() }
     }
 
     /// Connection of a request, for its share of the memory budget.

@@ -152,7 +152,7 @@ impl Security for GrpcContext {
             unknown_key_ids: self.authenticator.unknown_key_ids(),
             service_accounts: self.authenticator.service_accounts(),
             policy_version: self.policy_version(),
-            ..Default::default()
+            ..(self.report)()
         }))
     }
 }

@@ -1,60 +1,86 @@
 //! HTTP server for Prometheus and for probes.
 
-use axum::Router;
 use axum::http::StatusCode;
-use axum::http::header::{CONNECTION, HeaderValue};
-use axum::response::Response;
-use axum::routing::get;
+use axum::response::{IntoResponse as _, Response};
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1::Builder;
+use hyper_util::rt::TokioIo;
+use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use weir_engine::Broker;
-use weir_net::Brief;
-use weir_security::{Channel, Origin, Session};
+use weir_engine::budget::Connection;
+use weir_net::{Accepted, Lifetime, Listener};
+use weir_security::Session;
 
-/// Serves `/metrics`, `/livez` and `/readyz`. A broker without an identity is alive, but not ready.
-/// `disk_space` returns the free bytes and the size of the disk.
-pub async fn serve(
-    listener: Brief,
-    disk_space: impl Fn() -> Option<(u64, u64)> + Clone + Send + Sync + 'static,
+/// Limit of the head of a request, in bytes.
+const HEAD_BYTES_MAX: usize = 16 << 10;
+
+/// Serves `/metrics`, `/livez` and `/readyz`. A broker that is starting is alive, but not ready.
+pub struct HttpServer {
+    disk_space: Box<dyn Fn() -> Option<(u64, u64)> + Send + Sync>,
+    why_starting: Box<dyn Fn() -> String + Send + Sync>,
     running: Arc<OnceLock<Broker>>,
-) -> std::io::Result<()> {
-    let text =
-        |status, body: String| (status, [("content-type", "text/plain; version=0.0.4")], body);
-    let (for_metrics, for_ready) = (running.clone(), running);
-    let metrics = async move || match for_metrics.get() {
-        Some(broker) => {
-            if let Some((free, size)) = disk_space() {
-                broker.metrics().set_disk(free, size);
+}
+
+impl HttpServer {
+    /// `disk_space` returns the free bytes and the size of the disk. `why_starting` returns why the
+    /// broker is not `running` yet.
+    pub fn new(
+        disk_space: impl Fn() -> Option<(u64, u64)> + Send + Sync + 'static,
+        why_starting: impl Fn() -> String + Send + Sync + 'static,
+        running: Arc<OnceLock<Broker>>,
+    ) -> Arc<Self> {
+        let (disk_space, why_starting) = (Box::new(disk_space), Box::new(why_starting));
+        Arc::new(Self { disk_space, why_starting, running })
+    }
+
+    async fn answer(&self, request: Request<Incoming>, connection: &Connection) -> Response {
+        let (status, text) = match request.uri().path() {
+            _ if !request.method().is_safe() => {
+                (StatusCode::METHOD_NOT_ALLOWED, "use GET\n".into())
             }
-            // scrapers are not distinguished by their addresses
-            let (listener, channel) = ("metrics".into(), Channel::Plain);
-            let origin = Origin { protocol: "http", listener, peer: None, channel };
-            let session = Session::anonymous(Arc::new(origin));
-            match broker.render_metrics(&session).await {
-                Ok(page) => text(StatusCode::OK, page),
-                Err(denied) => text(StatusCode::FORBIDDEN, format!("{}\n", denied.message)),
-            }
+            "/metrics" => self.metrics(connection).await,
+            "/livez" => (StatusCode::OK, "alive\n".to_owned()),
+            "/readyz" => self.readiness(),
+            _ => (StatusCode::NOT_FOUND, "try /metrics, /livez, /readyz\n".to_owned()),
+        };
+        (status, [("content-type", "text/plain; version=0.0.4")], text).into_response()
+    }
+
+    fn readiness(&self) -> (StatusCode, String) {
+        let starting = || Some((self.why_starting)());
+        match self.running.get().map_or_else(starting, Broker::why_not_ready) {
+            None => (StatusCode::OK, "ready\n".to_owned()),
+            Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
         }
-        None => text(StatusCode::OK, String::new()),
-    };
-    let ready = async move || match for_ready.get() {
-        None => text(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "not ready: waiting to form or join a cluster\n".to_owned(),
-        ),
-        Some(broker) => match broker.why_not_ready() {
-            None => text(StatusCode::OK, "ready\n".to_owned()),
-            Some(why) => text(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
-        },
-    };
-    let routes = Router::new()
-        .route("/metrics", get(metrics))
-        .route("/livez", get(async || "alive\n"))
-        .route("/readyz", get(ready))
-        .fallback(async || (StatusCode::NOT_FOUND, "try /metrics, /livez, /readyz\n"));
-    // one request a connection: none is kept open between two scrapes
-    let close = axum::middleware::map_response(async |mut response: Response| {
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        response
-    });
-    axum::serve(listener, routes.layer(close)).await
+    }
+
+    async fn metrics(&self, connection: &Connection) -> (StatusCode, String) {
+        let Some(broker) = self.running.get() else { return (StatusCode::OK, String::new()) };
+        if let Some((free, size)) = (self.disk_space)() {
+            broker.metrics().set_disk(free, size);
+        }
+        match broker.render_metrics(&Session::anonymous(connection.origin.clone())).await {
+            Ok(page) => (StatusCode::OK, page),
+            Err(denied) => (StatusCode::FORBIDDEN, format!("{}\n", denied.message)),
+        }
+    }
+}
+
+impl Listener for HttpServer {
+    const PROTOCOL: &'static str = "http";
+    const LIFETIME: Lifetime = Lifetime::Brief;
+
+    async fn connection(&self, Accepted { stream, connection, .. }: Accepted) {
+        let service = hyper::service::service_fn(|request| async {
+            Ok::<_, Infallible>(self.answer(request, &connection).await)
+        });
+        // no connection is kept open between two scrapes
+        let serving = Builder::new()
+            .keep_alive(false)
+            .max_buf_size(HEAD_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        let _ = serving.await;
+    }
 }

@@ -23,6 +23,7 @@ fn each_invalid_value_of_an_option_is_refused_with_the_valid_ones() {
     let taken = [
         ("--name", NAMES),
         ("--data", &path),
+        ("--settings", &path),
         ("--client-socket", &path),
         ("--cluster-id", &[""]),
         ("--rack", &text),

@@ -7,6 +7,7 @@ mod line_protocol;
 mod node;
 mod options;
 mod process;
+mod secured;
 mod strangers;
 mod upgrade;
 mod users;

@@ -108,8 +108,9 @@ fn of_broker(broker: &Broker) -> FeatureLevel {
         rebuilt_because: _,
         feature_level_max: _,
         version: _,
+        listeners,
     } = broker;
-    LEVEL_BASE
+    if listeners.is_empty() { LEVEL_BASE } else { LEVEL_SECURITY }
 }
 
 fn of_topic(spec: &TopicSpec) -> FeatureLevel {

@@ -61,9 +61,17 @@ pub struct Broker {
     /// Version of its program.
     #[prost(string, tag = "11")]
     pub version: String,
+    /// Addresses of its further listeners, by name. The main listener is at `client_address`.
+    #[prost(btree_map = "string, string", tag = "12")]
+    pub listeners: std::collections::BTreeMap<String, String>,
 }
 
 impl Broker {
+    /// Address for the clients of a listener; that of the main listener if it has no other.
+    pub fn address_of(&self, listener: &str) -> &str {
+        self.listeners.get(listener).unwrap_or(&self.client_address)
+    }
+
     /// The highest feature level that the broker's program supports.
     pub fn supported_level(&self) -> FeatureLevel {
         FeatureLevel::new(self.feature_level_max)

@@ -1,0 +1,199 @@
+//! The deadlines of a connection after its handshake.
+//!
+//! A gRPC connection must send the beginning of HTTP/2 by its first deadline, in any number of
+//! parts. After that, HTTP/2 pings it, and closes it if it cannot answer because it is in the
+//! middle of a frame or of request headers. A connection whose client neither reads nor answers is
+//! closed here, because HTTP/2 could not write its closing frame. A connection to the metrics port
+//! has one deadline for its whole duration.
+//!
+//! A client that answers pings but reads its answers slowly, or not at all, keeps its connection
+//! until others need the memory of these answers. HTTP/2 cannot end a single call whose window is
+//! closed, so the whole connection is closed.
+
+use crate::limits::Limits;
+use std::io::{Error, ErrorKind, Result};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep};
+use weir_engine::budget::Connection;
+use weir_tls::dial::Stream;
+
+/// How long the connections of a protocol stay open.
+#[derive(Clone, Copy, Debug)]
+pub enum Lifetime {
+    /// For one short request.
+    Brief,
+    /// While the client sends anything, at least answers to pings.
+    Lasting {
+        /// Size of the beginning that every client sends at once.
+        beginning_bytes: usize,
+    },
+}
+
+/// Meaning of the current deadline of a connection.
+enum Stage {
+    /// The whole connection must end.
+    Brief,
+    /// The beginning of the protocol must arrive; `missing` bytes are left.
+    Beginning { missing: usize },
+    /// More bytes must arrive after those at `read_at`.
+    Begun { read_at: Instant },
+}
+
+/// The decrypted bytes of a connection. Reads and writes fail after its deadline.
+pub struct Guarded {
+    stream: Box<dyn Stream>,
+    stage: Stage,
+    deadline: Pin<Box<Sleep>>,
+    connection: Arc<Connection>,
+    limits: Arc<Limits>,
+}
+
+impl Guarded {
+    pub(crate) fn new(
+        stream: Box<dyn Stream>,
+        (accepted_at, lifetime): (Instant, Lifetime),
+        connection: Arc<Connection>,
+        limits: Arc<Limits>,
+    ) -> Self {
+        let (stage, within) = match lifetime {
+            Lifetime::Brief => (Stage::Brief, limits.deadlines.metrics),
+            Lifetime::Lasting { beginning_bytes: missing } => {
+                (Stage::Beginning { missing }, limits.deadlines.beginning)
+            }
+        };
+        let deadline = Box::pin(tokio::time::sleep_until(accepted_at + within));
+        Self { stream, stage, deadline, connection, limits }
+    }
+
+    /// Passes on the result of a read or write; fails if it is pending and the deadline has passed.
+    fn unless_late<T>(&mut self, polled: Poll<T>, cx: &mut Context<'_>) -> Poll<Result<T>> {
+        if polled.is_pending() || matches!(self.stage, Stage::Brief) {
+            self.check(cx)?;
+        }
+        polled.map(Ok)
+    }
+
+    fn check(&mut self, cx: &mut Context<'_>) -> Result<()> {
+        if self.connection.is_stalled(self.limits.deadlines.unread) {
+            self.limits.metrics.rejected.with_label_values(&["READS_NOTHING"]).inc();
+            let text = "the client reads its answers too slowly, and others need their memory";
+            if let Some(left_out) = self.limits.metrics.seldom.now("unread", "") {
+                let address = self.connection.origin.peer.map(tracing::field::display);
+                tracing::warn!(address, left_out, "closing a connection: {text}");
+            }
+            return Err(Error::new(ErrorKind::TimedOut, text));
+        }
+        while self.deadline.as_mut().poll(cx).is_ready() {
+            // the deadline is extended here and not with each read
+            let until = match self.stage {
+                Stage::Begun { read_at } => Some(read_at + self.limits.deadlines.silence()),
+                Stage::Brief | Stage::Beginning { .. } => None,
+            };
+            match until.filter(|until| *until > Instant::now()) {
+                Some(until) => self.deadline.as_mut().reset(until),
+                None => {
+                    return Err(Error::new(ErrorKind::TimedOut, "connection deadline exceeded"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Records received bytes.
+    fn on_read(&mut self, bytes: usize) {
+        if bytes == 0 {
+            return;
+        }
+        let now = Instant::now();
+        match &mut self.stage {
+            Stage::Brief => {}
+            Stage::Beginning { missing } if *missing > bytes => *missing -= bytes,
+            Stage::Beginning { .. } => {
+                self.stage = Stage::Begun { read_at: now };
+                self.deadline.as_mut().reset(now + self.limits.deadlines.silence());
+            }
+            Stage::Begun { read_at } => *read_at = now,
+        }
+    }
+}
+
+impl AsyncRead for Guarded {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<Result<()>> {
+        let before = buffer.filled().len();
+        let polled = Pin::new(&mut self.stream).poll_read(cx, buffer)?;
+        self.on_read(buffer.filled().len() - before);
+        self.unless_late(polled, cx)
+    }
+}
+
+impl AsyncWrite for Guarded {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write(cx, bytes)?;
+        self.unless_late(polled, cx)
+    }
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[std::io::IoSlice<'_>],
+    ) -> Poll<Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, bytes)?;
+        self.unless_late(polled, cx)
+    }
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
+        let polled = Pin::new(&mut self.stream).poll_flush(cx)?;
+        self.unless_late(polled, cx)
+    }
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
+        let polled = Pin::new(&mut self.stream).poll_shutdown(cx)?;
+        self.unless_late(polled, cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::Deadlines;
+    use futures::FutureExt as _;
+    use std::time::Duration;
+    use tokio::io::AsyncReadExt as _;
+    use weir_engine::budget::{ANSWER_BYTES_MAX, Budget};
+
+    #[tokio::test]
+    async fn a_connection_that_reads_no_answers_is_closed_once_others_need_the_memory() {
+        let deadlines = Deadlines { unread: Duration::ZERO, ..Default::default() };
+        let limits = Limits::new(10_000, deadlines, Arc::default());
+        let budget = Budget::default();
+        let mut paused = Vec::new();
+        loop {
+            let (client, server) = tokio::io::duplex(64);
+            let life = (Instant::now(), Lifetime::Brief);
+            let mut connection =
+                Guarded::new(Box::new(server), life, Arc::default(), limits.clone());
+            let answers = budget.answers(connection.connection.clone());
+            let Some(held) = answers.try_take(ANSWER_BYTES_MAX) else { break };
+            if paused.is_empty() {
+                assert!(connection.read(&mut [0]).now_or_never().is_none(), "it is kept");
+            }
+            paused.push((client, connection, held));
+        }
+        let (_, connection, _) = &mut paused[0];
+        let closed = connection.read(&mut [0]).now_or_never().expect("it is closed");
+        assert_eq!(closed.unwrap_err().kind(), ErrorKind::TimedOut);
+        paused.remove(0);
+        assert!(budget.answers(Default::default()).try_take(ANSWER_BYTES_MAX).is_some());
+    }
+}

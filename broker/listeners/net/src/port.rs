@@ -1,0 +1,213 @@
+//! The life of a connection: it is admitted within the limits, completes its handshake, and is
+//! served until it ends, another one needs its place, or the port no longer admits it.
+
+use crate::guarded::{Guarded, Lifetime};
+use crate::limits::{ConnectionPermit, Limits};
+use crate::socket::{self, Incoming, Socket};
+use crate::transport::{Callers, Proof, Transport};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use rustls::pki_types::UnixTime;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+use weir_engine::audit::{Event, Kind, Outcome};
+use weir_engine::budget::Connection;
+use weir_security::Origin;
+use weir_tls::ReadAhead;
+use weir_tls::dial::Stream;
+
+/// First byte of every TLS connection, and of no other protocol of a broker.
+const TLS_HANDSHAKE: u8 = 0x16;
+/// Limit of encrypted bytes that wait for the socket. A piece of an answer fits with its frame
+/// header, so that it needs one system call.
+const SEND_BUFFER_BYTES: usize = 128 << 10;
+/// Time for a refused client to read the TLS alert, which a reset could overtake.
+const ALERT_WITHIN: Duration = Duration::from_millis(200);
+/// Time for the open calls of a connection that is no longer trusted.
+const DISTRUSTED_WITHIN: Duration = Duration::from_secs(1);
+
+/// The server of a protocol.
+pub trait Listener: Send + Sync + 'static {
+    /// Name of the protocol, as in [`Origin`].
+    const PROTOCOL: &'static str;
+    /// How long its connections stay open.
+    const LIFETIME: Lifetime;
+
+    /// Serves one connection. The future is dropped to close the connection, so it must not pass
+    /// the stream to another task.
+    fn connection(&self, accepted: Accepted) -> impl Future<Output = ()> + Send;
+}
+
+/// A connection after its handshake.
+pub struct Accepted {
+    /// Its bytes.
+    pub stream: Guarded,
+    /// Its origin, its calls and its share of the memory budget.
+    pub connection: Arc<Connection>,
+    /// Cancelled when the connection is about to be closed, and should only finish its calls.
+    pub stop: CancellationToken,
+}
+
+/// The rules for the connections of a socket.
+#[derive(Clone)]
+pub struct Port {
+    /// Name in sessions, metrics and the audit log.
+    pub name: Arc<str>,
+    /// Limits of its connections.
+    pub limits: Arc<Limits>,
+    /// Which connections are admitted. A change also applies to open ones. Dropping the sender
+    /// removes the port.
+    pub transport: watch::Receiver<Arc<Transport>>,
+}
+
+/// Accepts connections until the port is removed. Each is served in a task of its own.
+pub async fn serve<L: Listener>(socket: Socket, port: Port, listener: Arc<L>) {
+    let (mut changes, metrics) = (port.transport.clone(), &port.limits.metrics);
+    metrics.tls.handshake_failures.with_label_values(&[&port.name]);
+    loop {
+        let (incoming, address) = tokio::select! {
+            biased;
+            _ = changes.wait_for(|_| false) => return,
+            accepted = socket::next(|| socket.accept(), metrics) => accepted,
+        };
+        let per_address = port.transport.borrow().per_address;
+        let Some(permit) = port.limits.admit(address, per_address).await else { continue };
+        let (port, listener) = (port.clone(), listener.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = seldom(permit.displaced()) => {}
+                _ = port.connection(incoming, &permit, &*listener) => {}
+            }
+        });
+    }
+}
+
+/// Polls a future only after it was woken, and not with each message of its connection.
+async fn seldom(future: impl Future<Output = ()>) {
+    FuturesUnordered::from_iter([future]).next().await;
+}
+
+impl Port {
+    /// Returns `None` if the connection was refused.
+    async fn connection<L: Listener>(
+        mut self,
+        incoming: Incoming,
+        permit: &ConnectionPermit,
+        listener: &L,
+    ) -> Option<()> {
+        let (accepted_at, peer) = (Instant::now(), permit.address);
+        let transport = self.transport.borrow_and_update().clone();
+        let (stream, proof) = match incoming {
+            Incoming::Unix(stream, user) => (Box::new(stream) as _, Proof::Unix(user)),
+            // boxed, so that an open connection does not keep the memory of its handshake
+            Incoming::Tcp(stream) => Box::pin(self.handshake(stream, peer, &transport)).await?,
+        };
+        if self.transport.has_changed().ok()? && !self.still_admits(&proof, peer) {
+            return None;
+        }
+        let Some((channel, authority)) = transport.identify(&proof) else {
+            self.refuse(peer, "the certificate names no caller".to_owned());
+            return None;
+        };
+        drop(transport);
+        permit.establish(authority);
+        let origin = Origin { protocol: L::PROTOCOL, listener: self.name.clone(), peer, channel };
+        let mut connection = Connection::of(origin);
+        connection.calls = permit.calls.clone();
+        let (connection, stop) = (Arc::new(connection), CancellationToken::new());
+        let life = (accepted_at, L::LIFETIME);
+        let stream = Guarded::new(stream, life, connection.clone(), self.limits.clone());
+        let serving = listener.connection(Accepted { stream, connection, stop: stop.clone() });
+        let ending = async {
+            let grace = self.excludes(&proof, peer).await;
+            stop.cancel();
+            tokio::time::sleep(grace).await;
+        };
+        tokio::select! {
+            biased;
+            () = seldom(ending) => {}
+            () = Box::pin(serving) => {}
+        }
+        Some(())
+    }
+
+    async fn handshake(
+        &self,
+        stream: TcpStream,
+        peer: Option<IpAddr>,
+        transport: &Transport,
+    ) -> Option<(Box<dyn Stream>, Proof)> {
+        let Some(config) = transport.tls.clone() else {
+            return transport.admits_plain.then(|| (Box::new(stream) as _, Proof::Plain));
+        };
+        let (deadline, mut first) = (Instant::now() + self.limits.deadlines.beginning, [0]);
+        // probes of load balancers send nothing, and are not failures
+        let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return None };
+        let is_tls = first == [TLS_HANDSHAKE];
+        if !is_tls && transport.admits_plain {
+            return Some((Box::new(stream), Proof::Plain));
+        }
+        let mut handshake =
+            TlsAcceptor::from(config).accept(ReadAhead::new(stream)).into_fallible();
+        match timeout_at(deadline, self.limits.in_turns(&mut handshake)).await {
+            Ok(Ok(mut stream)) => {
+                let (_, tls) = stream.get_mut();
+                tls.set_buffer_limit(Some(SEND_BUFFER_BYTES));
+                let chain = tls.peer_certificates().unwrap_or_default().to_vec();
+                return Some((
+                    Box::new(stream),
+                    Proof::Tls { chain, verified_at: UnixTime::now() },
+                ));
+            }
+            Ok(Err((error, mut stream))) => {
+                self.refuse(
+                    peer,
+                    if is_tls { error.to_string() } else { "TLS is required".into() },
+                );
+                let _ = stream.shutdown().await;
+                let mut ignored = tokio::io::sink();
+                let _ = timeout(ALERT_WITHIN, tokio::io::copy(&mut stream, &mut ignored)).await;
+            }
+            Err(_) => self.refuse(peer, "the handshake timed out".to_owned()),
+        }
+        None
+    }
+
+    /// Waits until the port no longer admits a connection. Returns the time left for its calls.
+    async fn excludes(&mut self, proof: &Proof, peer: Option<IpAddr>) -> Duration {
+        while self.transport.changed().await.is_ok() {
+            if !self.limits.in_turns(async { self.still_admits(proof, peer) }).await {
+                return DISTRUSTED_WITHIN;
+            }
+        }
+        self.limits.deadlines.drain
+    }
+
+    fn still_admits(&self, proof: &Proof, peer: Option<IpAddr>) -> bool {
+        let transport = self.transport.borrow().clone();
+        transport.check_again(proof).map_err(|why| self.audit("stay connected", peer, why)).is_ok()
+    }
+
+    fn refuse(&self, peer: Option<IpAddr>, reason: String) {
+        self.audit("connect", peer, reason);
+        self.limits.metrics.tls.handshake_failures.with_label_values(&[&self.name]).inc();
+    }
+
+    fn audit(&self, action: &str, remote: Option<IpAddr>, reason: String) {
+        let kind = match self.transport.borrow().callers {
+            Callers::Clients => Kind::Authn,
+            Callers::Members { .. } => Kind::Peer,
+        };
+        let (listener, action) = (self.name.to_string(), action.to_owned());
+        let event = Event { listener, remote, action, reason, ..Event::new(kind, Outcome::Deny) };
+        self.limits.metrics.audit.record(event);
+    }
+}

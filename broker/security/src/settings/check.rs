@@ -1,0 +1,157 @@
+//! The rules of valid settings that need no file and no machine.
+
+use super::{CertificateMapping, Listener, Mechanism, Settings, TlsMode};
+use crate::action::Action;
+use crate::principal::Principal;
+use regex::Regex;
+
+/// Limit of the listeners of a broker.
+const LISTENERS_MAX: usize = 16;
+/// Longest advertised address, in bytes: a DNS name and a port.
+const ADDRESS_BYTES_MAX: usize = 253 + 6;
+/// Names of the other ports in metrics and in the audit log.
+const RESERVED: [&str; 4] = ["admin", "internal", "metrics", "peer"];
+
+impl Settings {
+    /// Refuses settings that contradict each other. The error begins with the name of the field.
+    pub fn check(&self) -> Result<(), String> {
+        if !(1..=LISTENERS_MAX).contains(&self.listeners.len()) {
+            return Err(format!("listeners: declare 1 to {LISTENERS_MAX} listeners"));
+        }
+        for (at, listener) in self.listeners.iter().enumerate() {
+            check_names(listener, &self.listeners[..at])
+                .and_then(|()| check_credentials(listener))
+                .map_err(|why| format!("listeners[{at}].{why}"))?;
+        }
+        for (at, mapping) in self.client_certificates.iter().flat_map(|c| &c.mappings).enumerate() {
+            check_mapping(mapping)
+                .map_err(|why| format!("clientCertificates.mappings[{at}].{why}"))?;
+        }
+        require(
+            self.internal.iter().flat_map(|i| i.trust_domain.split('.')).all(is_label),
+            "internal.trustDomain: use a DNS name in lower case",
+        )?;
+        require(
+            !self.authorization.same_namespace.contains(&Action::Administer),
+            "authorization.sameNamespace: Administer applies to the cluster; use administrators",
+        )?;
+        require(
+            (1..=100).contains(&self.per_address.share_percent),
+            "perAddress.sharePercent: use 1 to 100",
+        )
+    }
+}
+
+fn require(holds: bool, otherwise: &str) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(otherwise.to_owned()) }
+}
+
+fn is_label(text: &str) -> bool {
+    (1..=63).contains(&text.len())
+        && text.trim_matches('-') == text
+        && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+}
+
+fn is_address(text: &str) -> bool {
+    let (host, port) = text.rsplit_once(':').unwrap_or_default();
+    text.len() <= ADDRESS_BYTES_MAX
+        && !host.is_empty()
+        && host.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:[]".contains(c))
+        && matches!(port.parse::<u16>(), Ok(1..))
+}
+
+fn check_names(listener: &Listener, earlier: &[Listener]) -> Result<(), String> {
+    let Listener { name, port, advertise, namespace, .. } = listener;
+    require(is_label(name), "name: use at most 63 lowercase letters, digits and hyphens")?;
+    require(
+        !RESERVED.contains(&&**name) && earlier.iter().all(|other| other.name != *name),
+        "name: another port has this name; use another one",
+    )?;
+    require(
+        *port == Some(0) || earlier.iter().all(|other| other.port != *port),
+        "port: another listener has this port; use another one",
+    )?;
+    require(advertise.values().all(|address| is_address(address)), "advertise: use host:port")?;
+    require(namespace.as_deref().is_none_or(is_label), "namespace: use the name of a namespace")
+}
+
+fn check_credentials(listener: &Listener) -> Result<(), String> {
+    let Listener { tls, certificate, authentication, .. } = listener;
+    require(
+        !authentication.is_empty(),
+        "authentication: no client could connect; list mechanisms, or anonymous",
+    )?;
+    if *tls != TlsMode::Off {
+        return require(certificate.is_some(), "certificate: required unless tls is Off");
+    }
+    require(
+        !authentication.contains(&Mechanism::Certificate),
+        "authentication: certificate needs TLS; change tls",
+    )?;
+    require(
+        listener.allow_plaintext_credentials
+            || authentication.iter().all(|mechanism| *mechanism == Mechanism::Anonymous),
+        "tls: credentials would not be encrypted; use TLS, or set allowPlaintextCredentials",
+    )
+}
+
+fn check_mapping(mapping: &CertificateMapping) -> Result<(), String> {
+    Regex::new(&mapping.pattern).map_err(|error| format!("match: {error}"))?;
+    let group = Regex::new(r"\$(\w+|\{\w+\})").expect("a valid expression");
+    require(
+        Principal::parse(&group.replace_all(&mapping.principal, "x")).is_some(),
+        "principal: use the name of a principal, such as user:shop/$1",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn refused_field(settings: Value) -> String {
+        let refusal = serde_json::from_value::<Settings>(settings).unwrap().check().err();
+        refusal.unwrap_or_default().split(':').next().unwrap().to_owned()
+    }
+
+    #[test]
+    fn each_fault_of_a_listener_names_its_field() {
+        let first = json!(Settings::open().listeners[0]);
+        for (field, value, refused) in [
+            ("port", json!(9), ""),
+            ("port", json!(null), "port"),
+            ("name", json!("grpc"), "name"),
+            ("name", json!("peer"), "name"),
+            ("name", json!("../a"), "name"),
+            ("namespace", json!("a/b"), "namespace"),
+            ("advertise", json!({"b": "[::1]:9"}), ""),
+            ("advertise", json!({"b": "host"}), "advertise"),
+            ("tls", json!("Optional"), "certificate"),
+            ("authentication", json!([]), "authentication"),
+            ("authentication", json!(["certificate"]), "authentication"),
+            ("authentication", json!(["anonymous", "plain"]), "tls"),
+        ] {
+            let mut second = first.clone();
+            (second["name"], second["port"]) = (json!("second"), json!(0));
+            second[field] = value;
+            let found = refused_field(json!({"listeners": [first, second]}));
+            assert_eq!(found.trim_start_matches("listeners[1]."), refused, "{second}");
+        }
+        assert_eq!(refused_field(json!({})), "listeners");
+    }
+
+    #[test]
+    fn a_mapping_cannot_name_an_internal_principal() {
+        for (pattern, principal, refused) in [
+            ("CN=(.*)", "user:shop/${1}", ""),
+            ("CN=(", "user:shop/a", "match"),
+            ("CN=(.*)", "broker:$1", "principal"),
+            ("CN=(.*)", "$1", "principal"),
+        ] {
+            let mut settings = json!(Settings::open());
+            settings["clientCertificates"] =
+                json!({"mappings": [{"match": pattern, "principal": principal}]});
+            assert_eq!(refused_field(settings).rsplit('.').next(), Some(refused));
+        }
+    }
+}

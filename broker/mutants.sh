@@ -118,6 +118,8 @@ mutate "a former retention is applied while the metadata is rebuilt" $core/node/
 mutate "an election starts while a checkpoint is written" $core/replica/election.rs 'index <= self.raft.raft.raft_log.applied' 'index > 0'
 mutate "a broker that returns applies former settings" $core/node/replicas.rs '|| self.meta.version < self.guard.version_at_start' ''
 mutate "outdated metadata removes a new member" $core/node/maintenance.rs '|id: &u64| *id <= self.meta.last_id' '|_| true'
+mutate "a restarted broker decides by its former policies" $core/node/replicas.rs 'self.has_caught_up && !self.is_outdated' 'self.takes_part() && !self.is_outdated'
+mutate "a delayed change restores a former policy" $core/machine/metadata/access.rs 'generation < stored' 'false'
 dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
 mutate "a negative acknowledgement does not end the lease" $dispatcher/acks.rs 'self.delivery.give_back(nacks, now_ms);' 'drop(nacks);'

@@ -20,7 +20,7 @@ impl Engine {
         let missing = || Error::new(ErrorKind::NotReady, "the cluster has no key yet; retry");
         let mut secret = vec![0; ClusterKey::BYTES];
         SystemRandom::new().fill(&mut secret).map_err(|_| missing())?;
-        self.propose(CommandKind::SetClusterKey(ClusterKey { secret, untagged_below: 0 })).await?;
+        self.propose(CommandKind::SetClusterKey(ClusterKey { secret })).await?;
         stored().ok_or_else(missing)
     }
 }

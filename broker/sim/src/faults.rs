@@ -31,6 +31,8 @@ pub enum Faults {
 pub(crate) struct Weather {
     pub loss_percent: u64,
     pub no_acks_of: Option<BrokerId>,
+    /// A broker that exchanges no messages of the metadata group, and until when.
+    pub without_metadata: Option<(BrokerId, u64)>,
 }
 
 /// A broker with an empty disk that requests an id.
@@ -61,6 +63,7 @@ impl World {
         }
         if faults != Faults::None {
             self.change_versions();
+            self.change_policies();
         }
     }
 
@@ -115,6 +118,10 @@ impl World {
             23..=24 => {
                 self.count("lull");
                 self.lull_until = self.now + 500 + self.dice.roll(2_500);
+            }
+            25 if self.dice.chance(25) => {
+                let (victim, ms) = (self.any(), self.dice.roll(5_000));
+                self.isolate_metadata(victim, ms);
             }
             _ => {}
         }

@@ -6,6 +6,7 @@
 //! | `host.rs`, `network.rs` | processes, disks, clocks and streams |
 //! | `clients.rs` | producers, consumers, and allocation of producer ids |
 //! | `faults.rs`, `versions.rs` | faults, an administrator, and upgrades |
+//! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
 //! | `oracle.rs`, `inspect.rs` | what must be true at the end, and the state of the cluster |
 //! | `specs.rs` | arbitrary topics and subscriptions on one broker |
 
@@ -15,6 +16,7 @@ mod host;
 mod inspect;
 mod network;
 mod oracle;
+mod policies;
 pub mod specs;
 mod versions;
 
@@ -88,6 +90,7 @@ pub struct World {
     states: BTreeMap<(RaftGroupId, u64), Bytes>,
     producers: Vec<Producer>,
     allocator: Allocator,
+    policies: policies::Policies,
     joining: Vec<Joining>,
     draining: Option<BrokerId>,
     /// A copy of the data was lost and is not restored yet.
@@ -209,6 +212,7 @@ impl World {
             states: BTreeMap::new(),
             producers: (0..4).map(|i| Producer::new(i + 1, i as u32 % PARTITIONS)).collect(),
             allocator: Allocator::default(),
+            policies: Default::default(),
             joining: Vec::new(),
             draining: None,
             injured: false,
@@ -258,6 +262,7 @@ impl World {
             "broker {id} found damage: nothing was damaged"
         );
         host.node = Some(node);
+        self.policies.started(id);
         self.paces.retain(|(at, _), _| *at != id);
     }
 
@@ -403,9 +408,7 @@ impl World {
             self.slowed += u64::from(limit.is_some());
             self.paces.insert((id, group), limit);
         }
-        for alarm in effects.alarms {
-            self.alarms.push(alarm);
-        }
+        self.alarms.extend(effects.alarms);
         if effects.start_without_data.is_some() {
             self.start_without_data(id);
             return;
@@ -414,6 +417,7 @@ impl World {
             self.replied(ticket, reply);
         }
         self.check_versions(id);
+        self.check_policies(id);
     }
 
     /// Adds an event to the trace.

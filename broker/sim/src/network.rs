@@ -3,9 +3,16 @@
 use crate::World;
 use weir_core::effects::{Envelope, PeerMessage};
 use weir_core::eraftpb::MessageType;
-use weir_core::ids::BrokerId;
+use weir_core::ids::{BrokerId, METADATA_GROUP};
 
 impl World {
+    /// Loses a broker's messages of the metadata group for `ms`, or until [`World::heal`]. Its
+    /// metadata falls behind while its partitions work, as during the transfer of a large state.
+    pub fn isolate_metadata(&mut self, at: BrokerId, ms: u64) {
+        self.count("isolated replica of the metadata");
+        self.weather.without_metadata = Some((at, self.now.saturating_add(ms)));
+    }
+
     /// Sends a frame to all other brokers.
     pub(crate) fn send_to_others(&mut self, from: BrokerId, messages: &[PeerMessage]) {
         let others: Vec<BrokerId> = self.hosts.keys().copied().filter(|b| *b != from).collect();
@@ -18,6 +25,13 @@ impl World {
             return;
         }
         if self.weather.no_acks_of == Some(from) && messages.iter().any(is_acknowledgement) {
+            return;
+        }
+        if let Some((isolated, until)) = self.weather.without_metadata
+            && self.now < until
+            && [from, to].contains(&isolated)
+            && matches!(&messages[..], [PeerMessage::Raft(e)] if e.group == METADATA_GROUP)
+        {
             return;
         }
         let rough = self.weather.loss_percent > 0;

@@ -133,6 +133,7 @@ impl World {
             self.hosts.iter().flat_map(|(id, host)| self.logs_of(*id, host)).collect();
         assert!(!logs.is_empty(), "no broker has a log");
         self.history.check(&logs).assert_clean();
+        self.check_convergence();
         let ids = self.allocator.tester.serialized_history();
         assert!(ids.is_some(), "the metadata is not linearizable: {:?}", self.allocator.tester);
     }

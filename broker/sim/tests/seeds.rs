@@ -90,6 +90,8 @@ fn acknowledged_records_survive_whatever_breaks() {
             "flipped bit",
             "drained broker",
             "broker behind the log of the metadata",
+            "isolated replica of the metadata",
+            "delayed change of a policy",
             "changed version",
             "stop of a broker that is too old",
         ];

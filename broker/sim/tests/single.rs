@@ -2057,3 +2057,39 @@ fn a_leader_with_outdated_metadata_removes_no_member_that_was_added_later() {
     let replica = node.group(group).unwrap();
     assert_eq!((replica.serves(), &replica.conf().learners), (true, &learners));
 }
+
+#[test]
+fn a_restarted_broker_decides_nothing_until_it_has_the_newest_policies() {
+    let mut world = World::new(1, 3, 3);
+    let late = BrokerId(3);
+    world.run(2_000, Faults::None);
+    world.isolate_metadata(late, u64::MAX);
+    world.run(3_000, Faults::None);
+    world.change_policy();
+    world.run(1_000, Faults::None);
+    assert_eq!(world.enforced(BrokerId(1)), Some([1, 1]));
+    assert_eq!(world.enforced(late), Some([0, 0]), "a running broker keeps its last policies");
+    world.stop(late, 100);
+    world.run(3_000, Faults::None);
+    assert!(world.taking_part().contains(&late));
+    assert_eq!(world.enforced(late), None);
+    world.settle();
+    assert_eq!(world.enforced(late), Some([1, 1]));
+}
+
+#[test]
+fn a_broker_that_joins_by_a_checkpoint_has_the_policies_before_it_decides() {
+    let mut world = World::with_short_logs(1, 3, 3, LEVEL_MAX);
+    world.run(2_000, Faults::None);
+    world.change_policy();
+    for _ in 0..10 {
+        world.write_newer_command(); // moves the start of the log beyond the policy
+        world.run(300, Faults::None);
+    }
+    world.faults.clear();
+    world.lose_volume(BrokerId(3));
+    world.settle();
+    assert!(world.faults.contains_key("broker behind the log of the metadata"));
+    let joined = world.brokers().pop().filter(|id| id.0 > 3).unwrap();
+    assert_eq!(world.enforced(joined), Some([1, 1]));
+}

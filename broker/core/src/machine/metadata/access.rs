@@ -186,9 +186,8 @@ impl Security {
         Answer::Done
     }
 
-    pub(super) fn set_cluster_key(&mut self, key: &ClusterKey, untagged_below: u64) -> Answer {
-        let key = ClusterKey { untagged_below, ..key.clone() };
-        self.cluster_key.get_or_insert(Arc::new(key));
+    pub(super) fn set_cluster_key(&mut self, key: &ClusterKey) -> Answer {
+        self.cluster_key.get_or_insert(Arc::new(key.clone()));
         Answer::Done
     }
 }

@@ -376,9 +376,7 @@ impl MetadataState {
             CommandKind::BeginKeyFetch(c) => self.security.begin_key_fetch(c),
             CommandKind::SetIssuerKeys(c) => self.security.set_issuer_keys(c),
             CommandKind::Revoke(c) => Ok(self.security.revoke(c)),
-            CommandKind::SetClusterKey(c) => {
-                Ok(self.security.set_cluster_key(c, self.next_producer_id))
-            }
+            CommandKind::SetClusterKey(c) => Ok(self.security.set_cluster_key(c)),
         }
     }
 

@@ -48,7 +48,7 @@ impl CommandKind {
             | Self::DeleteUser(Delete { name: _, owner_uid: _, release: _ })
             | Self::DeleteIssuer(_)
             | Self::BeginKeyFetch(BeginKeyFetch { issuer: _, previous_ms: _, begun_ms: _ })
-            | Self::SetClusterKey(ClusterKey { secret: _, untagged_below: _ })
+            | Self::SetClusterKey(ClusterKey { secret: _ })
             | Self::Revoke(Revocation {
                 of: None | Some(Revoked::ServiceAccountUid(_) | Revoked::Principal(_)),
                 until_ms: _,

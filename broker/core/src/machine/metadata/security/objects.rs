@@ -218,9 +218,6 @@ pub struct ClusterKey {
     /// [`Self::BYTES`] random bytes.
     #[prost(bytes = "vec", tag = "1")]
     pub secret: Vec<u8>,
-    /// Producer ids below this one were allocated before the key existed. A command leaves it 0.
-    #[prost(uint64, tag = "2")]
-    pub untagged_below: u64,
 }
 
 impl ClusterKey {

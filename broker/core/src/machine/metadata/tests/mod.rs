@@ -1,5 +1,6 @@
 //! Commands applied to a state, by the object they concern.
 
+mod access;
 mod brokers;
 mod subscriptions;
 mod topics;

@@ -259,8 +259,9 @@ pub fn manifest(data: &[u8]) {
 
 /// Passes specs through every entry point, and runs the core with those that are accepted. The
 /// input is read as manifests, as messages of the Admin service (a length, the topic's spec, the
-/// subscription's spec), and as a consumer's answers to messages.
+/// subscription's spec), as requests of the Security service, and as a consumer's answers.
 pub fn spec(data: &[u8]) {
+    security(data);
     if let Ok(text) = std::str::from_utf8(data) {
         let (mut declared, mut errors) = Default::default();
         weir_crds::manifest::read_text(Path::new("topics.yaml"), text, &mut declared, &mut errors);
@@ -294,6 +295,35 @@ pub fn spec(data: &[u8]) {
             .filter_map(|n| n.delay_ms)
             .chain(declared.extensions.iter().map(|e| e.deadline_ms));
         assert!(waits.max().is_none_or(|longest| longest <= limits::WAIT_MS_MAX));
+    }
+}
+
+/// The core stores what the Security service accepts, and returns it unchanged after a checkpoint.
+fn security(data: &[u8]) {
+    use declare::security::*;
+    use weir_core::machine::metadata::command::CommandKind;
+    use weir_core::machine::metadata::security::Revocation;
+    let stored = |kind: CommandKind| {
+        let mut state = MetadataState::default();
+        state.apply(&kind.into()).expect("the service has accepted it");
+        MetadataState::decode(&state.encode_to_vec()[..]).expect("a checkpoint").security
+    };
+    let given = v1::ApplyPolicyRequest::decode(data).unwrap_or_default();
+    if let Ok(kind) = policy(given.clone()).map(CommandKind::ApplyPolicy) {
+        assert_eq!(policy_declared(&stored(kind).policies[&given.name]), given);
+    }
+    let given = v1::ApplyUserRequest::decode(data).unwrap_or_default();
+    if let Ok(kind) = user(given.clone()).map(CommandKind::ApplyUser) {
+        assert_eq!(user_declared(&stored(kind).users[&given.name]), given);
+    }
+    let given = v1::Issuer::decode(data).unwrap_or_default();
+    if let Ok(kind) = issuer(given.clone()).map(CommandKind::ApplyIssuer) {
+        assert_eq!(issuer_declared(&stored(kind).issuers[&given.name]), given);
+    }
+    let v1::Revocation { of, until_ms } = v1::Revocation::decode(data).unwrap_or_default();
+    if let Ok(of) = revoked(of) {
+        let kind = CommandKind::Revoke(Revocation { of: Some(of.clone()), until_ms, at_ms: 0 });
+        assert_eq!(stored(kind).is_revoked(&of, 0), until_ms > 0);
     }
 }
 

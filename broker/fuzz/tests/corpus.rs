@@ -53,7 +53,7 @@ fn written(target: &str) -> Vec<Vec<u8>> {
         "entry" => entries().iter().map(entry).collect(),
         "snapshot" => vec![partition_state(), meta_state()],
         "rows" => rows(),
-        "spec" => specs(),
+        "spec" => [specs(), security_requests()].concat(),
         _ => vec![include_bytes!("../../../examples/orders.yaml").to_vec()],
     }
 }
@@ -175,6 +175,38 @@ fn records_with_changed_bytes_reach_every_reader() {
             weir_fuzz::record(&changed);
         }
     }
+}
+
+fn security_requests() -> Vec<Vec<u8>> {
+    let (name, one) = (|| "shop/erp".to_owned(), |text: &str| vec![text.to_owned()]);
+    let (subjects, topics) = (one("user:shop/erp"), one("orders.*"));
+    let rules =
+        vec![v1::AccessRule { subjects, actions: vec![1], topics, subscriptions: one("#") }];
+    let verifiers = vec![v1::ScramVerifier {
+        mechanism: "SCRAM-SHA-256".into(),
+        salt: vec![1; 16].into(),
+        iterations: 8_192,
+        stored_key: vec![2; 32].into(),
+        server_key: vec![3; 32].into(),
+        until_ms: Some(4),
+    }];
+    let jwk = format!(r#"{{"kid":"a","kty":"OKP","crv":"Ed25519","x":"{}"}}"#, "A".repeat(43));
+    let issuer = v1::Issuer {
+        name: "corp".into(),
+        kind: v1::IssuerKind::Oidc.into(),
+        issuer: "https://example.org".into(),
+        audiences: one("weir"),
+        keys: vec![v1::IssuerKey { jwk, until_ms: None }],
+        jwks_uri: "https://example.org/keys".into(),
+        ..Default::default()
+    };
+    let of = Some(v1::revocation::Of::Principal("user:shop/erp".into()));
+    vec![
+        v1::ApplyPolicyRequest { name: name(), rules, ..Default::default() }.encode_to_vec(),
+        v1::ApplyUserRequest { name: name(), verifiers, ..Default::default() }.encode_to_vec(),
+        issuer.encode_to_vec(),
+        v1::Revocation { of, until_ms: 1 }.encode_to_vec(),
+    ]
 }
 
 /// Returns a manifest, the same specs as messages of the Admin service, and values that once

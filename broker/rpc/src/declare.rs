@@ -296,6 +296,7 @@ fn at_most(kind: ErrorKind, field: &str, max: usize, text: String) -> Result<Str
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weir_core::machine::metadata::security::Policy;
 
     fn spec() -> v1::SubscriptionSpec {
         v1::SubscriptionSpec { topic: "t".into(), ..Default::default() }
@@ -480,6 +481,7 @@ mod tests {
             subscribed(&|_| ()),
             subscribed(&|s| *s = plain.clone()),
             CommandKind::AllocateProducers(1_000),
+            CommandKind::ApplyPolicy(Policy::new("a/p", vec![])),
             CommandKind::Expect(named("b-9")),
             CommandKind::UpdateBroker(named("b-9")),
             CommandKind::SetPhase(SetPhase::default()),
@@ -542,6 +544,12 @@ mod tests {
             CommandKind::UpdateBroker(core::Broker { rack: "r".repeat(256), ..named("b-9") }),
             CommandKind::Register(named("b-1")),
             CommandKind::Reassign(Reassign::default()),
+            CommandKind::ApplyPolicy(Policy {
+                encoded_rules: vec![255],
+                ..Policy::new("a/p", vec![])
+            }),
+            CommandKind::ApplyUser(Default::default()),
+            CommandKind::SetIssuerKeys(Default::default()),
             CommandKind::Settled(Settled::default()),
             CommandKind::SetIncarnation(SetIncarnation { broker: 1, incarnation: u64::MAX }),
         ]

@@ -60,17 +60,17 @@ pub fn issuer_name(name: &str) -> Result<String, Error> {
 
 /// Converts and checks a policy.
 pub fn policy(request: v1::ApplyPolicyRequest) -> Result<Policy, Error> {
-    count("the bytes of a policy", request.encoded_len(), 0..=OBJECT_BYTES_MAX)?;
     count("the rules of a policy", request.rules.len(), 0..=RULES_MAX)?;
     let numbered = |(number, given): (usize, v1::AccessRule)| {
         rule(given).map_err(|error| invalid(format!("rule {number}: {error}")))
     };
     let rules = (1..).zip(request.rules).map(numbered).collect::<Result<_, _>>()?;
-    Ok(Policy {
+    let policy = Policy {
         owner_uid: owner_uid(request.owner_uid)?,
         generation: request.generation,
         ..Policy::new(owned_name(&request.name)?, rules)
-    })
+    };
+    count("the bytes of a policy", policy.encoded_len(), 0..=OBJECT_BYTES_MAX).map(|()| policy)
 }
 
 fn rule(rule: v1::AccessRule) -> Result<Rule, Error> {
@@ -257,4 +257,112 @@ pub(super) fn check_revoked(of: &Revoked) -> Result<(), Error> {
         matches!(of, Revoked::ServiceAccountUid(_)) || Principal::parse(text).is_some(),
         "this principal cannot be revoked; use a full name such as user:shop/erp",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A change that makes a request invalid, and a part of its refusal.
+    type Mistake<T> = (fn(&mut T), &'static str);
+
+    fn check<T: Clone + PartialEq + std::fmt::Debug>(
+        valid: &T,
+        round_trip: fn(T) -> Result<T, Error>,
+        mistakes: &[Mistake<T>],
+    ) {
+        assert_eq!(&round_trip(valid.clone()).unwrap(), valid);
+        for (change, part) in mistakes {
+            let mut request = valid.clone();
+            change(&mut request);
+            let refusal = round_trip(request).expect_err(part).message;
+            assert!(refusal.contains(part), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn a_policy_names_only_objects_of_its_namespace_and_never_allows_administration() {
+        let rules = vec![v1::AccessRule {
+            subjects: vec!["namespace:billing".into()],
+            actions: vec![v1::Action::Manage.into()],
+            topics: vec!["Orders_1.*".into()],
+            subscriptions: vec!["#".into()],
+        }];
+        let (name, owner_uid) = ("shop/p".into(), "uid".into());
+        let valid = v1::ApplyPolicyRequest { name, rules, owner_uid, generation: 2 };
+        check(
+            &valid,
+            |r| policy(r).map(|p| policy_declared(&p)),
+            &[
+                (|r| r.name = "p".into(), "has no namespace"),
+                (|r| r.name = "weir-system/p".into(), "weir-system"),
+                (|r| r.rules = vec![r.rules[0].clone(); 101], "0 to 100, not 101"),
+                (|r| r.rules[0].topics.push("other/#".into()), "rule 1: 'other/#' is neither"),
+                (|r| r.rules[0].topics.push("other/t".into()), "omit the namespace"),
+                (|r| r.rules[0].subscriptions.push("mail-*".into()), "whole words"),
+                (|r| r.rules[0].push_actions(v1::Action::Administer), "its actions"),
+                (|r| r.rules[0].push_actions(v1::Action::Unspecified), "its actions"),
+                (|r| r.rules[0].subjects.push("operator".into()), "not a subject"),
+                (|r| r.rules[0].subjects.clear(), "needs a subject"),
+            ],
+        );
+    }
+
+    #[test]
+    fn a_user_has_only_verifiers_that_scram_can_use() {
+        let verifier = v1::ScramVerifier {
+            mechanism: "SCRAM-SHA-256".into(),
+            salt: vec![1; 16].into(),
+            iterations: 8_192,
+            stored_key: vec![2; 32].into(),
+            server_key: vec![3; 32].into(),
+            until_ms: Some(4),
+        };
+        let (name, verifiers) = ("shop/erp".into(), vec![verifier; 2]);
+        let valid = v1::ApplyUserRequest { name, verifiers, ..Default::default() };
+        check(
+            &valid,
+            |r| user(r).map(|u| user_declared(&u)),
+            &[
+                (|r| r.verifiers.clear(), "1 to 8, not 0"),
+                (|r| r.verifiers[1].salt.truncate(9), "the same salt"),
+                (|r| r.verifiers[1].mechanism = "SCRAM-SHA-1".into(), "unknown mechanism"),
+                (|r| r.verifiers[1].mechanism = "SCRAM-SHA-512".into(), "as long as the hash"),
+                (|r| r.verifiers.iter_mut().for_each(|v| v.iterations = u32::MAX), "4096 to"),
+            ],
+        );
+    }
+
+    #[test]
+    fn an_issuer_has_audiences_and_only_public_keys_from_a_secure_source() {
+        let valid = v1::Issuer {
+            name: "corp".into(),
+            kind: v1::IssuerKind::Oidc.into(),
+            issuer: "https://example.org".into(),
+            audiences: vec!["weir".into()],
+            keys: vec![v1::IssuerKey { jwk: jwt::Signer::generate().key().jwk, until_ms: Some(1) }],
+            jwks_uri: "https://example.org/keys".into(),
+            ..Default::default()
+        };
+        check(
+            &valid,
+            |r| issuer(r).map(|i| issuer_declared(&i)),
+            &[
+                (|r| r.name = "corp:admins".into(), "DNS label"),
+                (|r| r.kind = 9, "needs a kind"),
+                (|r| r.audiences.clear(), "needs audiences"),
+                (|r| r.jwks_uri = "http://example.org/keys".into(), "https URL"),
+                (|r| r.jwks_uri = "https://a:b@example.org/keys".into(), "https URL"),
+                (|r| r.keys[0].jwk.insert_str(1, r#""d":"AA","#), "not a public key"),
+                (|r| r.keys = vec![r.keys[0].clone(); 1_000], "an issuer's keys"),
+            ],
+        );
+    }
+
+    #[test]
+    fn brokers_and_the_operator_cannot_be_revoked() {
+        let accepts =
+            |name: &str| revoked(Some(v1::revocation::Of::Principal(name.into()))).is_ok();
+        assert_eq!(["user:shop/erp", "operator", "broker:b"].map(accepts), [true, false, false]);
+    }
 }

@@ -43,6 +43,7 @@ impl Embedded {
             deadlines: Default::default(),
             settings: None,
             reload_every: weir_broker::config::RELOAD_EVERY,
+            key_fetch_interval: weir_broker::config::KEY_FETCH_INTERVAL,
             peer_listen: *peer_listen,
             admin_listen: any,
             metrics_listen: any,

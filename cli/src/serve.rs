@@ -179,6 +179,7 @@ fn config(serve: &Serve, list: &[Addresses], at: usize) -> Config {
         deadlines: Default::default(),
         settings: None,
         reload_every: weir_broker::config::RELOAD_EVERY,
+        key_fetch_interval: weir_broker::config::KEY_FETCH_INTERVAL,
         peer_listen: me.peer,
         admin_listen: me.admin,
         metrics_listen: me.metrics,

@@ -49,6 +49,7 @@ fn config(data: &Path) -> Config {
         deadlines: Default::default(),
         settings: None,
         reload_every: weir_broker::config::RELOAD_EVERY,
+        key_fetch_interval: weir_broker::config::KEY_FETCH_INTERVAL,
         peer_listen: any,
         admin_listen: any,
         metrics_listen: any,

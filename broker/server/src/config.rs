@@ -19,6 +19,9 @@ pub const FEATURE_LEVEL_MAX: u32 = LEVEL_MAX.number();
 /// Default interval of reading the settings and their files.
 pub const RELOAD_EVERY: Duration = Duration::from_secs(1);
 
+/// Default of [`Config::key_fetch_interval`].
+pub const KEY_FETCH_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Shown below the help.
 pub const EXAMPLE: &str = "Example for the first of three brokers on one machine:
   weir-broker --name b1 --data /var/lib/weir/b1 --peers b1=127.0.0.1:7421,b2=127.0.0.1:7431,b3=127.0.0.1:7441";
@@ -42,6 +45,9 @@ pub struct Config {
     /// Interval of reading the settings and their files.
     #[arg(skip = RELOAD_EVERY)]
     pub reload_every: Duration,
+    /// Shortest time between two fetches of a token issuer's keys.
+    #[arg(skip = KEY_FETCH_INTERVAL)]
+    pub key_fetch_interval: Duration,
     /// Listen address for clients (gRPC).
     #[arg(long, env = "WEIR_CLIENT_LISTEN", default_value = "127.0.0.1:7420", value_parser = listen_address)]
     pub client_listen: SocketAddr,

@@ -9,6 +9,7 @@ pub mod data_dir;
 pub mod disk_space;
 pub mod files;
 mod identity;
+mod issuer_keys;
 mod listen;
 pub mod logging;
 pub mod output;
@@ -124,6 +125,8 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
     let registration =
         ports.serve_clients(&config, &context).inspect_err(|_| drop(driver.stop()))?;
     spawn_monitors(&config.data, &engine, &weak_store, reserve, can_replace);
+    let keys = issuer_keys::keep_current(engine.clone(), api.clone(), config.key_fetch_interval);
+    vital::spawn("the fetcher of keys", keys);
     spawn_tasks(&engine, api, shares);
     let me = Broker { id: broker.0, ..me };
     vital::spawn("the address updater", keep_addresses(engine, me, ports.in_use.clone()));

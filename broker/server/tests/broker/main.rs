@@ -1,8 +1,10 @@
 //! Tests of one broker process and of what its listeners accept.
 
+mod administration;
 mod arguments;
 mod connections;
 mod deliveries;
+mod issuer_keys;
 mod line_protocol;
 mod node;
 mod options;

@@ -1,0 +1,160 @@
+//! Keys of token issuers that brokers fetch from an HTTPS server.
+
+use crate::process::free;
+use crate::secured::{self, DAY, Files, Secured, leaf, now_ms, until};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::watch;
+use tonic::transport::Channel;
+use weir_broker::Running;
+use weir_broker::config::Config;
+use weir_core::machine::metadata::security::{Issuer, IssuerKind};
+use weir_proto::v1::{self, session_client::SessionClient};
+use weir_security::Session;
+use weir_security::jwt::{Claims, Signer};
+use weir_security::settings::Mechanism;
+use weir_tls::Identity;
+
+/// An HTTPS server that gives one response to all requests.
+struct Provider {
+    issuer: Issuer,
+    response: watch::Sender<String>,
+    requests: Arc<AtomicU32>,
+}
+
+impl Provider {
+    async fn start(signer: &Signer) -> Self {
+        let ca = Identity::authority("provider", now_ms(), 2 * DAY).unwrap();
+        let identity = ca.issue(&leaf("provider"), now_ms()).unwrap();
+        let tls = weir_tls::config::server(&identity, None).unwrap();
+        let tls = tokio_rustls::TlsAcceptor::from(Arc::new(tls));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let issuer = Issuer {
+            name: "corp".into(),
+            kind: IssuerKind::Oidc.into(),
+            issuer: "corp".into(),
+            audiences: vec!["weir".into()],
+            jwks_uri: format!("https://{}/keys", listener.local_addr().unwrap()),
+            jwks_ca: ca.chain,
+            ..Default::default()
+        };
+        let provider = Self { issuer, response: Default::default(), requests: Arc::default() };
+        provider.respond("200 OK", signer, 0);
+        let (response, requests) = (provider.response.subscribe(), provider.requests.clone());
+        tokio::spawn(async move {
+            while let Ok((tcp, _)) = listener.accept().await {
+                let Ok(mut stream) = tls.accept(tcp).await else { continue };
+                let _ = stream.read(&mut [0; 4_096]).await;
+                requests.fetch_add(1, Relaxed);
+                let response = response.borrow().clone();
+                let _ = stream.write_all(response.as_bytes()).await;
+                let _ = stream.shutdown().await;
+            }
+        });
+        provider
+    }
+
+    fn respond(&self, status: &str, signer: &Signer, padding: usize) {
+        let (key, padding) = (signer.key().jwk, " ".repeat(padding));
+        let text = format!("HTTP/1.1 {status}\r\n\r\n{{\"keys\":[{key}]}}{padding}");
+        self.response.send_replace(text);
+    }
+}
+
+async fn declare(broker: &Running, issuer: &Issuer) {
+    let (api, session) = (broker.api(), Session::default());
+    until("applied", async || api.apply_issuer(&session, issuer.clone()).await.is_ok()).await;
+}
+
+fn has_key(broker: &Running, signer: &Signer) -> bool {
+    let issuer = broker.view.metadata().security.issuers.get("corp").cloned().unwrap_or_default();
+    issuer.keys.iter().map(|key| &key.jwk).eq([&signer.key().jwk])
+}
+
+async fn accepts(channel: &Channel, signer: &Signer) -> bool {
+    let (issued_ms, expires_ms) = (now_ms(), now_ms() + 600_000);
+    let claims = Claims { issuer: "corp", audience: "weir", issued_ms, expires_ms };
+    let header = format!("Bearer {}", signer.sign(&claims.oidc("ada", &[])));
+    let mut request = tonic::Request::new(v1::WhoAmIRequest {});
+    request.metadata_mut().insert("authorization", header.parse().unwrap());
+    SessionClient::new(channel.clone()).who_am_i(request).await.is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_are_fetched_periodically_and_a_bad_response_leaves_the_former_in_use() {
+    let often = |config: &mut Config| config.key_fetch_interval = Duration::from_millis(5);
+    let broker = Secured::start_with(secured::settings(&[Mechanism::Oidc]), often).await;
+    let (old, new) = (Signer::generate(), Signer::generate());
+    let (provider, other) = (Provider::start(&old).await, Provider::start(&new).await);
+    // The first failure may be that of an earlier response.
+    let fails_twice = async || {
+        let failures = async || broker.metric("weir_key_fetches_total{result=\"failed\"}").await;
+        let before = failures().await;
+        until("fetches fail", async || failures().await >= before + 2.0).await;
+    };
+    let jwks_ca = other.issuer.jwks_ca.clone();
+    declare(&broker.running, &Issuer { jwks_ca, ..provider.issuer.clone() }).await;
+    fails_twice().await;
+    assert_eq!(provider.requests.load(Relaxed), 0, "its certificate is of another CA");
+
+    let jwks_ca = format!("{}{}", provider.issuer.jwks_ca, other.issuer.jwks_ca);
+    declare(&broker.running, &Issuer { jwks_ca, ..provider.issuer.clone() }).await;
+    until("the first key is fetched", async || has_key(&broker.running, &old)).await;
+    let redirect = format!("302 Found\r\nlocation: {}", other.issuer.jwks_uri);
+    for (status, padding) in [(&*redirect, 0), ("200 OK", 64 << 10), ("200 OK\r\n\r\n<html>", 0)] {
+        provider.respond(status, &new, padding);
+        fails_twice().await;
+        assert!(has_key(&broker.running, &old), "{status}");
+    }
+    assert_eq!(other.requests.load(Relaxed), 0);
+    provider.respond("200 OK", &new, 60 << 10);
+    until("the key is replaced", async || has_key(&broker.running, &new)).await;
+    let channel = broker.channel().await;
+    until("its tokens are accepted", async || accepts(&channel, &new).await).await;
+    assert!(!accepts(&channel, &old).await);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_key_ids_at_any_broker_cause_one_fetch_per_interval_in_the_cluster() {
+    let key_fetch_interval = Duration::from_millis(400);
+    let files = Files::new(&secured::settings(&[Mechanism::Oidc]));
+    let members = ["a", "b", "c"].map(|name| (name, free()));
+    let peers = format!("--peers={}", members.map(|(name, at)| format!("{name}={at}")).join(","));
+    let starts = members.map(|(name, peer_listen)| {
+        weir_broker::start(Config {
+            peer_listen,
+            key_fetch_interval,
+            ..files.config(name, &[&peers])
+        })
+    });
+    let mut brokers = futures::future::try_join_all(starts).await.unwrap();
+    futures::future::join_all(brokers.iter().map(Running::ready)).await;
+    brokers.sort_by_key(|broker| broker.view.controller() == Some(broker.broker));
+    let channels: Vec<_> = brokers.iter().map(|b| files.channel(b.client, None)).collect();
+    let (old, new) = (Signer::generate(), Signer::generate());
+    let (provider, begun) = (Provider::start(&old).await, Instant::now());
+    declare(&brokers[0], &provider.issuer).await;
+    until("the key is replicated", async || brokers.iter().all(|b| has_key(b, &old))).await;
+
+    provider.respond("200 OK", &new, 0);
+    until("a follower accepts the new key", async || accepts(&channels[0], &new).await).await;
+    let own = brokers[0].api().metrics().credentials.key_fetches.with_label_values(&["ok"]);
+    until("that follower has fetched", async || own.get() > 0).await;
+
+    let (before, mut forged) = (provider.requests.load(Relaxed), 0);
+    until("forged tokens cause fetches", async || {
+        for channel in channels.iter().cycle().take(12) {
+            assert!(!accepts(channel, &Signer::generate()).await);
+            forged += 1;
+        }
+        provider.requests.load(Relaxed) >= before + 5
+    })
+    .await;
+    let (fetches, elapsed) = (provider.requests.load(Relaxed), begun.elapsed());
+    println!("{forged} forged tokens and {fetches} fetches in {elapsed:?}");
+    assert!(fetches <= 1 + elapsed.div_duration_f64(key_fetch_interval) as u32);
+    futures::future::join_all(brokers.into_iter().map(Running::stop)).await;
+}

@@ -30,6 +30,8 @@ pub(crate) fn is_equal(a: &[u8], b: &[u8]) -> bool {
 pub(crate) enum Proof {
     /// The connection itself.
     Transport,
+    /// A credential that the broker does not verify yet.
+    Ignored,
     Token(jwt::Verified),
     /// The full name of a user, and the stored key of its password.
     Password(String, Vec<u8>),
@@ -61,9 +63,9 @@ impl Identity {
         Arc::new(Self { principal, mechanism, proof, revoked_by })
     }
 
-    /// Returns true if the caller presented a credential.
+    /// Returns true if it depends on a verified credential.
     pub(crate) fn has_credential(&self) -> bool {
-        !matches!(self.proof, Proof::Transport)
+        !matches!(self.proof, Proof::Transport | Proof::Ignored)
     }
 }
 

@@ -187,7 +187,9 @@ impl Authenticator {
         let accepts = |mechanism| listener.authentication.contains(&mechanism);
         let anonymous = || {
             let principal = Principal::new(PrincipalKind::Anonymous, "anonymous");
-            Ok(Identity::new(principal, Some(Mechanism::Anonymous), Proof::Transport))
+            let is_missing = matches!(credential, Credential::None);
+            let proof = if is_missing { Proof::Transport } else { Proof::Ignored };
+            Ok(Identity::new(principal, Some(Mechanism::Anonymous), proof))
         };
         let mut admit = |mechanism| {
             attempt.mechanism = mechanism;

@@ -110,10 +110,13 @@ impl Authenticator {
 
     fn end(&self, login: &Login, cause: Cause) {
         self.record(&login.session, "continue", Outcome::Deny, cause);
+        // clients reopen the streams of an expired session
         let (kind, why) = match cause {
             Cause::Token(jwt::Refusal::Expired)
             | Cause::CertificateExpired
             | Cause::PasswordReplaced
+            | Cause::Missing
+            | Cause::Unverified
             | Cause::FewerGroups => (ErrorKind::Expired, "has expired"),
             _ => (ErrorKind::Revoked, "was revoked"),
         };

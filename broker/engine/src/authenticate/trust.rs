@@ -13,6 +13,8 @@ use weir_security::{Channel, Origin, jwt, scram};
 pub(super) enum Cause {
     #[error("the call has no credential")]
     Missing,
+    #[error("the session began before its credential could be verified")]
+    Unverified,
     #[error("the credential is malformed")]
     Malformed,
     #[error("the listener does not accept this kind of credential")]
@@ -89,6 +91,13 @@ impl Trust {
             && let Some(listener) = self.settings.listener(&origin.listener)
         {
             admit(listener, origin, mechanism)?;
+            // its streams would stay anonymous, and be denied once grants are enforced
+            if matches!(identity.proof, Proof::Ignored)
+                && listener.authentication != [Mechanism::Anonymous]
+                && !self.stored.issuers.is_empty()
+            {
+                return Err(Cause::Unverified);
+            }
         }
         if matches!(origin.channel, Channel::Internal(None))
             && self.settings.internal.as_ref().is_some_and(|i| i.mode == InternalMode::Required)
@@ -112,7 +121,7 @@ impl Trust {
         now_ms: u64,
     ) -> Result<Option<u64>, Cause> {
         match &identity.proof {
-            Proof::Transport => Ok(None),
+            Proof::Transport | Proof::Ignored => Ok(None),
             Proof::Token(token) => {
                 token.check(&self.issuers, now_ms)?;
                 Ok(Some(token.until_ms()))

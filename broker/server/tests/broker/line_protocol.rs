@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use weir_engine::Broker;
+use weir_engine::authenticate::Credential;
 use weir_engine::budget::Connection;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::fetch::Position;
@@ -30,7 +31,8 @@ async fn answer(
     let (command, topic, rest) = (words.next(), words.next(), words.next());
     let (Some(topic), Some(rest)) = (topic, rest) else { return Err(invalid()) };
     let (topic, topic_id, partition) = (format!("default/{topic}"), 0, 0);
-    let session = Session::anonymous(connection.origin.clone());
+    let login = broker.authenticator.authenticate(connection, &[], Credential::None).await?;
+    let session = login.session.clone();
     match command {
         Some("PUB") => {
             let value = Some(rest.as_bytes().to_vec().into());

@@ -2,6 +2,7 @@
 
 mod administration;
 mod arguments;
+mod authentication;
 mod connections;
 mod deliveries;
 mod issuer_keys;

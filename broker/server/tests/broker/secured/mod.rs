@@ -1,5 +1,7 @@
 //! A broker in the process of the test with a file of settings, certificates and their CAs.
 
+pub(crate) mod tokens;
+
 use crate::node;
 use crate::process::PATIENCE;
 use serde_json::Value;

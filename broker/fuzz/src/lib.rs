@@ -2,6 +2,10 @@
 //! than its size justifies, and an accepted value must survive another encoding. `fuzz_targets`
 //! runs them with libFuzzer, `tests/corpus.rs` with the stored corpus.
 
+mod credential;
+
+pub use credential::credential;
+
 use bytes::Bytes;
 use prost::Message as _;
 use std::path::Path;
@@ -35,7 +39,7 @@ use weir_store::keys::{log, offsets, state};
 pub type Target = fn(&[u8]);
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 7] = [
+pub const TARGETS: [(&str, Target); 8] = [
     ("batch", batch),
     ("record", record),
     ("entry", entry),
@@ -43,6 +47,7 @@ pub const TARGETS: [(&str, Target); 7] = [
     ("rows", rows),
     ("manifest", manifest),
     ("spec", spec),
+    ("credential", credential),
 ];
 
 /// Decodes a record batch, its header and its records. It also tries the input with a valid length,

@@ -16,6 +16,7 @@ use weir_core::machine::partition::cursor::{CursorUpdate, Failed, OffsetRange, P
 use weir_core::storage::{Checkpoint, HardState};
 use weir_proto::v1;
 use weir_records::{Compression, Record, Stamp, encode};
+use weir_security::jwt::Claims;
 use weir_store::keys::{log, state};
 
 fn corpus(target: &str) -> PathBuf {
@@ -54,8 +55,22 @@ fn written(target: &str) -> Vec<Vec<u8>> {
         "snapshot" => vec![partition_state(), meta_state()],
         "rows" => rows(),
         "spec" => [specs(), security_requests()].concat(),
+        "credential" => credentials(),
         _ => vec![include_bytes!("../../../examples/orders.yaml").to_vec()],
     }
+}
+
+fn credentials() -> Vec<Vec<u8>> {
+    let claims = Claims { issuer: "i", audience: "a", issued_ms: 0, expires_ms: 600_000 };
+    let key = format!(r#"{{"kid":"k","kty":"OKP","crv":"Ed25519","x":"{}"}}"#, "A".repeat(43));
+    let texts = [
+        claims.service_account("shop", "a", "1").to_string(),
+        claims.oidc("ann", &["sre"]).to_string(),
+        "eyJhbGciOiJFUzI1NiIsImtpZCI6ImsifQ.eyJpc3MiOiJpIn0.AAAA".to_owned(),
+        format!(r#"{{"keys":[{key}]}}"#),
+        "n,,n=shop/a=2Cb,r=1\nc=biws,$,p=AAAA".to_owned(),
+    ];
+    texts.map(String::into_bytes).into()
 }
 
 fn batches() -> Vec<Bytes> {

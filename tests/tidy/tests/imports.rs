@@ -40,7 +40,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("cli", "broker checker client crds proto records security tls"),
     ("e2e", "crds"),
     ("sim", "checker core store"),
-    ("fuzz", "core crds engine proto records rpc sim store webhook"),
+    ("fuzz", "core crds engine proto records rpc security sim store webhook"),
     ("bench", "broker client core engine proto records store"),
 ];
 

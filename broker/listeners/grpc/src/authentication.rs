@@ -11,8 +11,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderName};
 use axum::response::Response;
 use axum::routing::Route;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
+use base64::prelude::*;
 use http_body::Frame;
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
@@ -109,7 +108,7 @@ async fn authenticate(
             Credential::Bearer(token.trim())
         }
         Some((scheme, encoded)) if scheme.eq_ignore_ascii_case("basic") => {
-            basic = BASE64.decode(encoded.trim()).unwrap_or_default();
+            basic = BASE64_STANDARD.decode(encoded.trim()).unwrap_or_default();
             let mut parts = basic.splitn(2, |byte| *byte == b':');
             match (parts.next().map(str::from_utf8), parts.next()) {
                 (Some(Ok(user)), Some(password)) => Credential::Password(user, password),

@@ -87,6 +87,21 @@ pub struct Retention {
     pub bytes: Option<String>,
 }
 
+/// Limits of a topic's throughput.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct TopicLimits {
+    /// Bytes that all clients together may publish each second, such as `100Mi`; at most `1Ti`.
+    /// Faster publishers are slowed down. Default: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
+    #[x_kube(validation = Rule::new(
+        "quantity(self).compareTo(quantity('0')) > 0 && \
+         quantity(self).compareTo(quantity('1Ti')) <= 0"
+    ).message("limits.publishBytesPerSecond must be 1 to 1Ti; omit it for no limit"))]
+    pub publish_bytes_per_second: Option<String>,
+}
+
 /// Reference to a StreamCluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -158,6 +173,9 @@ pub struct TopicSpec {
     #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
     #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity('32Mi')) <= 0 && quantity(self).compareTo(quantity('64')) >= 0").message("maxMessageBytes must be 64 to 32Mi"))]
     pub max_message_bytes: Option<String>,
+    /// Limits of the topic's throughput, in addition to the quotas of its clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limits: Option<TopicLimits>,
     /// StreamCluster that holds the topic. Default: the one named `default` in the topic's
     /// namespace. Cannot change.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -373,6 +391,10 @@ pub struct Push {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_SET_PATTERN))]
     pub timeout: Option<String>,
+    /// Secret whose keys and values are sent as headers with each request, such as `Authorization`.
+    /// It needs the label `weir.dev/credentials=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub headers_secret_ref: Option<cluster::listeners::SecretRef>,
 }
 
 /// Limit of the delivery rate.

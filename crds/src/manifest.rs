@@ -238,7 +238,11 @@ fn read_object(
     match kind {
         "Topic" => topics.extend(object.read("topic", Topic::validate, |t| &t.name)),
         "Subscription" => {
-            subscriptions.extend(object.read("subscription", Subscription::validate, |s| &s.name));
+            subscriptions.extend(object.read(
+                "subscription",
+                Subscription::validate_without_secrets,
+                |s| &s.name,
+            ));
         }
         "AccessPolicy" => {
             policies.extend(object.read("policy", AccessPolicy::validate, |p| &p.name))

@@ -146,6 +146,7 @@ impl Topic {
         check_replicas(limits::REPLICAS.path, replicas)?;
         let retention = self.spec.retention.clone().unwrap_or_default();
         let largest = bytes(limits::BATCH_BYTES, &self.spec.max_message_bytes)?;
+        let rate = self.spec.limits.clone().unwrap_or_default().publish_bytes_per_second;
         let spec = v1::TopicSpec {
             partitions: self.spec.partitions,
             replicas,
@@ -153,6 +154,7 @@ impl Topic {
             retention_bytes: bytes(limits::RETENTION_BYTES, &retention.bytes)?,
             message_bytes_max: largest.map(|bytes| bytes as u32), // the limit fits into 32 bits
             quorum_memory: self.spec.durability == Durability::QuorumMemory,
+            publish_bytes_per_second: bytes(limits::PUBLISH_RATE, &rate)?,
         };
         limits::check_topic(&spec)?;
         Ok(ValidatedTopic {
@@ -164,6 +166,15 @@ impl Topic {
 }
 
 impl Subscription {
+    /// As [`Self::validate`], for a manifest outside of Kubernetes, where there are no Secrets.
+    pub(crate) fn validate_without_secrets(&self) -> Result<ValidatedSubscription, Invalid> {
+        if self.spec.push.as_ref().is_some_and(|push| push.headers_secret_ref.is_some()) {
+            let text = "only the operator reads Secrets; apply the resource with kubectl";
+            return Err(limits::PUSH_HEADERS.refuse(text).into());
+        }
+        self.validate()
+    }
+
     /// Validates every field and converts the spec for the brokers, with all defaults.
     pub fn validate(&self) -> Result<ValidatedSubscription, Invalid> {
         let name = full_name(&self.metadata)?;
@@ -201,6 +212,7 @@ impl Subscription {
                 endpoint: push.endpoint.clone(),
                 concurrency: push.concurrency,
                 timeout_ms,
+                headers: Vec::new(), // the operator reads their Secret
             })
         };
         let rate = spec.rate.clone().unwrap_or_default();

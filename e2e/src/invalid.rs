@@ -38,6 +38,7 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (topic("bad", "partitions: 10001"), "less than or equal to 10000"),
         (topic("bad", "retention: {time: -1h}"), "spec.retention.time"),
         (topic("bad", "retention: {bytes: much}"), "spec.retention.bytes"),
+        (topic("bad", "limits: {publishBytesPerSecond: '0'}"), "must be 1 to 1Ti"),
         (topic("bad", "maxMessageBytes: 64Mi"), "maxMessageBytes must be 64 to 32Mi"),
         (topic("bad", "maxMessageBytes: '0'"), "maxMessageBytes must be 64 to 32Mi"),
         (topic("bad", "retention: {time: 0s}"), "spec.retention.time"),

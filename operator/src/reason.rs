@@ -130,6 +130,8 @@ reasons! {
     AccessDenied => "AccessDenied",
     /// Event: a Subscription's dead-letter topic does not exist.
     DeadLetterTopicMissing => "WeirDeadLetterTopicMissing",
+    /// The brokers do not connect to a Subscription's push endpoint.
+    PushRefused => "PushRefused",
     /// The brokers have not confirmed a deletion yet.
     DeletionWaits => "DeletionWaits",
 }

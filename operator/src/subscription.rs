@@ -3,11 +3,13 @@
 use crate::brokers::{BrokerError, Snapshot};
 use crate::cluster::status::human_bytes;
 use crate::conditions::ConditionUpdate;
+use crate::context::Context;
 use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
 use crate::locate::Blocked;
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
 use tonic::transport::Channel;
 use weir_crds::{ClusterRef, DeletionPolicy, StreamCluster, Subscription, SubscriptionStatus};
 use weir_proto::v1;
@@ -20,6 +22,7 @@ impl Declared for Subscription {
     type Spec = v1::SubscriptionSpec;
 
     const FINALIZER: &'static str = "weir.dev/subscription";
+    const READS_SECRETS: bool = true;
     const EVENTS: &'static [(&'static str, Reason)] =
         &[(DEAD_LETTERS, Reason::DeadLetterTopicMissing)];
 
@@ -36,6 +39,26 @@ impl Declared for Subscription {
             .validate()
             .map_err(|e| Blocked { reason: Reason::Invalid, message: e.to_string() })?;
         Ok(Named { name: valid.name, spec: valid.spec })
+    }
+
+    async fn dereference(
+        &self,
+        context: &Context,
+        wanted: &mut v1::SubscriptionSpec,
+        _: Option<&v1::SubscriptionSpec>,
+    ) -> Result<(), Blocked> {
+        let named = self.spec.push.as_ref().and_then(|push| push.headers_secret_ref.as_ref());
+        let Some((named, push)) = named.zip(wanted.push.as_mut()) else { return Ok(()) };
+        let secret = context.secret(&self.namespace().unwrap_or_default(), &named.name).await?;
+        // sorted by name, as the brokers return them
+        for (name, value) in secret.data.iter().flatten() {
+            let value = String::from_utf8_lossy(value.0.trim_ascii()).into_owned();
+            push.headers.push(v1::PushHeader { name: name.clone(), value });
+        }
+        weir_proto::limits::check_subscription(wanted).map_err(|refused| Blocked {
+            reason: Reason::Invalid,
+            message: weir_crds::Invalid::from(refused).to_string(),
+        })
     }
 
     async fn find(lookup: Lookup<'_>) -> Result<Option<Existing<Self::Spec>>, BrokerError> {
@@ -94,6 +117,8 @@ impl Declared for Subscription {
                 Reason::Serving,
                 format!("reads all topics that match {}; none exists yet", applied.spec.topic),
             )
+        } else if let Some(refused) = mine.iter().find(|s| !s.push_refusal.is_empty()) {
+            ConditionUpdate::new("Ready", false, Reason::PushRefused, refused.push_refusal.clone())
         } else if mine.len() == groups.len() && !groups.is_empty() {
             let count =
                 if by_pattern { format!(" ({} topics)", topics.len()) } else { String::new() };

@@ -5,8 +5,8 @@
 //! its limits.
 
 use crate::v1;
-use tonic::codegen::http::Uri;
 use tonic::codegen::http::uri::Authority;
+use tonic::codegen::http::{HeaderName, Uri};
 
 /// Format in which a number is shown to users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +75,9 @@ limits! {
     /// Largest batch that a topic accepts. The maximum fits into every message between clients and
     /// brokers; the minimum is slightly more than a batch's header of 61 bytes.
     BATCH_BYTES = "message_bytes_max", "spec.maxMessageBytes", "MESSAGE_BYTES", 64, 32 << 20, Bytes;
+    /// Bytes published to a topic per second.
+    PUBLISH_RATE =
+        "publish_bytes_per_second", "spec.limits.publishBytesPerSecond", "RATE", 1, TIB, Bytes;
     /// Time after which an unacknowledged message is redelivered.
     ACK_DEADLINE = "ack_deadline_ms", "spec.ackDeadline", "ACK_DEADLINE", 1, DAY_MS, Millis;
     /// Backoff before the first redelivery.
@@ -99,6 +102,8 @@ limits! {
     PUSH_CONCURRENCY = "push.concurrency", "spec.push.concurrency", "PUSH", 1, 100, Count;
     /// Timeout of a request to a push endpoint.
     PUSH_TIMEOUT = "push.timeout_ms", "spec.push.timeout", "PUSH", 1, 600 * SECOND_MS, Millis;
+    /// Number of secret headers of push requests.
+    PUSH_HEADERS = "push.headers", "spec.push.headersSecretRef", "PUSH", 0, 16, Count;
     /// Start of a subscription in ms since the epoch, up to the end of the year 9999.
     START = "start_ms", "spec.startTime", "START", 0, 253_402_300_799_999, Count;
     /// Length of a filter in characters.
@@ -198,6 +203,7 @@ pub fn check_topic(spec: &v1::TopicSpec) -> Result<(), OutOfBounds> {
     REPLICAS.check(spec.replicas.into())?;
     RETENTION.check_set(spec.retention_ms)?;
     RETENTION_BYTES.check_set(spec.retention_bytes)?;
+    PUBLISH_RATE.check_set(spec.publish_bytes_per_second)?;
     BATCH_BYTES.check_set(spec.message_bytes_max)
 }
 
@@ -205,9 +211,13 @@ pub fn check_topic(spec: &v1::TopicSpec) -> Result<(), OutOfBounds> {
 /// 80 or 443 if the port were invalid.
 fn check_endpoint(endpoint: &str) -> Result<(), OutOfBounds> {
     ENDPOINT.check_chars(endpoint)?;
+    let has_user = |uri: Uri| uri.authority().is_some_and(|a| a.as_str().contains('@'));
+    if endpoint.parse().is_ok_and(has_user) {
+        return Err(ENDPOINT.refuse("must not contain a user or a password; use secret headers"));
+    }
     let has_host = |authority: &Authority| {
         let host = authority.host();
-        let has_port = authority.as_str().rsplit('@').next() != Some(host);
+        let has_port = authority.as_str() != host;
         !host.is_empty() && (!has_port || authority.port_u16().is_some_and(|port| port > 0))
     };
     let is_valid = |uri: Uri| {
@@ -220,6 +230,38 @@ fn check_endpoint(endpoint: &str) -> Result<(), OutOfBounds> {
         "must be an http:// or https:// URL with a host, such as http://mail.shop.svc/events; \
          a port is 1 to 65535",
     ))
+}
+
+/// Size of all secret headers of a subscription, in bytes.
+const PUSH_HEADERS_BYTES_MAX: usize = 8 << 10;
+/// Headers that would change the target or the framing of a push request.
+const RESERVED_HEADERS: [&str; 7] =
+    ["host", "connection", "transfer-encoding", "upgrade", "te", "trailer", "expect"];
+/// Prefixes of the headers that describe a pushed message.
+const RESERVED_PREFIXES: [&str; 3] = ["content-", "ce-", "x-weir-"];
+
+/// Checks the secret headers of push requests. The error never contains a value.
+fn check_headers(headers: &[v1::PushHeader]) -> Result<(), OutOfBounds> {
+    let bytes: usize = headers.iter().map(|h| h.name.len() + h.value.len()).sum();
+    if headers.len() as u64 > PUSH_HEADERS.max || bytes > PUSH_HEADERS_BYTES_MAX {
+        let (count, bytes) = (PUSH_HEADERS.max, PUSH_HEADERS_BYTES_MAX);
+        let text = format!("must have at most {count} headers with {bytes} bytes together");
+        return Err(PUSH_HEADERS.refuse(text));
+    }
+    for v1::PushHeader { name, value } in headers {
+        let Ok(name) = HeaderName::try_from(name) else {
+            return Err(PUSH_HEADERS.refuse("has a name that is not valid for an HTTP header"));
+        };
+        if RESERVED_HEADERS.contains(&name.as_str())
+            || RESERVED_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix))
+        {
+            return Err(PUSH_HEADERS.refuse(format!("must not set the reserved header '{name}'")));
+        }
+        if value.is_empty() || !value.bytes().all(|b| b == b' ' || b.is_ascii_graphic()) {
+            return Err(PUSH_HEADERS.refuse(format!("needs printable ASCII text for '{name}'")));
+        }
+    }
+    Ok(())
 }
 
 /// Checks all numbers and lengths of a subscription's spec, its push endpoint, and that the
@@ -250,6 +292,7 @@ pub fn check_subscription(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds
     ROUTING_KEYS.check(spec.routing_keys.len() as u64)?;
     let Some(push) = &spec.push else { return Ok(()) };
     check_endpoint(&push.endpoint)?;
+    check_headers(&push.headers)?;
     PUSH_CONCURRENCY.check_set(push.concurrency)?;
     PUSH_TIMEOUT.check_set(push.timeout_ms)
 }
@@ -281,6 +324,28 @@ pub fn with_defaults(mut spec: v1::SubscriptionSpec) -> v1::SubscriptionSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn secret_headers_cannot_redirect_a_request_and_are_never_shown() {
+        let header =
+            |name: &str, value: &str| v1::PushHeader { name: name.into(), value: value.into() };
+        let valid = header("Authorization", "Bearer s3cret");
+        assert_eq!(check_headers(&vec![valid.clone(); 16]), Ok(()));
+        for headers in [
+            vec![valid; 17],
+            vec![header("a", &"s3cret".repeat(2_000))],
+            vec![header("Host", "s3cret")],
+            vec![header("Content-Length", "s3cret")],
+            vec![header("a b", "s3cret")],
+            vec![header("a", "s3cret\r\nhost: b")],
+            vec![header("a", "")],
+        ] {
+            let refusal = check_headers(&headers).unwrap_err();
+            assert!(!format!("{refusal:?} {headers:?}").contains("s3cret"));
+        }
+        let refusal = check_endpoint("http://user:s3cret@mail/").unwrap_err().message;
+        assert!(refusal.contains("password") && !refusal.contains("s3cret"));
+    }
 
     #[test]
     fn bounds_are_written_as_users_write_them() {

@@ -12,6 +12,7 @@ fn the_generated_code_is_current() {
     let descriptor = prost::Message::encode_to_vec(&set);
     tonic_prost_build::configure()
         .bytes(".")
+        .skip_debug([".weir.v1.PushHeader"])
         .out_dir(out.path())
         .compile_fds(set)
         .expect("code is generated");

@@ -214,7 +214,12 @@ async fn messages_are_pushed_until_accepted_although_leaders_fail_or_become_dead
     })
     .await;
     let wanted = v1::SubscriptionSpec {
-        push: Some(v1::Push { endpoint, concurrency: Some(4), timeout_ms: Some(30_000) }),
+        push: Some(v1::Push {
+            endpoint,
+            concurrency: Some(4),
+            timeout_ms: Some(30_000),
+            headers: Vec::new(),
+        }),
         deliveries_max: Some(3),
         dead_letter_topic: "dead".into(),
         ..spec("t", v1::SubscriptionMode::Shared)

@@ -1,5 +1,5 @@
-//! A token bucket. It limits the delivery rate of subscriptions and the rate at which followers
-//! receive data. It has no clock: the caller passes the time.
+//! A token bucket. It enforces quotas, the delivery rate of subscriptions and the rate at which
+//! followers receive data. It has no clock: the caller passes the time.
 
 /// Tokens are added at a constant rate, up to a burst. More tokens may be taken than are available;
 /// the resulting debt must be repaid first.
@@ -31,6 +31,18 @@ impl Bucket {
             .saturating_add(elapsed.saturating_mul(self.per_second).min(i64::MAX as u64) as i64);
         self.level = self.level.min(thousands(self.burst));
         (self.level / 1_000).max(0) as u64
+    }
+
+    /// Changes the rate and the burst from now on. A debt remains.
+    pub fn set_rate(&mut self, per_second: u64, burst: u64, now_ms: u64) {
+        self.available(now_ms);
+        (self.per_second, self.burst) = (per_second, burst.max(1));
+    }
+
+    /// Returns the number of tokens that must be repaid.
+    pub fn debt(&mut self, now_ms: u64) -> u64 {
+        self.available(now_ms);
+        self.level.min(0).unsigned_abs().div_ceil(1_000)
     }
 
     /// Takes tokens, possibly more than are available.

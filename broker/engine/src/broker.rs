@@ -7,6 +7,7 @@ use crate::budget::Budget;
 use crate::engine::Engine;
 use crate::inbox::Inboxes;
 use crate::metrics::Metrics;
+use crate::quota::Quotas;
 use crate::readiness::{what_is_lacking, why_not_ready};
 use crate::schedule::Schedules;
 use crate::subscribe::Subscriptions;
@@ -44,6 +45,11 @@ impl Broker {
     /// Memory budget in which listeners hold requests and answers.
     pub fn budget(&self) -> &Budget {
         &self.engine.budget
+    }
+
+    /// Quotas, in which listeners count connections and streams.
+    pub fn quotas(&self) -> &Arc<Quotas> {
+        &self.engine.quotas
     }
 
     /// Metrics in which listeners count connections and refusals.

@@ -10,7 +10,7 @@
 
 use crate::calls::Calls;
 use crate::login::LastLogin;
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -97,11 +97,17 @@ pub struct RequestMemory {
     memory: Memory,
     /// a request found no memory since the last [`Self::is_wanted`]
     is_wanted: Arc<AtomicBool>,
+    /// bytes of each principal's requests
+    by_principal: Arc<Mutex<HashMap<Arc<str>, usize>>>,
 }
 
 impl RequestMemory {
     fn new() -> Self {
-        Self { memory: Memory::new(REQUESTS_BYTES_MAX), is_wanted: Arc::default() }
+        Self {
+            memory: Memory::new(REQUESTS_BYTES_MAX),
+            is_wanted: Arc::default(),
+            by_principal: Arc::default(),
+        }
     }
 
     /// Reserves memory if enough is free now. Part of what is free remains for smaller requests.
@@ -118,6 +124,51 @@ impl RequestMemory {
     /// Returns true if a request found no memory since the last call. It tries again if it waits.
     pub fn is_wanted(&self) -> bool {
         self.is_wanted.swap(false, Ordering::Relaxed)
+    }
+}
+
+/// The part of a [`RequestMemory`] that one request holds for its principal. A principal may hold
+/// twice as much as is free: 64 MiB if it is alone, and less the more others hold.
+#[derive(Debug)]
+pub struct Share {
+    memory: RequestMemory,
+    principal: Arc<str>,
+    bytes: usize,
+}
+
+impl Share {
+    /// Creates the empty share of a request of the principal with this name.
+    pub fn new(memory: RequestMemory, principal: Arc<str>) -> Self {
+        Self { memory, principal, bytes: 0 }
+    }
+
+    /// Returns true if the principal's other requests leave room for this one.
+    pub fn has_room(&self) -> bool {
+        let held = self.all().get(&self.principal).copied().unwrap_or(0);
+        held - self.bytes <= 2 * self.memory.memory.free()
+    }
+
+    /// Records the memory that the request holds.
+    pub fn set(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        if before == bytes {
+            return;
+        }
+        let mut all = self.all();
+        let held = all.remove(&self.principal).unwrap_or(0) + bytes - before;
+        if held > 0 {
+            all.insert(self.principal.clone(), held);
+        }
+    }
+
+    fn all(&self) -> MutexGuard<'_, HashMap<Arc<str>, usize>> {
+        self.memory.by_principal.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.set(0);
     }
 }
 
@@ -207,6 +258,8 @@ pub struct Connection {
     /// Open calls.
     pub calls: Calls,
     pub(crate) last_login: LastLogin,
+    /// Its places in the quotas of connections, by the id of the quota.
+    pub(crate) counted: Mutex<HashMap<u64, Arc<()>>>,
     outcomes: Arc<Unwritten>,
     messages: Arc<Unwritten>,
     metadata: Arc<Unwritten>,

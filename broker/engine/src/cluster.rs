@@ -136,6 +136,17 @@ impl ClusterView<'_> {
         led
     }
 
+    /// Returns why this broker does not connect to the push endpoint of a subscription.
+    pub fn push_refusal(&self, subscription: &str) -> Option<&'static str> {
+        self.engine.metrics.limits.push_refusal(subscription).map(|refusal| refusal.message)
+    }
+
+    /// Returns true if the session may see the values of secret push headers. Only the operator
+    /// may, because it compares them with their Secret.
+    pub fn shows_secrets(&self) -> bool {
+        self.session.principal.kind == weir_security::PrincipalKind::Operator
+    }
+
     /// Returns the backlog behind a cursor; `None` if its subscription was deleted or is left out.
     pub async fn backlog(&self, group: &GroupStatus, cursor: &CursorStatus) -> Option<Backlog> {
         let backlog = self.engine.backlog(group, cursor).await;

@@ -5,6 +5,7 @@ use crate::budget::Budget;
 use crate::driver::Driver;
 use crate::error::{Error, ErrorKind};
 use crate::metrics::Metrics;
+use crate::quota::Quotas;
 use crate::readiness::why_not_ready;
 use crate::remote::Remote;
 use crate::unpack::Unpacker;
@@ -43,6 +44,8 @@ pub struct Engine {
     pub metrics: Arc<Metrics>,
     /// Memory budget of messages in flight.
     pub budget: Budget,
+    /// Quotas of principals, namespaces and topics.
+    pub quotas: Arc<Quotas>,
     /// Memory budget of decoded records.
     pub unpacker: Unpacker,
     /// Connections to other brokers.
@@ -68,6 +71,8 @@ pub(crate) struct Found {
     pub(crate) group: RaftGroupId,
     /// Largest accepted batch, in bytes.
     pub(crate) batch_bytes_max: u32,
+    /// Whether the topic limits the bytes that are published each second.
+    pub(crate) is_limited: bool,
     /// Full name of the topic.
     pub(crate) topic: String,
     /// Id of the topic.
@@ -154,6 +159,7 @@ impl Engine {
     ) -> Self {
         let access = Arc::new(Access::new(view.clone(), metrics.clone(), &settings.borrow()));
         Self {
+            quotas: Arc::new(Quotas::new(settings.clone(), view.clone(), metrics.clone())),
             view,
             driver,
             metrics,
@@ -204,7 +210,8 @@ impl Engine {
         let limit = found.spec.message_bytes_max;
         let batch_bytes_max = if limit == 0 { BATCH_BYTES_DEFAULT } else { limit };
         let (group, topic) = (RaftGroupId(*group), topic.to_owned());
-        Ok(Found { group, batch_bytes_max, topic, topic_id: found.id })
+        let is_limited = found.spec.publish_bytes_per_second > 0;
+        Ok(Found { group, batch_bytes_max, is_limited, topic, topic_id: found.id })
     }
 
     /// Error for an object that the local metadata does not contain. A broker that is not ready may

@@ -109,6 +109,8 @@ kinds! {
     Stale = "STALE" => Later,
     /// Too many records wait for replication, or too many requests for memory.
     Overloaded = "OVERLOADED" => Later,
+    /// A quota of the caller, of its namespace or of the topic is exhausted.
+    Throttled = "QUOTA" => Later,
     /// The disks of a majority of the partition's replicas are full.
     DiskFull = "DISK_FULL" => Later,
     /// The requester does not read its replies.
@@ -307,12 +309,14 @@ pub struct Error {
     pub message: String,
     /// Address of the partition's leader, if it is known; only with [`ErrorKind::NotLeader`].
     pub leader: Option<String>,
+    /// Time after which a repetition can succeed, in ms; 0 if it is unknown.
+    pub retry_after_ms: u32,
 }
 
 impl Error {
     /// Creates an error without a leader's address.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), leader: None }
+        Self { kind, message: message.into(), leader: None, retry_after_ms: 0 }
     }
 
     /// Another broker leads the partition; `leader` is its address, if it is known.
@@ -323,7 +327,7 @@ impl Error {
                 format!("this broker does not lead the partition; use its leader at {address}")
             }
         };
-        Self { kind: ErrorKind::NotLeader, message, leader }
+        Self { leader, ..Self::new(ErrorKind::NotLeader, message) }
     }
 
     /// Shortens the message, which may repeat what a client sent. Clients accept answers with 8 to

@@ -4,6 +4,7 @@ use crate::broker::Broker;
 use crate::budget::{Answers, Held};
 use crate::engine::{Found, check_range};
 use crate::error::Error;
+use crate::quota::{Charge, Usage};
 use crate::subscribe::response::batch_bytes_max;
 use crate::view::PartitionReader;
 use std::time::Duration;
@@ -80,7 +81,8 @@ impl Broker {
     }
 
     /// Reads batches of at most `bytes_max`, or one that is larger. Waits up to `wait` for the
-    /// first record, and then for memory. It fails at once if the grant ends meanwhile.
+    /// first record, then for memory, and up to 5 s for quotas.
+    /// It fails at once if the grant ends meanwhile.
     pub async fn fetch(
         &self,
         session: &Session,
@@ -88,11 +90,34 @@ impl Broker {
         limits: (usize, Duration),
         answers: &Answers,
     ) -> Result<(Fetched, Held), Error> {
+        self.fetch_for(session, from, limits, answers, true).await
+    }
+
+    /// As [`Self::fetch`], for the next answer of a stream. It does not count as a request, and
+    /// waits for quotas as long as necessary.
+    pub async fn fetch_next(
+        &self,
+        session: &Session,
+        from: &Position,
+        limits: (usize, Duration),
+        answers: &Answers,
+    ) -> Result<(Fetched, Held), Error> {
+        self.fetch_for(session, from, limits, answers, false).await
+    }
+
+    async fn fetch_for(
+        &self,
+        session: &Session,
+        from: &Position,
+        limits: (usize, Duration),
+        answers: &Answers,
+        is_call: bool,
+    ) -> Result<(Fetched, Held), Error> {
         let (access, request) = (&self.engine.access, (Action::Read, Resource::Topic(&from.topic)));
         let generation = access.generation();
         tokio::select! {
             biased;
-            fetched = self.wait_and_read(session, from, limits, answers) => {
+            fetched = self.wait_and_read(session, from, limits, answers, is_call) => {
                 // both branches may have become ready since the last poll
                 if generation != access.generation() {
                     access.check(session, request.0, request.1)?;
@@ -109,24 +134,37 @@ impl Broker {
         from: &Position,
         (bytes_max, wait): (usize, Duration),
         answers: &Answers,
+        is_call: bool,
     ) -> Result<(Fetched, Held), Error> {
         let (found, mut partition) = self.open(session, from).await?;
         check_range(&self.engine, &mut partition, from.offset).await?;
         let is_over =
             partition.progress.wait_for(|p| p.high_watermark > from.offset || p.serving.is_none());
         let _ = tokio::time::timeout(wait, is_over).await;
+        let (quotas, principal) = (&self.engine.quotas, &session.principal);
+        let bytes_max = bytes_max.min(quotas.answer_bytes_max(principal));
+        let charge = if is_call { Charge::call } else { Charge::bytes };
+        let mut prepaid = None;
         let mut held = answers.take(bytes_max.min(answers.answer_bytes_max())).await;
         loop {
             let fetched =
                 read(&partition, &found, from.offset, held.bytes().min(bytes_max)).await?;
             let bytes = fetched.bytes_max();
-            if bytes <= held.bytes() {
+            let read_bytes = fetched.batches.iter().map(|batch| batch.data.len()).sum();
+            let charge = charge(principal, Usage::Read(read_bytes));
+            if bytes <= held.bytes() && (prepaid.is_some() || quotas.try_admit(charge)) {
+                if let Some(prepaid) = prepaid {
+                    quotas.settle(principal, read_bytes, prepaid);
+                }
                 let records = fetched.batches.iter().map(|batch| u64::from(batch.count)).sum();
-                let bytes = fetched.batches.iter().map(|batch| batch.data.len() as u64).sum();
-                self.engine.metrics.delivered(&found.topic, records, bytes);
+                self.engine.metrics.delivered(&found.topic, records, read_bytes as u64);
                 return Ok((fetched, held));
             }
             drop((fetched, held)); // no memory is held while waiting
+            if prepaid.is_none() {
+                quotas.admit(charge).await?;
+                prepaid = Some(read_bytes);
+            }
             held = answers.take(bytes).await;
         }
     }

@@ -4,6 +4,7 @@
 
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
+use crate::quota::{Charge, Usage};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use weir_core::ids::BrokerId;
@@ -66,6 +67,8 @@ impl Inboxes {
         reply: Record,
     ) -> Result<(), Error> {
         let place = self.resolve(session, &address)?;
+        let usage = Usage::Publish(weir_records::encoded_bytes_max(&reply), None);
+        self.engine.quotas.admit(Charge::call(&session.principal, usage)).await?;
         if place.broker == self.engine.view.broker {
             return self.put(&place, reply);
         }

@@ -3,10 +3,12 @@
 mod access;
 mod authentication;
 mod credentials;
+mod limits;
 mod partitions;
 mod series;
 mod tls;
 
+pub use limits::PushRefusal;
 pub use series::Description;
 
 use crate::audit::Audit;
@@ -49,6 +51,8 @@ pub struct Metrics {
     pub(crate) access: access::AccessMetrics,
     /// Scheduled messages that are due and that their topic refuses.
     pub scheduled_refused: IntCounter,
+    /// Quotas and refused push endpoints.
+    pub limits: limits::Limits,
     /// Pushes by subscription and outcome.
     pub pushed: IntCounterVec,
     damage: IntCounterVec,
@@ -235,6 +239,7 @@ impl Default for Metrics {
                 "Push deliveries by outcome: taken, refused, later",
                 &["subscription", "outcome"],
             ),
+            limits: limits::Limits::new(&r),
             damage: damage_counters(&r),
             credentials: credentials::Credentials::new(&r),
             open_streams: gauge(&r, "weir_open_streams", "Streams open"),

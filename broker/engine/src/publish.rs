@@ -7,10 +7,11 @@ use crate::driver::{Ack, AckTo, Append};
 use crate::engine::{Engine, Found, check_bytes};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
+use crate::quota::{Charge, Usage};
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use weir_core::batch::BatchHeader;
 use weir_core::ids::RaftGroupId;
@@ -21,6 +22,8 @@ pub use crate::engine::Appended;
 
 /// Memory of a batch's outcome in bytes, with the longest message of an error.
 const OUTCOME_BYTES: usize = 1_024;
+/// Interval of the notices that a batch waits for a quota.
+const NOTICE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A batch that a client publishes.
 #[derive(Clone, Debug)]
@@ -41,6 +44,14 @@ struct Accepted {
     group: RaftGroupId,
     data: Bytes,
     header: BatchHeader,
+    /// whether the topic has a limit
+    is_limited: bool,
+}
+
+impl Accepted {
+    fn usage(&self) -> Usage<'_> {
+        Usage::Publish(self.data.len(), self.is_limited.then_some(&self.topic))
+    }
 }
 
 impl Broker {
@@ -49,8 +60,9 @@ impl Broker {
         check_not_internal(&batch.topic)?;
         self.engine.authorize(session, Action::Publish, Resource::Topic(&batch.topic))?;
         let accepted = self.engine.accept(session, batch, &mut None).await?;
+        self.engine.quotas.admit(Charge::call(&session.principal, accepted.usage())).await?;
         let started = Instant::now();
-        let Accepted { topic, topic_id, group, data, header } = accepted;
+        let Accepted { topic, topic_id, group, data, header, .. } = accepted;
         let bytes = data.len();
         let _budget = self.engine.admit(group, bytes).await;
         let base_offset = self.engine.driver.append_one(group, data, header).await?;
@@ -71,6 +83,7 @@ impl Broker {
             last_producer: None,
             to,
             in_flight: in_flight.clone(),
+            reports_throttling: false,
         };
         (producer, Outcomes { engine: self.engine.clone(), outcomes, in_flight })
     }
@@ -122,13 +135,14 @@ impl Engine {
     fn check_batch(&self, batch: Batch) -> Result<Accepted, Error> {
         let Batch { topic, topic_id, partition, data } = batch;
         let found = self.find_partition(&topic, partition)?;
-        let Found { group, batch_bytes_max: limit, topic_id, .. } = found.of_topic(topic_id)?;
+        let Found { group, batch_bytes_max: limit, topic_id, is_limited, .. } =
+            found.of_topic(topic_id)?;
         check_bytes(&topic, data.len(), limit as usize)?;
         let header = BatchHeader::validate(&data)?;
         if !self.view.leads(group) {
             return Err(self.view.not_leader(group));
         }
-        Ok(Accepted { topic, topic_id, group, data, header })
+        Ok(Accepted { topic, topic_id, group, data, header, is_limited })
     }
 
     /// Refuses a batch whose records are too large to deliver after decompression. The size is read
@@ -176,6 +190,9 @@ type InFlight = Arc<Mutex<HashMap<u64, Pending>>>;
 
 /// Sending end of a stream of batches.
 pub struct Producer {
+    /// Whether a batch that waits for a quota causes notices, so that the client knows that the
+    /// broker has not failed. They are errors of the kind `Throttled` before its real outcome.
+    pub reports_throttling: bool,
     engine: Engine,
     session: Session,
     last_topic: LastTopic,
@@ -198,20 +215,48 @@ impl Producer {
             () = self.to.closed() => return false,
         };
         let accepted = match batch {
-            Ok(batch) => self.accept(batch).await,
+            Ok(batch) => self.accept(id, batch).await,
             Err(error) => Err(error),
         };
         match accepted {
             Ok(accepted) => self.append(id, accepted, unread).await,
-            Err(error) => drop(self.to.send((id, Err(error.shortened()), unread))),
+            Err(error) => return self.to.send((id, Err(error.shortened()), unread)).is_ok(),
         }
         true
     }
 
-    async fn accept(&mut self, batch: Batch) -> Result<Accepted, Error> {
+    async fn accept(&mut self, id: u64, batch: Batch) -> Result<Accepted, Error> {
         check_not_internal(&batch.topic)?;
         self.engine.access.authorize_batch(&self.session, &batch.topic, &mut self.last_topic)?;
-        self.engine.accept(&self.session, batch, &mut self.last_producer).await
+        let accepted = self.engine.accept(&self.session, batch, &mut self.last_producer).await?;
+        let charge = Charge::bytes(&self.session.principal, accepted.usage());
+        if !self.engine.quotas.try_admit(charge) {
+            Box::pin(self.wait(id, charge)).await?;
+            // the grant may have ended meanwhile
+            self.engine.access.authorize_batch(
+                &self.session,
+                &accepted.topic,
+                &mut self.last_topic,
+            )?;
+        }
+        Ok(accepted)
+    }
+
+    /// Waits for the quotas of a batch. Fails if the receiving end is closed before.
+    async fn wait(&self, id: u64, charge: Charge<'_>) -> Result<(), Error> {
+        let mut admitted = std::pin::pin!(self.engine.quotas.admit(charge));
+        loop {
+            tokio::select! {
+                biased;
+                () = self.to.closed() => return Err(Error::stopping()),
+                admitted = &mut admitted => return admitted,
+                () = tokio::time::sleep(NOTICE_INTERVAL), if self.reports_throttling => {}
+            }
+            if let Some(unread) = self.unread.try_take(OUTCOME_BYTES) {
+                let notice = Error::new(ErrorKind::Throttled, "the batch waits for a quota");
+                let _ = self.to.send((id, Err(notice), unread));
+            }
+        }
     }
 
     async fn append(&self, id: u64, accepted: Accepted, unread: Held) {
@@ -243,6 +288,9 @@ impl Outcomes {
     /// Returns `None` once the stream has ended and all batches are answered.
     pub async fn next(&mut self) -> Option<(u64, Result<u64, Error>)> {
         let (id, outcome, _unread) = self.outcomes.recv().await?;
+        if outcome.as_ref().is_err_and(|notice| notice.kind == ErrorKind::Throttled) {
+            return Some((id, outcome));
+        }
         let pending = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
         let metrics = &self.engine.metrics;
         match (&outcome, pending) {
@@ -264,7 +312,6 @@ mod tests {
     use crate::budget::{PART_BYTES_MAX, PUBLISHES_BYTES_MAX};
     use crate::testing;
     use futures::FutureExt as _;
-    use std::time::Duration;
 
     /// Each stream once had a limit of its own.
     #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,7 @@
 
 use crate::driver::Applied;
 use crate::error::Error;
+use crate::quota::Demand;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::time::Duration;
@@ -67,6 +68,9 @@ pub trait Remote: Send + Sync {
         leader: &Broker,
         subscription: SubscriptionId,
     ) -> BoxFuture<'_, Result<Vec<RaftGroupId>, Error>>;
+
+    /// Reports this broker's demand for quotas to another one.
+    fn report_demand(&self, to: &Broker, demands: &[Demand]) -> BoxFuture<'_, Result<(), Error>>;
 }
 
 /// Waits for the answer of a leader about its groups. Returns an empty list if the leader refuses

@@ -383,6 +383,7 @@ mod tests {
     use crate::budget::PART_BYTES_MAX;
     use crate::driver::Applied;
     use crate::forward::{self, Limit};
+    use crate::quota::Demand;
     use crate::remote::{Forwarded, Remote};
     use crate::testing::{self, Alone};
     use bytes::Bytes;
@@ -460,6 +461,14 @@ mod tests {
             reply: Record,
         ) -> BoxFuture<'_, Result<(), Error>> {
             Alone.pass_reply(to, at, reply)
+        }
+
+        fn report_demand(
+            &self,
+            to: &Broker,
+            demands: &[Demand],
+        ) -> BoxFuture<'_, Result<(), Error>> {
+            Alone.report_demand(to, demands)
         }
 
         fn committed(

@@ -8,6 +8,7 @@ use crate::driver::{self, Applied, Driver, PeerSender};
 use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
 use crate::metrics::Metrics;
+use crate::quota::Demand;
 use crate::readiness::why_not_ready;
 use crate::remote::{Forwarded, Remote};
 use crate::subscribe::SubscriptionPartition;
@@ -49,6 +50,10 @@ impl Remote for Alone {
     }
 
     fn pass_reply(&self, _: &Broker, _: String, _: Record) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(ready(unreachable()))
+    }
+
+    fn report_demand(&self, _: &Broker, _: &[Demand]) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(ready(unreachable()))
     }
 

@@ -13,6 +13,7 @@ use weir_core::machine::metadata::state::Broker;
 use weir_engine::driver::Applied;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::forward::Limit;
+use weir_engine::quota::Demand;
 use weir_engine::remote::{Forwarded, Remote};
 use weir_proto::v1;
 use weir_proto::v1::peer_client::PeerClient;
@@ -146,6 +147,16 @@ impl Remote for RemoteBrokers {
             let answer = client?.committed(request).await.map_err(|status| refusal(&status))?;
             let groups = answer.into_inner().groups.into_iter();
             Ok(groups.map(|group| (RaftGroupId(group.group), group.index)).collect())
+        })
+    }
+
+    fn report_demand(&self, to: &Broker, demands: &[Demand]) -> BoxFuture<'_, Result<(), Error>> {
+        let (client, hello) = (self.client(to), Some(self.hello_to(BrokerId(to.id))));
+        let demand = |&(quota, per_second): &Demand| v1::QuotaDemand { quota, per_second };
+        let request =
+            v1::ReportDemandRequest { hello, demands: demands.iter().map(demand).collect() };
+        Box::pin(async move {
+            client?.report_demand(request).await.map_err(|status| refusal(&status)).map(drop)
         })
     }
 

@@ -407,6 +407,19 @@ impl Peer for PeerService {
         Ok(Response::new(v1::CommittedResponse { groups }))
     }
 
+    async fn report_demand(
+        &self,
+        request: Request<v1::ReportDemandRequest>,
+    ) -> Result<Response<v1::ReportDemandResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let v1::ReportDemandRequest { hello, demands } = request.into_inner();
+        let from = BrokerId(hello.as_ref().map_or(0, |h| h.broker_id));
+        let context = self.called_by(&caller, hello).await.or_status()?;
+        let demands: Vec<_> = demands.iter().map(|d| (d.quota, d.per_second)).collect();
+        context.quotas.receive(from, &demands);
+        Ok(Response::new(v1::ReportDemandResponse {}))
+    }
+
     async fn positioned(
         &self,
         request: Request<v1::PositionedRequest>,

@@ -18,6 +18,7 @@ use tonic_types::StatusExt as _;
 use weir_engine::budget::{Connection, Requests};
 use weir_engine::calls::OpenCall;
 use weir_engine::metrics::Metrics;
+use weir_security::{PrincipalKind, Session};
 
 /// A service with this layer.
 #[derive(Clone)]
@@ -57,6 +58,13 @@ where
         let reservation = Reservation::default();
         let (parts, body) = request.into_parts();
         let body = RequestBody::new(body, parts.uri.path(), &self.requests, reservation.clone());
+        // Anonymous callers cannot be distinguished, so a share would only reduce their memory.
+        if let Some(Session { principal, .. }) = parts.extensions.get()
+            && !principal.is_internal()
+            && principal.kind != PrincipalKind::Anonymous
+        {
+            body.within_share_of(principal.name.clone());
+        }
         let call = self.service.call(http::Request::from_parts(parts, body));
         Call { call, metrics: self.metrics.clone(), open, reservation: Some(reservation) }
     }

@@ -49,6 +49,7 @@ pub fn topic(spec: Option<v1::TopicSpec>) -> Result<core::TopicSpec, Error> {
         message_bytes_max: spec.message_bytes_max.unwrap_or(0),
         quorum_memory: spec.quorum_memory,
         schedule_for: String::new(),
+        publish_bytes_per_second: spec.publish_bytes_per_second.unwrap_or(0),
     })
 }
 
@@ -110,12 +111,14 @@ pub fn topic_declared(spec: &core::TopicSpec) -> v1::TopicSpec {
         retention_ms: set(spec.retention_ms),
         retention_bytes: set(spec.retention_bytes),
         message_bytes_max: set(spec.message_bytes_max),
+        publish_bytes_per_second: set(spec.publish_bytes_per_second),
         quorum_memory: spec.quorum_memory,
     }
 }
 
-/// Converts the metadata of a subscription back to its spec.
+/// Converts the metadata of a subscription back to its spec, including secret headers.
 pub fn subscription_declared(spec: &core::SubscriptionSpec) -> v1::SubscriptionSpec {
+    let header = |(name, value)| v1::PushHeader { name, value };
     v1::SubscriptionSpec {
         topic: spec.topic.clone(),
         from_earliest: spec.start() == core::Start::Earliest,
@@ -138,6 +141,7 @@ pub fn subscription_declared(spec: &core::SubscriptionSpec) -> v1::SubscriptionS
             endpoint: p.endpoint.clone(),
             concurrency: set(p.concurrency),
             timeout_ms: set(p.timeout_ms),
+            headers: p.headers.clone().into_iter().map(header).collect(),
         }),
     }
 }
@@ -183,6 +187,7 @@ fn push(push: v1::Push) -> core::Push {
         endpoint: push.endpoint,
         concurrency: push.concurrency.unwrap_or(0),
         timeout_ms: push.timeout_ms.unwrap_or(0),
+        headers: push.headers.into_iter().map(|header| (header.name, header.value)).collect(),
     }
 }
 
@@ -300,6 +305,25 @@ mod tests {
 
     fn spec() -> v1::SubscriptionSpec {
         v1::SubscriptionSpec { topic: "t".into(), ..Default::default() }
+    }
+
+    #[test]
+    fn a_topic_limit_is_bounded_and_needs_level_3_like_secret_headers() {
+        use weir_core::machine::metadata::command::{ApplySubscription, ApplyTopic};
+        let level = |kind: CommandKind| Command::from(kind).required_level().number();
+        let limited = |publish_bytes_per_second| {
+            let one = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+            let declared = v1::TopicSpec { publish_bytes_per_second, ..one };
+            let spec = super::topic(Some(declared)).map_err(|error| error.kind)?;
+            assert_eq!(topic_declared(&spec), declared);
+            Ok(level(CommandKind::ApplyTopic(ApplyTopic { spec, ..Default::default() })))
+        };
+        let refused = Err(ErrorKind::InvalidRate);
+        let rates = [None, Some(1), Some(0), Some((1 << 40) + 1)];
+        assert_eq!(rates.map(limited), [Ok(1), Ok(3), refused, refused]);
+        let mut change = ApplySubscription::default();
+        change.spec.push.get_or_insert_default().headers.insert("a".into(), "b".into());
+        assert_eq!(level(CommandKind::ApplySubscription(change)), 3);
     }
 
     #[test]

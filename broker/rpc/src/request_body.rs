@@ -3,7 +3,7 @@
 //!
 //! A request that finds no memory waits and holds only its first bytes. While others wait, requests
 //! that did not arrive within 20 s are refused. So unfinished requests do not keep the memory from
-//! others.
+//! others. A request is also refused if its principal holds more than its [`Share`].
 
 use crate::request_size::RequestReader;
 use crate::status;
@@ -17,7 +17,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 use tonic::body::Body;
-use weir_engine::budget::{self, RequestMemory, Requests};
+use weir_engine::budget::{self, RequestMemory, Requests, Share};
 use weir_engine::error::{Error, ErrorKind};
 use weir_proto::MESSAGE_BYTES_MAX;
 
@@ -25,32 +25,58 @@ use weir_proto::MESSAGE_BYTES_MAX;
 const ARRIVAL_MAX: Duration = budget::STALLED_AFTER;
 /// Interval of checking whether others wait for the memory of an unfinished request.
 const CHECK: Duration = Duration::from_secs(1);
+/// Requests up to this size in bytes, such as acknowledgements, are outside of a principal's share.
+const SMALL_BYTES_MAX: usize = 16 << 10;
 /// Interval of retrying to reserve memory.
 const RETRY: Duration = Duration::from_millis(20);
 
 /// Memory of a request. The body has it while the request arrives, and the call until it is
 /// answered.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reservation(Arc<Mutex<Option<OwnedSemaphorePermit>>>);
+pub(crate) struct Reservation(Arc<Mutex<Reserved>>);
+
+#[derive(Debug, Default)]
+struct Reserved {
+    permit: Option<OwnedSemaphorePermit>,
+    /// `None` if the caller has no share of its own
+    share: Option<Share>,
+}
+
+impl Reserved {
+    fn bytes(&self) -> usize {
+        self.permit.as_ref().map_or(0, |permit| permit.num_permits() * 1024)
+    }
+
+    fn update_share(&mut self) {
+        let bytes = Some(self.bytes()).filter(|bytes| *bytes > SMALL_BYTES_MAX).unwrap_or(0);
+        self.share.iter_mut().for_each(|share| share.set(bytes));
+    }
+}
 
 impl Reservation {
-    fn permit(&self) -> MutexGuard<'_, Option<OwnedSemaphorePermit>> {
+    fn reserved(&self) -> MutexGuard<'_, Reserved> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reserves memory up to `bytes` in all if it is free now.
-    fn grow_to(&self, bytes: usize, memory: &RequestMemory) -> bool {
-        let mut permit = self.permit();
-        let held = permit.as_ref().map_or(0, |permit| permit.num_permits() * 1024);
+    /// Reserves memory up to `bytes` in all if it is free now. Fails if the principal has used its
+    /// share: a request that waited for it could block the window that the others need to end.
+    fn grow_to(&self, bytes: usize, memory: &RequestMemory) -> Result<bool, Status> {
+        let mut reserved = self.reserved();
+        let held = reserved.bytes();
         if held >= bytes {
-            return true;
+            return Ok(true);
         }
-        let Some(more) = memory.try_take(bytes - held) else { return false };
-        match &mut *permit {
+        if bytes > SMALL_BYTES_MAX && reserved.share.as_ref().is_some_and(|s| !s.has_room()) {
+            let text = "the caller's other requests hold its share of the broker's memory; retry";
+            return Err(status::of(Error::new(ErrorKind::Overloaded, text)));
+        }
+        let Some(more) = memory.try_take(bytes - held) else { return Ok(false) };
+        match &mut reserved.permit {
             Some(permit) => permit.merge(more),
             none => *none = Some(more),
         }
-        true
+        reserved.update_share();
+        Ok(true)
     }
 }
 
@@ -95,16 +121,22 @@ impl RequestBody {
         }
     }
 
+    /// Limits the requests by the share of the principal with this name.
+    pub(crate) fn within_share_of(&self, principal: Arc<str>) {
+        self.reservation.reserved().share = Some(Share::new(self.memory.clone(), principal));
+    }
+
     /// Returns the memory of a stream's earlier requests. They were handled if the stream is read
     /// again.
     fn free_handled(&self) {
-        let mut permit = self.reservation.permit();
-        match (&mut *permit, self.reader.unfinished_bytes()) {
+        let mut reserved = self.reservation.reserved();
+        match (&mut reserved.permit, self.reader.unfinished_bytes()) {
             (Some(permit), Some(bytes)) => {
                 budget::shrink(permit, bytes);
             }
             (permit, _) => *permit = None,
         }
+        reserved.update_share();
     }
 
     fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
@@ -112,7 +144,7 @@ impl RequestBody {
             self.free_handled();
         }
         let polled = Pin::new(&mut self.body).poll_frame(cx);
-        let is_unfinished = polled.is_pending() && self.reservation.permit().is_some();
+        let is_unfinished = polled.is_pending() && self.reservation.reserved().permit.is_some();
         if is_unfinished && self.is_late(CHECK, cx) {
             return Poll::Ready(Some(Err(no_memory())));
         }
@@ -171,13 +203,13 @@ impl http_body::Body for RequestBody {
             );
             return Poll::Ready(Some(Err(status::of(Error::new(ErrorKind::TooLarge, text)))));
         }
-        if this.reservation.grow_to(bytes, &this.memory) {
+        if this.reservation.grow_to(bytes, &this.memory)? {
             if has_waited {
                 this.deadline = None;
             }
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }
-        if !this.reservation.grow_to(data.len(), &this.memory) || this.is_late(RETRY, cx) {
+        if !this.reservation.grow_to(data.len(), &this.memory)? || this.is_late(RETRY, cx) {
             return Poll::Ready(Some(Err(no_memory())));
         }
         this.waiting = Some((data, bytes));
@@ -218,6 +250,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_principal_leaves_request_memory_for_others_and_for_its_acknowledgements() {
+        for path in [CALL, STREAM] {
+            let requests = Requests::default();
+            let send = |principal: &str, bytes| {
+                let (mut body, _) = call(path, &requests, begun(bytes));
+                body.within_share_of(principal.into());
+                next(&mut body).expect("it does not wait").map(|_| body)
+            };
+            let held: Vec<_> = std::iter::from_fn(|| send("a", 1 << 20).ok()).collect();
+            assert!((60..=65).contains(&held.len()), "{}", held.len());
+            assert_eq!(send("a", 1 << 20).err(), Some(Code::ResourceExhausted));
+            assert!(send("a", 1000).is_ok() && send("b", 20 << 20).is_ok());
+            drop(held);
+            assert!(send("a", 60 << 20).is_ok());
+        }
+    }
+
+    #[tokio::test]
     async fn unfinished_requests_are_bounded_and_leave_memory_for_smaller_ones() {
         for path in [CALL, STREAM] {
             let requests = Requests::default();
@@ -254,13 +304,13 @@ mod tests {
         let requests = Requests::default();
         let (mut stream, reservation) = call(STREAM, &requests, begun(1000));
         assert!(next(&mut stream).is_some());
-        assert!(reservation.permit().is_some());
+        assert!(reservation.reserved().permit.is_some());
         assert!(next(&mut stream).is_none(), "the next request is awaited");
-        assert!(reservation.permit().is_none());
+        assert!(reservation.reserved().permit.is_none());
         let (mut body, reservation) = call(CALL, &requests, begun(1000));
         assert!(next(&mut body).is_some() && next(&mut body).is_none());
         drop(body); // tonic drops it before it calls the handler
-        assert!(reservation.permit().is_some());
+        assert!(reservation.reserved().permit.is_some());
         drop(reservation);
         assert!(requests.calls.try_take(REQUESTS_BYTES_MAX / 4 * 3).is_some());
     }

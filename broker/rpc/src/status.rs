@@ -17,7 +17,7 @@ pub fn code(kind: ErrorKind) -> Code {
         | InboxUnreachable | NoCursor | UnderWay | NotRead | Busy => Code::Unavailable,
         NoAnswer => Code::DeadlineExceeded,
         Restarted | Stale | Replaced => Code::Aborted,
-        Overloaded | DiskFull | InboxFull => Code::ResourceExhausted,
+        Overloaded | Throttled | DiskFull | InboxFull => Code::ResourceExhausted,
         NotLeader | Exclusive | NotDelivered | NotADeadLetter | Undecodable | TopicRecreated
         | SubscriptionRecreated | OutOfOrder | Fenced | UnknownProducer | TooFewBrokers
         | FeatureNotEnabled | BrokerPhase | OtherBroker | NameInUse | PlanNotPrepared
@@ -51,7 +51,7 @@ pub fn read(status: &Status) -> Option<Error> {
     let is_it = |kind: &ErrorKind| kind.reason() == info.reason && code(*kind) == status.code();
     let kind = ErrorKind::ALL.iter().copied().find(is_it)?;
     let leader = info.metadata.get("leader").cloned();
-    Some(Error { kind, message: status.message().to_owned(), leader })
+    Some(Error { leader, ..Error::new(kind, status.message()) })
 }
 
 /// Converts an error for a call.
@@ -59,7 +59,10 @@ pub fn of(error: Error) -> Status {
     let error = error.shortened();
     let leader = error.leader.map(|leader| ("leader".to_owned(), leader));
     let metadata: std::collections::HashMap<_, _> = leader.into_iter().collect();
-    let details = ErrorDetails::with_error_info(error.kind.reason(), "weir.dev", metadata);
+    let mut details = ErrorDetails::with_error_info(error.kind.reason(), "weir.dev", metadata);
+    if error.retry_after_ms > 0 {
+        details.set_retry_info(Some(std::time::Duration::from_millis(error.retry_after_ms.into())));
+    }
     Status::with_error_details(code(error.kind), error.message, details)
 }
 
@@ -105,7 +108,7 @@ mod tests {
         ),
         (Code::DeadlineExceeded, "NO_ANSWER"),
         (Code::Aborted, "AGAIN STALE REPLACED"),
-        (Code::ResourceExhausted, "OVERLOADED DISK_FULL INBOX_FULL"),
+        (Code::ResourceExhausted, "OVERLOADED QUOTA DISK_FULL INBOX_FULL"),
         (
             Code::FailedPrecondition,
             "NOT_LEADER EXCLUSIVE NOT_DELIVERED NOT_A_DEAD_LETTER UNDECODABLE TOPIC_RECREATED \

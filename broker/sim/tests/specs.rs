@@ -26,10 +26,11 @@ prop_compose! {
         partitions in small(), replicas in small(),
         retention_ms in number(), retention_bytes in number(),
         message_bytes_max in small(), quorum_memory in any::<bool>(),
+        publish_bytes_per_second in number(),
     ) -> TopicSpec {
         TopicSpec {
             partitions, replicas, retention_ms, retention_bytes, message_bytes_max, quorum_memory,
-            schedule_for: String::new(),
+            schedule_for: String::new(), publish_bytes_per_second,
         }
     }
 }
@@ -43,7 +44,8 @@ prop_compose! {
         start_ms in proptest::option::of(number()),
         (priorities, concurrency, timeout_ms) in (any::<bool>(), small(), number()),
     ) -> SubscriptionSpec {
-        let push = Some(Push { endpoint: "http://mail/".into(), concurrency, timeout_ms });
+        let endpoint = "http://mail/".into();
+        let push = Some(Push { endpoint, concurrency, timeout_ms, ..Default::default() });
         SubscriptionSpec {
             start, ack_deadline_ms, mode, backoff_min_ms, backoff_max_ms, in_flight_max,
             deliveries_max, messages_per_second, bytes_per_second, burst_messages,

@@ -46,6 +46,7 @@ fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json
     };
     json!({"name": topic.name, "partitions": spec.partitions, "replicas": spec.replicas,
         "retentionMs": spec.retention_ms, "retentionBytes": spec.retention_bytes,
+        "publishBytesPerSecond": spec.publish_bytes_per_second,
         "durability": if spec.quorum_memory { "quorumMemory" } else { "quorumSync" },
         "assignment": partitions.map(partition).collect::<Vec<_>>()})
 }
@@ -81,6 +82,9 @@ pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> an
                 return Ok(());
             }
             outln!("{}", topic.name)?;
+            if let Some(limit) = topic.spec.and_then(|spec| spec.publish_bytes_per_second) {
+                outln!("publishers are limited to {limit} bytes per second")?;
+            }
             outln!(
                 "{:>9} {:>7} {:<12} {:<12} {:>12} {:>12} {:>11} MOVING",
                 "PARTITION",

@@ -23,6 +23,8 @@ pub(crate) struct State {
     pub(crate) refuses_levels: bool,
     /// number of unacknowledged messages, and bytes of log, in each partition
     pub(crate) traffic: u64,
+    /// why all push endpoints are refused; empty if they are not
+    pub(crate) push_refusal: String,
     /// the replicas of the first running broker are behind, as with heavy traffic
     pub(crate) is_behind: bool,
     /// feature level of the cluster
@@ -225,6 +227,7 @@ impl v1::metadata_server::Metadata for Scripted {
                 backlog: state.traffic,
                 backlog_bytes: state.traffic,
                 oldest_ms: Some(1),
+                push_refusal: state.push_refusal.clone(),
                 ..Default::default()
             };
             let subscriptions: Vec<_> = of.map(named).collect();

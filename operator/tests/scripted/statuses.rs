@@ -54,6 +54,33 @@ fn measured_earlier(server: &Server) {
 }
 
 #[tokio::test]
+async fn push_headers_come_from_a_labelled_secret_and_a_refused_endpoint_is_not_ready() {
+    let push = json!({"endpoint": "http://mail.shop.svc", "headersSecretRef": {"name": "mail"}});
+    for (label, name, refusal, reason) in [
+        ("true", "Authorization", "", "Serving"),
+        ("true", "Authorization", "not allowed", "PushRefused"),
+        ("false", "Authorization", "", "SecretNotLabelled"),
+        ("true", "Host", "", "Invalid"),
+    ] {
+        let (server, scripted, context) = settled().await;
+        let secret = json!({"metadata": {"name": "mail", "namespace": "shop",
+            "labels": {"weir.dev/credentials": label}},
+            "data": {name: k8s_openapi::ByteString("s3cret\n".into())}});
+        server.change(|all| all.insert("/api/v1/namespaces/shop/secrets/mail".into(), secret));
+        server.change_spec(SUBSCRIPTION, "push", push.clone());
+        scripted.state().push_refusal = refusal.into();
+        reconcile_both(&server, &context).await;
+        let resource = server.get(SUBSCRIPTION).unwrap();
+        assert_eq!(condition(&resource, "Ready")["reason"], reason);
+        assert!(!resource.to_string().contains("s3cret"));
+        let spec = scripted.state().subscriptions.values().next().unwrap().spec.clone().unwrap();
+        let value = spec.push.map(|push| push.headers[0].value.clone());
+        let is_applied = matches!(reason, "Serving" | "PushRefused");
+        assert_eq!(value.as_deref(), is_applied.then_some("s3cret"));
+    }
+}
+
+#[tokio::test]
 async fn figures_that_change_with_the_traffic_are_written_every_five_minutes_or_with_a_condition() {
     let (server, scripted, context) = settled().await;
     let status = |path: &str| server.get(path).unwrap()["status"].clone();

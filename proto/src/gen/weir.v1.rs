@@ -109,7 +109,8 @@ pub struct PublishBatch {
     #[prost(uint64, tag = "5")]
     pub topic_id: u64,
 }
-/// Result of one PublishBatch.
+/// Result of one PublishBatch. A stream with the metadata `weir-report-throttling` also receives
+/// one without an outcome every 250 ms while the batch waits for a quota.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishAck {
     #[prost(uint64, tag = "1")]
@@ -670,6 +671,9 @@ pub struct SubscriptionStatus {
     /// Size of the backlog in bytes, estimated from the average size of a record in the partition.
     #[prost(uint64, tag = "6")]
     pub backlog_bytes: u64,
+    /// Why the leader does not connect to the push endpoint; empty if the endpoint is allowed.
+    #[prost(string, tag = "7")]
+    pub push_refusal: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMetadataRequest {
@@ -814,8 +818,12 @@ pub struct TopicSpec {
     /// synced to disk.
     #[prost(bool, tag = "6")]
     pub quorum_memory: bool,
+    /// Bytes that all clients together may publish each second, 1 byte to 1 TiB. Default: no limit.
+    /// Requires feature level 3.
+    #[prost(uint64, optional, tag = "7")]
+    pub publish_bytes_per_second: ::core::option::Option<u64>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscription {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -848,7 +856,7 @@ pub struct Subscription {
     #[prost(string, tag = "11")]
     pub access_denied: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscriptionSpec {
     /// A topic, or a pattern for topics of one namespace. In a pattern, `*` matches one word between
     /// dots, and `#` matches any number of words. Matching topics that are created later are read from
@@ -920,7 +928,7 @@ pub struct SubscriptionSpec {
 }
 /// Delivery as HTTP POST requests, in the binary content mode of CloudEvents 1.0. A response with a
 /// status of 2xx acknowledges the message.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Push {
     /// URL with the scheme http or https.
     #[prost(string, tag = "1")]
@@ -932,6 +940,19 @@ pub struct Push {
     /// Timeout of a request, 1 ms to 10 minutes. Default: 10 s.
     #[prost(uint64, optional, tag = "3")]
     pub timeout_ms: ::core::option::Option<u64>,
+    /// Secret headers of each request: at most 16, with 8 KiB together. Requires feature level 3.
+    #[prost(message, repeated, tag = "4")]
+    pub headers: ::prost::alloc::vec::Vec<PushHeader>,
+}
+/// A secret header of push requests.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct PushHeader {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Metadata returns it only to the operator; for all other callers it is empty.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InboxRequest {}
@@ -966,7 +987,7 @@ pub struct ApplyTopicRequest {
     #[prost(uint64, tag = "4")]
     pub generation: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApplySubscriptionRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -1085,6 +1106,25 @@ pub struct CommittedGroup {
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportDemandRequest {
+    #[prost(message, optional, tag = "1")]
+    pub hello: ::core::option::Option<PeerHello>,
+    #[prost(message, repeated, tag = "2")]
+    pub demands: ::prost::alloc::vec::Vec<QuotaDemand>,
+}
+/// Demand for one quota at one broker.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaDemand {
+    /// Hash of the quota's kind and holder.
+    #[prost(fixed64, tag = "1")]
+    pub quota: u64,
+    /// Recent use each second; the largest number if callers wait for more.
+    #[prost(uint64, tag = "2")]
+    pub per_second: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportDemandResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PositionedRequest {
     #[prost(message, optional, tag = "1")]
@@ -5386,6 +5426,31 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "Positioned"));
             self.inner.unary(req, path, codec).await
         }
+        /// Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
+        /// while quotas are used, and replaces the previous report.
+        pub async fn report_demand(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportDemandRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportDemandResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Peer/ReportDemand",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "ReportDemand"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5461,6 +5526,15 @@ pub mod peer_server {
             request: tonic::Request<super::PositionedRequest>,
         ) -> std::result::Result<
             tonic::Response<super::PositionedResponse>,
+            tonic::Status,
+        >;
+        /// Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
+        /// while quotas are used, and replaces the previous report.
+        async fn report_demand(
+            &self,
+            request: tonic::Request<super::ReportDemandRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportDemandResponse>,
             tonic::Status,
         >;
     }
@@ -5956,6 +6030,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PositionedSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Peer/ReportDemand" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportDemandSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::ReportDemandRequest>
+                    for ReportDemandSvc<T> {
+                        type Response = super::ReportDemandResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportDemandRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::report_demand(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportDemandSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -2,8 +2,8 @@
 
 use prometheus::core::{Collector, Desc, MetricVec, MetricVecBuilder};
 use prometheus::{
-    GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
-    Registry,
+    CounterVec, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge,
+    IntGaugeVec, Opts, Registry,
 };
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -107,6 +107,10 @@ pub(super) fn gauges(series: &Series, name: &str, help: &str, labels: &[&str]) -
 
 pub(super) fn seconds(series: &Series, name: &str, help: &str, labels: &[&str]) -> GaugeVec {
     series.add_labelled(GaugeVec::new(Opts::new(name, help), labels).expect("a valid name"))
+}
+
+pub(super) fn times(series: &Series, name: &str, help: &str, labels: &[&str]) -> CounterVec {
+    series.add_labelled(CounterVec::new(Opts::new(name, help), labels).expect("a valid name"))
 }
 
 pub(super) fn latency(series: &Series, name: &str, help: &str) -> Histogram {

@@ -4,6 +4,7 @@ use super::{Cancel, OVERHEAD_BYTES, RETRY, Schedules, message};
 use crate::engine::{Appended, BATCH_BYTES_DEFAULT, Found, check_bytes, placements};
 use crate::error::{Error, ErrorKind};
 use crate::forward::{self, Limit};
+use crate::quota::{Charge, Usage};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
@@ -98,6 +99,8 @@ impl Schedules {
             list.iter().map(|(record, _)| records::encoded_bytes_max(record)).sum();
         let bytes = weir_core::batch::HEADER_BYTES + records;
         check_bytes(topic, bytes, batch_bytes_max as usize)?;
+        let usage = Usage::Publish(bytes, Some(topic));
+        self.engine.quotas.admit(Charge::call(&session.principal, usage)).await?;
         let name = self.prepare_schedule(topic, topic_id).await?;
         let encode = move || message::encode(list, stamp);
         let batch = self.engine.unpacker.run_encoding(bytes, encode).await;

@@ -8,6 +8,7 @@ use super::{Permitted, Resolved};
 use crate::budget::Answers;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
+use crate::quota::ReadGate;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -88,6 +89,8 @@ impl Subscriptions {
         let opened = Mutex::new(None);
         let attach = |answer| {
             let (out, inlet) = outlet::open(answers.clone());
+            let principal = place.session().principal.clone();
+            let out = out.behind(ReadGate::new(self.engine.quotas.clone(), principal));
             *opened.lock().unwrap_or_else(PoisonError::into_inner) = Some(inlet);
             let (out, messages) = match receives {
                 Receives::Batches => (out, false),
@@ -109,7 +112,8 @@ impl Subscriptions {
         inlet.map(|inlet| (consumer, inlet)).ok_or_else(restarting)
     }
 
-    /// Delivers up to `max` messages to a consumer of this name. Waits for the first one.
+    /// Delivers up to `max` messages to a consumer of this name. Waits for the first one. The
+    /// messages are charged to the read quota, for which `Quotas::admit_pull` waits.
     pub async fn pull(
         &self,
         place: &Permitted,
@@ -125,7 +129,10 @@ impl Subscriptions {
             answers: answers.clone(),
             answer,
         };
-        self.call_dispatcher(place, pull).await
+        let pulled = self.call_dispatcher(place, pull).await?;
+        let bytes = pulled.0.iter().map(|message| message.bytes_max()).sum();
+        self.engine.quotas.settle(&place.session().principal, bytes, 0);
+        Ok(pulled)
     }
 
     /// Acknowledges messages. Returns the number of those that were not acknowledged before, once

@@ -5,6 +5,7 @@
 use super::response::Response;
 use crate::budget::{Answers, Held};
 use crate::error::Error;
+use crate::quota::ReadGate;
 use futures::Stream;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -131,11 +132,13 @@ pub struct Outlet {
     closed_since: Option<Instant>,
     /// false if the receiving end takes only messages
     announces: bool,
+    /// read quota of the consumer
+    gate: Option<ReadGate>,
 }
 
 /// Reasons why a response was not sent.
 pub enum Unsent {
-    /// The queue or the budget is full.
+    /// The queue or the budget is full, or the consumer waits for its quota.
     Full,
     /// The receiving end is closed.
     Closed,
@@ -156,6 +159,7 @@ pub fn open(answers: Answers) -> (Outlet, Inlet) {
             still_since: None,
             closed_since: None,
             announces: true,
+            gate: None,
         },
         Inlet(receiver),
     )
@@ -167,6 +171,11 @@ impl Outlet {
     /// one that reads nothing.
     pub fn without_announcements(self) -> Self {
         Self { announces: false, ..self }
+    }
+
+    /// Limits the responses by a read quota.
+    pub(crate) fn behind(self, gate: ReadGate) -> Self {
+        Self { gate: Some(gate), ..self }
     }
 
     /// Sets the task to wake when the connection takes a response.
@@ -189,6 +198,9 @@ impl Outlet {
             return Err(Unsent::Full);
         }
         let held = self.answers.try_take(bytes).ok_or(Unsent::Full)?;
+        if self.gate.as_mut().is_some_and(|gate| !gate.try_pass(bytes, &self.progress.wake)) {
+            return Err(Unsent::Full);
+        }
         let pieces = self.progress.pieces.load(Ordering::Relaxed);
         self.still_since.get_or_insert_with(|| (Instant::now(), pieces));
         self.untaken.push_back(Untaken { number: self.sent, bytes, ranges: ranges.to_vec() });
@@ -209,7 +221,8 @@ impl Outlet {
 
     /// Limit of the next response, in bytes.
     pub fn response_bytes(&self) -> usize {
-        self.answers.answer_bytes_max()
+        let of_quota = self.gate.as_ref().map_or(usize::MAX, ReadGate::response_bytes);
+        self.answers.answer_bytes_max().min(of_quota)
     }
 
     fn forget_taken(&mut self) {
@@ -233,6 +246,7 @@ impl Outlet {
         self.forget_taken();
         let many = self.untaken.len() >= UNTAKEN_MAX / 2;
         let full = many
+            || self.gate.as_ref().is_some_and(ReadGate::is_waiting)
             || self.to.is_closed()
             || (!self.untaken.is_empty() && self.bytes >= self.queue_bytes_max());
         if !full {

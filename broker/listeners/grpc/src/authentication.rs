@@ -25,6 +25,7 @@ use weir_engine::authenticate::Credential;
 use weir_engine::budget::Connection;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::login::{End, Login};
+use weir_engine::quota::Counted;
 use weir_rpc::status;
 
 /// Metadata of responses with the id of the session.
@@ -78,6 +79,7 @@ async fn call(broker: &Arc<Broker>, route: Route, request: Request) -> Result<Re
         // boxed, so that the futures of other calls stay small
         None => Box::pin(authenticate(broker, connection, presented)).await?,
     };
+    let _counted = count(broker, &login, connection, parts.uri.path())?;
     parts.extensions.insert(login.session.clone());
     parts.extensions.insert(login.clone());
     let body = Body::new(Requests { body, end: login.end() });
@@ -88,12 +90,24 @@ async fn call(broker: &Arc<Broker>, route: Route, request: Request) -> Result<Re
         let (mut end, broker) = (login.end(), broker.clone());
         let guarded = std::future::poll_fn(|cx| end.guard(cx, |cx| response.as_mut().poll(cx)));
         let Ok(response) = guarded.await?;
-        Ok(response.map(|body| Body::new(Responses { body: Some(body), end, broker })))
+        Ok(response.map(|body| Body::new(Responses { body: Some(body), end, broker, _counted })))
     };
     if let Some(id) = login.id().and_then(|id| id.parse().ok()) {
         response.headers_mut().insert(SESSION, id);
     }
     Ok(response)
+}
+
+/// Counts a call for the quotas of connections and streams. A renewal is exempt, because a new
+/// certificate needs one more connection.
+fn count(broker: &Broker, login: &Login, on: &Connection, path: &str) -> Result<Counted, Error> {
+    if path != "/weir.v1.Session/Renew" {
+        broker.quotas().count_connection(&login.session, on)?;
+    }
+    if !methods::is_stream(path) {
+        return Ok(Counted::default());
+    }
+    broker.quotas().count_stream(&login.session)
 }
 
 async fn authenticate(
@@ -149,6 +163,7 @@ struct Responses {
     body: Option<Body>,
     end: End,
     broker: Arc<Broker>,
+    _counted: Counted,
 }
 
 impl HttpBody for Responses {

@@ -62,7 +62,7 @@ struct Follow {
 impl Follow {
     async fn fetch(&mut self) -> Result<EncodedAnswer, Error> {
         let Self { context, session, answers, from, limits } = self;
-        let fetched = context.broker.fetch(session, from, *limits, answers).await;
+        let fetched = context.broker.fetch_next(session, from, *limits, answers).await;
         let (fetched, held) = fetched?;
         from.offset = fetched.batches.last().map_or(from.offset, LogBatch::end_offset);
         Ok(EncodedAnswer::new(&response(fetched), held))
@@ -97,7 +97,11 @@ impl Log for GrpcContext {
         &self,
         request: Request<v1::FetchRequest>,
     ) -> Result<Response<v1::FetchResponse>, Status> {
-        let answer = self.follow(request, None).or_status()?.fetch().await.or_status()?;
+        let Follow { session, answers, from, limits, .. } =
+            self.follow(request, None).or_status()?;
+        let (fetched, held) =
+            self.broker.fetch(&session, &from, limits, &answers).await.or_status()?;
+        let answer = EncodedAnswer::new(&response(fetched), held);
         Ok(answer::once(Default::default(), answer))
     }
 

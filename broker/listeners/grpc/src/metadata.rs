@@ -66,6 +66,9 @@ fn subscription(cluster: &ClusterView<'_>, s: &model::Subscription) -> v1::Subsc
     if spec.push.is_some() && !cluster.shows_endpoint(s) {
         spec.push = Some(v1::Push::default());
     }
+    if let Some(push) = spec.push.as_mut().filter(|_| !cluster.shows_secrets()) {
+        push.headers.iter_mut().for_each(|header| header.value.clear());
+    }
     v1::Subscription {
         name: s.name.clone(),
         id: s.id,
@@ -128,6 +131,10 @@ async fn describe_page(
         for cursor in status.cursors.iter().filter(|c| c.subscription > behind) {
             let Some(backlog) = cluster.backlog(&status, cursor).await else { continue };
             let position = v1::SubscriptionStatus {
+                push_refusal: cluster
+                    .push_refusal(&backlog.subscription)
+                    .unwrap_or_default()
+                    .to_owned(),
                 subscription: backlog.subscription,
                 position: cursor.position,
                 backlog: backlog.messages,

@@ -13,6 +13,12 @@ pub(crate) enum Needs {
     SessionThroughout,
 }
 
+/// Returns true if the calls of a method count for the quota of streams.
+pub(crate) fn is_stream(path: &str) -> bool {
+    let method = path.rsplit('/').next();
+    matches!(method, Some("PublishStream" | "FetchStream" | "StreamingPull" | "Inbox"))
+}
+
 /// Returns what the method at a path needs; `None` if it is unknown.
 #[rustfmt::skip] // a line for each method would hide the table
 pub(crate) fn needs(path: &str) -> Option<Needs> {

@@ -93,7 +93,9 @@ impl Publisher for GrpcContext {
         request: Request<Streaming<v1::PublishBatch>>,
     ) -> Result<Response<AckStream>, Status> {
         let session = self.session(&request);
-        let (producer, outcomes) = self.produce(&session, self.connection(&request));
+        let (mut producer, outcomes) = self.produce(&session, self.connection(&request));
+        producer.reports_throttling =
+            request.metadata().contains_key(weir_proto::REPORT_THROTTLING);
         tokio::spawn(submit(session, producer, request.into_inner()));
         let next = async |mut outcomes: Outcomes| Some((outcomes.next().await?, outcomes));
         let answers = futures::stream::unfold(outcomes, next);
@@ -151,6 +153,9 @@ fn acknowledgement((id, outcome): (u64, Result<u64, Error>)) -> v1::PublishAck {
     use v1::publish_ack::Outcome;
     let outcome = match outcome {
         Ok(base_offset) => Outcome::BaseOffset(base_offset),
+        Err(Error { kind: ErrorKind::Throttled, .. }) => {
+            return v1::PublishAck { id, outcome: None };
+        }
         Err(error) => Outcome::Error(status::on_stream(error)),
     };
     v1::PublishAck { id, outcome: Some(outcome) }

@@ -225,6 +225,7 @@ impl Subscriber for GrpcContext {
             }
             None => self.subscriptions.led_partitions(&named).or_status()?,
         };
+        self.quotas().admit_pull(&session).await.or_status()?;
         if partitions.is_empty() {
             tokio::time::sleep(until.duration_since(Instant::now())).await; // no topic matches yet
             return Ok(Response::new(v1::PullMessagesResponse::default()));

@@ -1,13 +1,12 @@
 //! HTTP clients for push requests. Each sends one request at a time and keeps its connection for
 //! the next one to the same endpoint, so that the number of sockets is bounded.
 
-use super::CONNECT_MAX;
 use super::response_limit::{self, Allowance, Limited, RESPONSE_BYTES_MAX};
+use super::targets::Addresses;
 use bytes::Bytes;
 use http::Request;
 use http_body_util::Full;
 use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector};
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::TokioExecutor;
 use rustls::{ClientConfig, RootCertStore};
@@ -23,6 +22,8 @@ const SUBSCRIPTION_SHARE: usize = 4;
 pub(super) struct Http {
     client: Client<HttpsConnector<Limited>, Full<Bytes>>,
     allowance: Allowance,
+    /// the only addresses to which it connects
+    addresses: Addresses,
 }
 
 impl Http {
@@ -38,7 +39,6 @@ pub(super) type Permit<'a> = (SemaphorePermit<'a>, SemaphorePermit<'a>);
 
 /// The clients of a broker.
 pub(super) struct Connections {
-    tcp: HttpConnector,
     tls: Arc<ClientConfig>,
     requests_max: usize,
     permits: Semaphore,
@@ -50,18 +50,13 @@ impl Connections {
     /// Allows `requests_max` requests at a time.
     pub(super) fn new(requests_max: usize) -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_MAX));
-        tcp.set_happy_eyeballs_timeout(None); // it would open two sockets at a time
         let roots = ClientConfig::builder().with_native_roots().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot load root certificates; https endpoints will fail");
             ClientConfig::builder().with_root_certificates(RootCertStore::empty())
         });
         let tls = roots.with_no_client_auth().into();
         let permits = Semaphore::new(requests_max);
-        Self { tcp, tls, requests_max, permits, idle: Mutex::default() }
+        Self { tls, requests_max, permits, idle: Mutex::default() }
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(String, Http)>> {
@@ -80,10 +75,12 @@ impl Connections {
     }
 
     /// Returns a client for a request that has a permit. The oldest idle connection is closed if
-    /// there are too many with that of this request.
-    pub(super) fn client(&self, endpoint: &str) -> Http {
+    /// there are too many with that of this request. A connection is only used again for the same
+    /// checked addresses.
+    pub(super) fn client(&self, endpoint: &str, addresses: &Addresses) -> Http {
         let mut idle = self.idle();
-        let known = idle.iter().rposition(|(to, _)| to == endpoint);
+        let known =
+            idle.iter().rposition(|(to, http)| to == endpoint && http.addresses == *addresses);
         let http = known.map(|at| idle.remove(at).1);
         let running = self.requests_max - self.permits.available_permits();
         let excess = (idle.len() + running).saturating_sub(self.requests_max);
@@ -91,13 +88,13 @@ impl Connections {
         drop(idle);
         let new = || {
             let allowance = Allowance::default();
-            let tcp = response_limit::connector(self.tcp.clone(), allowance.clone());
+            let tcp = response_limit::connector(addresses.clone(), allowance.clone());
             let client = Client::builder(TokioExecutor::new())
                 .pool_idle_timeout(Duration::from_secs(30))
                 .pool_max_idle_per_host(1)
                 .http1_max_buf_size(RESPONSE_BYTES_MAX)
                 .build(HttpsConnector::from((tcp, self.tls.clone())));
-            Http { client, allowance }
+            Http { client, allowance, addresses: addresses.clone() }
         };
         http.unwrap_or_else(new)
     }
@@ -113,20 +110,46 @@ mod tests {
     use super::*;
     use futures::FutureExt as _;
 
+    #[tokio::test]
+    async fn a_request_connects_to_the_checked_address_although_an_older_connection_is_open() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+        let (connections, endpoint) = (Connections::new(8), "http://mail.shop.svc/");
+        let mut open = Vec::new();
+        for _ in 0..2 {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let http = connections.client(endpoint, &[listener.local_addr().unwrap()].into());
+            let serve = async {
+                let (mut tcp, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+                while !request.ends_with(b"\r\n\r\n") {
+                    request.push(tcp.read_u8().await.unwrap());
+                }
+                assert!(String::from_utf8_lossy(&request).contains("host: mail.shop.svc\r\n"));
+                let moved = b"HTTP/1.1 307 Moved\r\nlocation: /b\r\ncontent-length: 0\r\n\r\n";
+                tcp.write_all(moved).await.unwrap();
+                open.push(tcp);
+            };
+            let request = http.request(Request::post(endpoint).body(Full::default()).unwrap());
+            let both = futures::future::join(request, serve);
+            let (response, ()) = tokio::time::timeout(Duration::from_secs(60), both).await.unwrap();
+            assert_eq!(response.unwrap().status(), 307, "a redirect is not followed");
+            connections.keep(endpoint, http);
+        }
+    }
+
     #[test]
     fn idle_connections_are_closed_for_requests_to_other_endpoints() {
         let connections = Connections::new(2);
         let shares = [(); 3].map(|()| connections.share());
         let permit = |at: usize| connections.permit(&shares[at]).now_or_never();
         let first = permit(0).expect("the first request");
-        let http = connections.client("http://a");
+        let http = connections.client("http://a", &Addresses::default());
         let _second = permit(1).expect("the second request");
         assert!(permit(2).is_none(), "two requests are running");
         connections.keep("http://a", http);
         drop(first);
         assert_eq!(connections.idle().len(), 1);
         let _third = permit(2).expect("a request has ended");
-        connections.client("http://c");
+        connections.client("http://c", &Addresses::default());
         assert_eq!(connections.idle().len(), 0, "one connection for each running request");
     }
 

@@ -14,30 +14,34 @@
 //! sockets. Each subscription has a share of both, and a message that must wait for other requests
 //! is returned, so that endpoints that do not respond stop neither other subscriptions nor readers.
 //! An endpoint that sends more than a response may have is disconnected (`response_limit`).
+//! Requests connect only to addresses that `targets` has checked by the `rules`.
 
 mod connections;
 mod consumers;
 mod response_limit;
+mod rules;
+mod supervisor;
+mod targets;
+
+pub use supervisor::supervise;
 
 use self::connections::{Connections, Http, Permit};
 use self::consumers::Consumers;
+use self::targets::Addresses;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use http_body_util::Full;
-use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
-use std::ops::Bound::Unbounded;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use weir_engine::Broker;
 use weir_engine::budget::Answers;
 use weir_engine::error::Error;
-use weir_engine::model::{OffsetRange, Push, RaftGroupId, Return, SubscriptionId};
+use weir_engine::model::{OffsetRange, Push, Return};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::{Inlet, Sent};
 use weir_engine::subscribe::response::{Content, Message};
@@ -58,74 +62,6 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const PERMIT_KEPT: Duration = Duration::from_millis(20);
 /// Limit of headers in a message; a message with more is refused.
 const HEADERS_MAX: usize = 256;
-
-struct Pusher {
-    push: Push,
-    task: JoinSet<()>,
-}
-
-/// Runs the push requests of all subscriptions with an endpoint, for the partitions led here, at
-/// most `requests_max` at a time.
-pub async fn supervise(broker: Broker, requests_max: usize) {
-    let session = Session::broker();
-    let mut connections = None;
-    let mut pushers: HashMap<(RaftGroupId, SubscriptionId), Pusher> = HashMap::new();
-    let mut shares: HashMap<SubscriptionId, (Arc<Semaphore>, Answers)> = HashMap::new();
-    loop {
-        let Ok(cluster) = broker.cluster(&session) else {
-            pushers.clear(); // the broker may not see any subscription
-            tokio::time::sleep(CHECK_EVERY).await;
-            continue;
-        };
-        let (mut wanted, mut existing) = (HashMap::new(), HashSet::new());
-        for subscription in cluster.subscriptions(Unbounded).filter(|s| s.snapshot_of == 0) {
-            existing.insert(SubscriptionId(subscription.id));
-            let Some(push) = &subscription.spec.push else { continue };
-            for topic in cluster.topics_of(subscription) {
-                for (partition, group) in (0..).zip(topic.groups.iter().map(|g| RaftGroupId(*g))) {
-                    if cluster.leader(group) == Some(cluster.this_broker()) {
-                        let key = (group, SubscriptionId(subscription.id));
-                        wanted.insert(key, (push, subscription, topic, partition));
-                    }
-                }
-            }
-        }
-        // the task ends only after a panic of a consumer: all consumers of the partition restart
-        pushers.retain(|_, pusher| pusher.task.try_join_next().is_none());
-        pushers
-            .retain(|key, pusher| wanted.get(key).is_some_and(|(push, ..)| **push == pusher.push));
-        shares.retain(|id, _| existing.contains(id));
-        for (key, (push, subscription, topic, partition)) in wanted {
-            if pushers.contains_key(&key) {
-                continue;
-            }
-            let connections =
-                connections.get_or_insert_with(|| Arc::new(Connections::new(requests_max)));
-            let new_share = || (connections.share(), broker.budget().answers(Default::default()));
-            let (share, answers) = shares.entry(key.1).or_insert_with(new_share);
-            let pushed = Arc::new(PushedPartition {
-                broker: broker.clone(),
-                connections: connections.clone(),
-                share: share.clone(),
-                answers: answers.clone(),
-                push: push.clone(),
-                subscription: subscription.name.clone(),
-                topic: topic.name.clone(),
-                partition,
-                ack_deadline_ms: subscription.spec.ack_deadline_ms,
-                consumers: Consumers::default(),
-                pause_ms: AtomicU64::new(PAUSE_MIN.as_millis() as u64),
-            });
-            let mut task = JoinSet::new();
-            task.spawn(async move {
-                let consume = |number| pushed.clone().consume(number);
-                pushed.consumers.run(pushed.push.concurrency, consume).await;
-            });
-            pushers.insert(key, Pusher { push: push.clone(), task });
-        }
-        tokio::time::sleep(CHECK_EVERY).await;
-    }
-}
 
 /// What [`next_message`] asks of a dispatcher. Both return false if it has ended.
 trait Source {
@@ -196,6 +132,8 @@ struct PushedPartition {
     share: Arc<Semaphore>,
     answers: Answers,
     push: Push,
+    /// addresses of the endpoint, as last checked
+    addresses: Mutex<Addresses>,
     subscription: String,
     topic: String,
     partition: u32,
@@ -256,7 +194,8 @@ impl PushedPartition {
         let range = OffsetRange::one(message.offset);
         // the lease must last for the longest possible request
         self.extend_lease(consumer, range, self.answer_max().as_millis() as u64).await;
-        let http = self.connections.client(&self.push.endpoint);
+        let addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let http = self.connections.client(&self.push.endpoint, &addresses);
         let outcome = self.post(&http, message).await;
         self.connections.keep(&self.push.endpoint, http);
         drop(permit);
@@ -327,10 +266,19 @@ impl PushedPartition {
     }
 
     async fn post(&self, http: &Http, message: &Message) -> PushOutcome {
-        let request = match to_request(&self.push.endpoint, &self.topic, message) {
+        let mut request = match to_request(&self.push.endpoint, &self.topic, message) {
             Ok(request) => request,
             Err(why) => return PushOutcome::Refused(None, why),
         };
+        for (name, value) in &self.push.headers {
+            let (Ok(name), Ok(mut value)) =
+                (HeaderName::try_from(name), HeaderValue::try_from(value))
+            else {
+                return PushOutcome::Later(None, "a secret header is invalid".to_owned());
+            };
+            value.set_sensitive(true);
+            request.headers_mut().insert(name, value);
+        }
         let answered = tokio::time::timeout(self.answer_max(), http.request(request));
         let response = match answered.await {
             Err(_) => {

@@ -2,19 +2,22 @@
 //! interim responses such as `100 Continue` without a limit of its own, so an endpoint that never
 //! stops would take a thread of the broker.
 
+use super::CONNECT_MAX;
+use super::targets::Addresses;
 use http::Request;
 use hyper::ext::on_informational;
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
+use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tower::BoxError;
 use tower::util::BoxCloneSyncService;
-use tower::{BoxError, ServiceExt as _};
 
 /// Bytes that an endpoint may send for one request, with the TLS handshake. Headers of responses
 /// usually have less than 8 KiB, and the body is not read.
@@ -44,12 +47,30 @@ impl Allowance {
     }
 }
 
-/// Returns a connector whose connections fail once the allowance is used up.
-pub(super) fn connector(tcp: HttpConnector, allowance: Allowance) -> Limited {
-    let limit = move |tcp: TokioIo<TcpStream>| {
-        TokioIo::new(LimitedStream { tcp: tcp.into_inner(), allowance: allowance.clone() })
-    };
-    BoxCloneSyncService::new(tcp.map_response(limit).map_err(BoxError::from))
+/// Returns a connector whose connections fail once the allowance is used up. It connects to one of
+/// the addresses, whichever host a request names.
+pub(super) fn connector(addresses: Addresses, allowance: Allowance) -> Limited {
+    BoxCloneSyncService::new(tower::service_fn(move |_| {
+        let (addresses, allowance) = (addresses.clone(), allowance.clone());
+        async move { Ok(TokioIo::new(LimitedStream { tcp: connect(&addresses).await?, allowance })) }
+    }))
+}
+
+/// Tries one address after the other, within [`CONNECT_MAX`] in all. Connections begin with
+/// different addresses, so that all servers of a name receive requests.
+async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    static ROTATION: AtomicUsize = AtomicUsize::new(0);
+    let first = ROTATION.fetch_add(1, Ordering::Relaxed) % addresses.len().max(1);
+    let mut error = io::Error::other("the host of the endpoint cannot be resolved");
+    for address in addresses[first..].iter().chain(&addresses[..first]) {
+        let within = CONNECT_MAX / addresses.len() as u32;
+        error = match tokio::time::timeout(within, TcpStream::connect(address)).await {
+            Ok(Ok(tcp)) => return tcp.set_nodelay(true).map(|()| tcp),
+            Ok(Err(error)) => error,
+            Err(elapsed) => elapsed.into(),
+        };
+    }
+    Err(error)
 }
 
 /// A connection to an endpoint.

@@ -122,8 +122,9 @@ fn of_topic(spec: &TopicSpec) -> FeatureLevel {
         message_bytes_max: _,
         quorum_memory: _,
         schedule_for: _,
+        publish_bytes_per_second,
     } = spec;
-    LEVEL_BASE
+    if *publish_bytes_per_second == 0 { LEVEL_BASE } else { LEVEL_SECURITY }
 }
 
 fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
@@ -144,10 +145,16 @@ fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
         in_flight_consumer_max: _,
         priorities: _,
         routing_keys: _,
-        push: None | Some(Push { endpoint: _, concurrency: _, timeout_ms: _ }),
+        push,
         start_ms: _,
     } = spec;
-    of_topic_name(topic).max(of_topic_name(dead_letter_topic))
+    let names = of_topic_name(topic).max(of_topic_name(dead_letter_topic));
+    names.max(push.as_ref().map_or(LEVEL_BASE, of_push))
+}
+
+fn of_push(push: &Push) -> FeatureLevel {
+    let Push { endpoint: _, concurrency: _, timeout_ms: _, headers } = push;
+    if headers.is_empty() { LEVEL_BASE } else { LEVEL_SECURITY }
 }
 
 /// Older brokers refuse these characters when they apply a command.

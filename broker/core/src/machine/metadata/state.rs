@@ -103,6 +103,9 @@ pub struct TopicSpec {
     /// otherwise empty.
     #[prost(string, tag = "7")]
     pub schedule_for: String,
+    /// Bytes that clients may publish each second; 0 for no limit.
+    #[prost(uint64, tag = "8")]
+    pub publish_bytes_per_second: u64,
 }
 
 /// A topic.
@@ -297,6 +300,7 @@ pub struct SubscriptionSpec {
 
 /// Push delivery.
 #[derive(Clone, PartialEq, prost::Message)]
+#[prost(skip_debug)]
 pub struct Push {
     /// URL with the scheme `http` or `https`.
     #[prost(string, tag = "1")]
@@ -307,6 +311,20 @@ pub struct Push {
     /// Timeout of a request, ms.
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
+    /// Secret headers of each request, by name.
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub headers: std::collections::BTreeMap<String, String>,
+}
+
+impl std::fmt::Debug for Push {
+    /// Omits the endpoint and the values of headers, which may be secrets.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Push")
+            .field("concurrency", &self.concurrency)
+            .field("timeout_ms", &self.timeout_ms)
+            .field("headers", &self.headers.keys())
+            .finish_non_exhaustive()
+    }
 }
 
 impl SubscriptionSpec {

@@ -2,8 +2,10 @@
 
 use super::{AckOutcome, Dispatcher, Extension, Nack, SeekTo, ToPublish};
 use crate::driver::{Leadership, Promise};
+use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::forward::{self, Limit, Origin, Published, Reason};
+use crate::quota::{Charge, Usage};
 use crate::subscribe::dead_letter;
 use tokio::sync::oneshot;
 use weir_core::delivery::{DeliveryStatus, WAIT_MS_MAX, disjoint};
@@ -33,6 +35,17 @@ impl Confirm {
             Self::Result(outcome, answer) => drop(answer.send(failure.map_or(Ok(outcome), Err))),
         }
     }
+}
+
+/// Waits for the quotas of a result for the topic `to`, and then reserves its memory.
+async fn admit_result(
+    engine: &Engine,
+    session: &Session,
+    to: &str,
+    bytes: usize,
+) -> Result<tokio::sync::OwnedSemaphorePermit, Error> {
+    engine.quotas.admit(Charge::call(&session.principal, Usage::Publish(bytes, Some(to)))).await?;
+    Ok(engine.budget.publishes.take(bytes).await)
 }
 
 impl Dispatcher {
@@ -102,7 +115,7 @@ impl Dispatcher {
             let text = "a result of the message is already being published";
             return drop(answer.send(Err(Error::new(ErrorKind::UnderWay, text))));
         }
-        // the lease lasts until the result is published, however long it waits for memory
+        // the lease lasts until the result is published, however long it must wait
         self.delivery.extend(OffsetRange::one(offset), WAIT_MS_MAX, self.now_ms());
         let seeks = self.delivery.cursor().seeks();
         let origin = Origin {
@@ -117,10 +130,13 @@ impl Dispatcher {
             let bytes = what.batch_bytes();
             let published = match what {
                 ToPublish::Result { to, records } => tokio::select! {
-                    _budget = engine.budget.publishes.take(bytes) => {
-                        let (codec, limit) = (Compression::None, Limit::Topic);
-                        forward::publish(&engine, &to, records, codec, origin, limit).await
-                    }
+                    reserved = admit_result(&engine, &session, &to, bytes) => match reserved {
+                        Ok(_budget) => {
+                            let (codec, limit) = (Compression::None, Limit::Topic);
+                            forward::publish(&engine, &to, records, codec, origin, limit).await
+                        }
+                        Err(throttled) => Err(throttled),
+                    },
                     () = answer.closed() => Err(Error::stopping()), // its caller has left
                 },
                 ToPublish::GiveBack => dead_letter::give_back(&engine, &session, origin).await,

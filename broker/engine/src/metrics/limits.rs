@@ -1,0 +1,64 @@
+//! Metrics of quotas and of refused push endpoints.
+
+use super::series::{Series, gauges, times};
+use prometheus::{CounterVec, IntGaugeVec};
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
+
+/// Why a broker does not connect to a push endpoint. It names neither a host nor an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PushRefusal {
+    /// Label of the metric.
+    pub reason: &'static str,
+    /// Cause and remedy, for the status of the subscription.
+    pub message: &'static str,
+}
+
+/// Metrics of quotas and of refused push endpoints.
+pub struct Limits {
+    /// By the kind of quota. `Quotas::new` creates the series.
+    pub(crate) throttled_seconds: CounterVec,
+    push_refused: IntGaugeVec,
+    /// by the full name of the subscription
+    push_refusals: Mutex<HashMap<String, PushRefusal>>,
+}
+
+impl Limits {
+    pub(super) fn new(r: &Series) -> Self {
+        Self {
+            throttled_seconds: times(
+                r,
+                "weir_throttled_seconds_total",
+                "Time during which callers waited for a quota, summed over all quotas of a kind",
+                &["quota"],
+            ),
+            push_refused: gauges(
+                r,
+                "weir_push_endpoint_refused",
+                "1 for a subscription whose push endpoint is not allowed",
+                &["subscription", "reason"],
+            ),
+            push_refusals: Mutex::default(),
+        }
+    }
+
+    /// Replaces the refused push endpoints, by the full name of the subscription. Logs new ones.
+    pub fn set_push_refusals(&self, refusals: HashMap<String, PushRefusal>) {
+        let mut known = self.push_refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        if *known != refusals {
+            self.push_refused.reset();
+        }
+        for (subscription, refusal) in &refusals {
+            self.push_refused.with_label_values(&[subscription, refusal.reason]).set(1);
+            if known.get(subscription) != Some(refusal) {
+                tracing::warn!(subscription, why = refusal.message, "push endpoint refused");
+            }
+        }
+        *known = refusals;
+    }
+
+    /// Returns why the push endpoint of a subscription is refused here.
+    pub fn push_refusal(&self, subscription: &str) -> Option<PushRefusal> {
+        self.push_refusals.lock().unwrap_or_else(PoisonError::into_inner).get(subscription).copied()
+    }
+}

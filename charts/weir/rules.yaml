@@ -126,6 +126,15 @@ groups:
           summary: "Weir subscription is behind"
           description: "{{ $labels.subscription }} is {{ $value | humanizeDuration }} behind; its topic's records are kept until it acknowledges them."
           runbook_url: docs/runbook.md#weirsubscriptionbehind
+      - alert: WeirClientsThrottled
+        expr: max by (namespace, quota) (rate(weir_throttled_seconds_total[5m])) > 0.5
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir clients wait for a quota"
+          description: "Clients have waited for a quota of the kind {{ $labels.quota }} for most of the last 15 minutes."
+          runbook_url: docs/runbook.md#weirclientsthrottled
       - alert: WeirDeadLetterTopicMissing
         expr: max by (namespace, subscription) (weir_subscription_dead_letter_topic_missing) > 0
         for: 5m

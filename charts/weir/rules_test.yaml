@@ -414,3 +414,17 @@ tests:
               summary: "Weir replica is not catching up"
               description: "Publishers of shop/orders/0 have been throttled by 30% for ten minutes, and a replica is still far behind."
               runbook_url: docs/runbook.md#weirreplicadoesnotcatchup
+  - interval: 1m
+    input_series:
+      - {series: 'weir_throttled_seconds_total{namespace="shop", pod="default-broker-0", quota="principal_publish"}', values: '0+55x30'}
+      - {series: 'weir_throttled_seconds_total{namespace="shop", pod="default-broker-0", quota="principal_read"}', values: '0+5x30'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: WeirClientsThrottled}
+      - eval_time: 25m
+        alertname: WeirClientsThrottled
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, quota: principal_publish}
+            exp_annotations:
+              summary: "Weir clients wait for a quota"
+              description: "Clients have waited for a quota of the kind principal_publish for most of the last 15 minutes."
+              runbook_url: docs/runbook.md#weirclientsthrottled

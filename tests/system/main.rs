@@ -12,6 +12,7 @@ mod pages;
 mod prefetch;
 mod processes;
 mod queues;
+mod quotas;
 mod records;
 mod replicas;
 mod routes;

@@ -41,10 +41,15 @@ const REDRIVEN_MAX: u64 = 10 * REFUSED;
 
 /// Returns the resident memory of the broker in MiB.
 fn rss_mib(cluster: &Cluster) -> u64 {
+    status_mib(cluster, "VmRSS")
+}
+
+/// Returns a size from the status of the broker's process, in MiB.
+fn status_mib(cluster: &Cluster, field: &str) -> u64 {
     let status =
         std::fs::read_to_string(format!("/proc/{}/status", pid_of(cluster.data.path()).unwrap()))
             .unwrap();
-    let line = status.lines().find(|l| l.starts_with("VmRSS")).unwrap();
+    let line = status.lines().find(|l| l.starts_with(field)).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() / 1024
 }
 
@@ -386,4 +391,53 @@ async fn slow_readers_compressed_batches_and_dead_letters_stay_within_the_memory
         pulled["h"], LARGE_HEADERS,
         "a message was delivered again, so a client could not read an answer"
     );
+}
+
+/// Returns a batch of 32 KiB that decompresses to 1 GiB, which is the best ratio of Zstandard. Its
+/// frame declares no size, or falsely 31 MiB.
+fn bomb(declares_size: bool) -> Bytes {
+    let mut bytes = batch(&[Record::default()], Compression::Zstd)[..61].to_vec();
+    bytes.extend([0x28, 0xb5, 0x2f, 0xfd, u8::from(declares_size) << 7, 7 << 3]);
+    bytes.extend((31u32 << 20).to_le_bytes().iter().filter(|_| declares_size));
+    // blocks that repeat one byte 128 Ki times
+    (0..8_192).for_each(|block| bytes.extend([2 | u8::from(block == 8_191), 0, 0x10, b'x']));
+    let length = bytes.len() as u32 - 12;
+    bytes[8..12].copy_from_slice(&length.to_be_bytes());
+    records::seal(&mut bytes);
+    bytes.into()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_decompression_bombs_for_a_filter_are_refused_or_skipped_in_bounded_memory() {
+    let cluster = Cluster::start(1);
+    let client = Client::new(&cluster.servers).unwrap();
+    make_topic(&client, "t", 32, 1).await;
+    let filter = "key == 'k'".to_owned();
+    let filtered = v1::SubscriptionSpec { filter, ..spec("t", v1::SubscriptionMode::Shared) };
+    subscribe(&client, "s", filtered).await.unwrap();
+    let (before, channel) = (rss_mib(&cluster), client.channel(&cluster.servers).unwrap());
+    let good = batch(&[Record { key: Some("k".into()), ..Default::default() }], Compression::None);
+    let attack = async |partition| {
+        let (topic, partition) = ("t".to_owned(), Some(partition));
+        let wire = |batch| v1::PublishBatch {
+            topic: topic.clone(),
+            partition,
+            batch,
+            ..Default::default()
+        };
+        let batches = futures::stream::iter([bomb(false), bomb(true), good.clone()].map(wire));
+        let acks = PublisherClient::new(channel.clone()).publish_stream(batches).await.unwrap();
+        let acks: Vec<_> = acks.into_inner().collect().await;
+        assert!(format!("{:?}", acks[0]).contains("TOO_LARGE"), "{acks:?}");
+        let (subscription, wait_ms) = ("s".to_owned(), 30_000);
+        let pull =
+            v1::PullMessagesRequest { subscription, partition, wait_ms, ..Default::default() };
+        let pulled = SubscriberClient::new(channel.clone()).pull(pull).await.unwrap().into_inner();
+        assert_eq!(pulled.messages[0].message.as_ref().unwrap().key, Some("k".into()));
+        pulled.messages[0].offset
+    };
+    let stored: u64 = futures::future::join_all((0..32).map(attack)).await.iter().sum();
+    let grown_mib = status_mib(&cluster, "VmHWM").saturating_sub(before);
+    println!("{stored} bombs were stored and skipped; memory grew by {grown_mib} MiB at most");
+    assert!(grown_mib <= 300, "{grown_mib} MiB");
 }

@@ -158,13 +158,17 @@ mod tests {
         format!("http://{address}")
     }
 
+    fn addresses(endpoint: &str) -> super::Addresses {
+        [endpoint.split('/').nth(2).unwrap().parse().unwrap()].into()
+    }
+
     #[tokio::test]
     async fn an_endpoint_that_never_ends_its_response_is_disconnected() {
         let connections = Connections::new(1);
         for piece in ["HTTP/1.1 100 Continue\r\n\r\n", "HTTP/1.1 103 Early Hints\r\na: b\r\n\r\n"] {
             let endpoint = endpoint(piece.to_owned(), usize::MAX).await;
             let request = Request::post(&endpoint).body(Default::default()).unwrap();
-            let answer = connections.client(&endpoint).request(request);
+            let answer = connections.client(&endpoint, &addresses(&endpoint)).request(request);
             let answer = tokio::time::timeout(Duration::from_secs(30), answer).await;
             let refused = answer.expect("the request ends").unwrap_err();
             assert!(format!("{refused:?}").contains("too many interim responses"), "{refused:?}");
@@ -176,7 +180,7 @@ mod tests {
         let header = "x".repeat(40_000);
         let response = format!("HTTP/1.1 200 OK\r\ncontent-length: 0\r\nx: {header}\r\n\r\n");
         let endpoint = endpoint(response, 1).await;
-        let http = Connections::new(1).client(&endpoint);
+        let http = Connections::new(1).client(&endpoint, &addresses(&endpoint));
         for _ in 0..3 {
             let request = Request::post(&endpoint).body(Default::default()).unwrap();
             assert!(http.request(request).await.unwrap().status().is_success());

@@ -98,6 +98,8 @@ pub(super) struct PartitionSender {
     uncertain_before: u64,
     /// Address of the last stream.
     last_leader: Option<String>,
+    /// A batch has waited for a quota, so streams use the connection for throttled ones.
+    is_throttled: bool,
 }
 
 impl Drop for PartitionSender {
@@ -131,6 +133,7 @@ impl PartitionSender {
             next_id: 1,
             uncertain_before: 0,
             last_leader: None,
+            is_throttled: false,
         }
     }
 
@@ -150,7 +153,10 @@ impl PartitionSender {
                     }
                     error.to_string()
                 }
-                Err(error) => error.to_string(),
+                Err(error) => {
+                    self.is_throttled = false; // a quota may refuse the second connection
+                    error.to_string()
+                }
             };
             self.expire(&last);
             if self.next_id - self.in_flight.len() as u64 > answered_before {
@@ -271,12 +277,15 @@ impl PartitionSender {
         if !self.has_stored {
             self.topic_id = self.client.cluster().topic(&self.topic).map_or(0, |t| t.id);
         }
-        let mut client = v1::publisher_client::PublisherClient::new(self.client.channel(&address)?)
+        let channel = self.client.channel_for(&address, self.is_throttled)?;
+        let mut client = v1::publisher_client::PublisherClient::new(channel)
             .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
         let (batches, receiver) = mpsc::channel(IN_FLIGHT_MAX);
+        let mut request = tonic::Request::new(ReceiverStream::new(receiver));
+        request.metadata_mut().insert(weir_proto::REPORT_THROTTLING, 1.into());
         let unresponsive = self.unresponsive(&address, Instant::now());
         let acks = tokio::select! {
-            answer = client.publish_stream(ReceiverStream::new(receiver)) => answer?.into_inner(),
+            answer = client.publish_stream(request) => answer?.into_inner(),
             why = unresponsive => return Ok(StreamEnd::Reopen(why)),
         };
         // Only now, so that a stream that cannot be opened leaves no outcome open.
@@ -370,7 +379,8 @@ impl PartitionSender {
     fn on_ack(&mut self, ack: v1::PublishAck) -> Option<StreamEnd> {
         use v1::publish_ack::Outcome;
         let at = self.in_flight.iter().position(|b| b.id == ack.id)?;
-        match ack.outcome? {
+        let Some(outcome) = ack.outcome else { return self.on_throttled() };
+        match outcome {
             Outcome::BaseOffset(base) => {
                 let batch = self.in_flight.remove(at).expect("just found");
                 self.has_stored = true;
@@ -397,6 +407,14 @@ impl PartitionSender {
         // missing. The outcomes of earlier ones may still arrive.
         let are_refused = self.in_flight.iter().all(|batch| batch.refusal.is_some());
         (are_refused && !self.in_flight.is_empty()).then(|| self.on_refusals())
+    }
+
+    /// Handles the notice that a batch waits for a quota. The stream ends if it must move to the
+    /// connection for throttled ones, or if records have missed their deadline.
+    fn on_throttled(&mut self) -> Option<StreamEnd> {
+        let is_late = self.in_flight.front()?.waiting.is_late(self.options.deadline);
+        let has_moved = std::mem::replace(&mut self.is_throttled, true);
+        (is_late || !has_moved).then(|| StreamEnd::Reopen("a quota is exhausted".to_owned()))
     }
 
     /// Handles the refusal of all batches in flight. Those that were refused only because of their

@@ -10,6 +10,8 @@ mod line_protocol;
 mod node;
 mod options;
 mod process;
+mod push;
+mod quotas;
 mod secured;
 mod strangers;
 mod upgrade;

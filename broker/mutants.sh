@@ -15,8 +15,8 @@ survived=0
 # tests of the crate that a mutation changes
 suite() {
   local tests=(-p weir-core -p weir-sim)
-  [[ $1 != broker/engine/* ]] || tests=(-p weir-engine --lib subscribe::tests::simulation)
-  (cd "$scratch" && timeout 900 cargo test --locked --offline "${tests[@]}" "${@:2}")
+  [[ $1 != broker/engine/* ]] || tests=(-p weir-engine --lib -- subscribe::tests::simulation access::tests)
+  (cd "$scratch" && timeout 900 cargo test --locked --offline "${@:2}" "${tests[@]}")
 }
 check=${1:-}
 # tests that fail without a mutation would prove nothing
@@ -125,4 +125,6 @@ mutate "messages are delivered before more urgent ones are read" $dispatcher/rea
 mutate "a negative acknowledgement does not end the lease" $dispatcher/acks.rs 'self.delivery.give_back(nacks, now_ms);' 'drop(nacks);'
 mutate "messages that never left the broker count as failed deliveries" $dispatcher/consumers.rs 'self.delivery.take_back(id, &to.withdraw());' 'to.withdraw();'
 mutate "failed deliveries are forgotten at a failover" $dispatcher/acks.rs 'self.unwritten_failed.extend(self.delivery.take_failed());' 'self.delivery.take_failed();'
+mutate "a stream still publishes after its grant has ended" broker/engine/src/access/mod.rs 'last.generation != generation || last.topic != topic' 'last.topic != topic'
+mutate "a consumer stays attached after its grant has ended" $dispatcher.rs 'self.check_grants(&meta, found)?;' ''
 exit $survived

@@ -4,7 +4,7 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use std::cell::LazyCell;
 use std::hint::black_box;
 use std::sync::Arc;
-use weir_bench::{Embedded, PATHS, RECORDS, VALUE_BYTES, publish_to_disk};
+use weir_bench::{Embedded, PATHS, RECORDS, VALUE_BYTES, grants, publish_to_disk};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::RaftGroupId;
 use weir_core::storage::{Store as _, WriteOp};
@@ -31,6 +31,20 @@ fn paths(criterion: &mut Criterion) {
         group.throughput(Throughput::Bytes(path.bytes as u64));
         group.bench_function(path.name, |bencher| bencher.iter(&mut step));
     }
+}
+
+/// The goals are 5 ns for a batch, 100 ns for a warm call, 5 µs for a cold one, 200 ms for the
+/// compilation, and 1 µs for putting its result in force.
+fn authorization(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("authorization");
+    group.bench_function("batch", |bencher| bencher.iter(grants::decide_batch()));
+    group.bench_function("warm-call", |bencher| bencher.iter(grants::decide_call(1)));
+    group.bench_function("cold-call", |bencher| bencher.iter(grants::decide_call(10_000)));
+    let policies = grants::policies(10_000);
+    let compile = || weir_engine::grants::compile(policies.iter());
+    group.bench_function("compile-10000-policies", |bencher| bencher.iter(compile));
+    let (access, index) = (grants::access(), Arc::new(compile()));
+    group.bench_function("swap", |bencher| bencher.iter(|| access.set_policies(index.clone())));
 }
 
 fn disk(criterion: &mut Criterion) {
@@ -148,6 +162,6 @@ fn filters(criterion: &mut Criterion) {
 criterion_group! {
     name = all;
     config = Criterion::default().sample_size(20);
-    targets = paths, filters, disk, replicated, in_process
+    targets = paths, authorization, filters, disk, replicated, in_process
 }
 criterion_main!(all);

@@ -2,6 +2,7 @@
 //! test that limits their instructions.
 
 mod embedded;
+pub mod grants;
 mod trio;
 
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 //! metadata, never for each partition.
 
 use std::sync::Arc;
-use weir_bench::publish;
+use weir_bench::{grants, publish};
 use weir_core::machine::metadata::command::{
     ApplySubscription, ApplyTopic, CommandKind, Delete, Placement, Reassign, SetIncarnation,
     Settled,
@@ -27,6 +27,21 @@ fn a_thousand_records_cost_a_broker_no_more_allocations_than_ten() {
         // checkpoints depend on the bytes written, so larger batches cause more of them
         assert!(many <= few + few / 20, "{many} instead of {few}");
     }
+}
+
+#[test]
+fn a_granted_call_or_batch_is_decided_without_an_allocation() {
+    assert_eq!((of(&mut grants::decide_call(1_000)), of(&mut grants::decide_batch())), (0, 0));
+}
+
+#[test]
+fn ten_thousand_policies_need_less_than_64_mib_while_their_index_is_replaced() {
+    let counted = allocation_counter::measure(|| {
+        let policies = grants::policies(10_000);
+        drop([(); 2].map(|()| weir_engine::grants::compile(policies.iter())));
+    });
+    println!("policies and two indexes: {} MiB", counted.bytes_max >> 20);
+    assert!(counted.bytes_max < 64 << 20);
 }
 
 fn topic(number: usize) -> CommandKind {

@@ -5,11 +5,11 @@ use crate::access::Denial;
 use crate::blocking::run_blocking;
 use crate::broker::Broker;
 use crate::engine::Engine;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use weir_core::machine::metadata::security::{self, Policy, RuleAction};
-use weir_security::policy::{PolicyIndex, Rule};
+use weir_security::policy::{NAMES_MAX, PATTERN_NAMES, PolicyIndex, Rule};
 use weir_security::settings::AuthorizationMode;
 use weir_security::{Action, Principal, Resource, Session, Subject};
 
@@ -59,6 +59,11 @@ async fn follow_policies(engine: &Engine) {
 
 /// Compiles replicated policies.
 pub fn compile<'a>(policies: impl Iterator<Item = &'a Policy>) -> PolicyIndex {
+    PolicyIndex::compile(policies.map(|policy| (&*policy.name, rules(policy))))
+}
+
+/// The rules of a policy. They are decoded only when the first one is read.
+fn rules(policy: &Policy) -> impl Iterator<Item = Rule> {
     let action = |action| match action {
         RuleAction::Publish => Action::Publish,
         RuleAction::Read => Action::Read,
@@ -67,15 +72,13 @@ pub fn compile<'a>(policies: impl Iterator<Item = &'a Policy>) -> PolicyIndex {
         RuleAction::Describe => Action::Describe,
         RuleAction::Manage => Action::Manage,
     };
-    let rule = |rule: security::Rule| Rule {
+    let rule = move |rule: security::Rule| Rule {
         actions: rule.actions().map(action).collect(),
         subjects: rule.subjects,
         topics: rule.topics,
         subscriptions: rule.subscriptions,
     };
-    // only one policy at a time is decoded
-    let rules = |policy| std::iter::once(policy).flat_map(Policy::rules).map(rule);
-    PolicyIndex::compile(policies.map(|p| (&*p.name, rules(p))))
+    std::iter::once(policy).flat_map(Policy::rules).map(rule)
 }
 
 /// Answer to the question whether an action is allowed.
@@ -141,6 +144,18 @@ impl Broker {
     pub fn denials(&self, session: &Session, since_ms: u64) -> Result<(Vec<Denial>, bool), Error> {
         self.authorize_question(session, Resource::Cluster)?;
         Ok(self.engine.access.denials.since(since_ms))
+    }
+
+    /// Refuses a policy that, with those in force, lists too many names for one subject.
+    pub(crate) fn check_cost(&self, policy: &Policy) -> Result<(), Error> {
+        let (index, rules) =
+            (self.engine.access.in_force().authorizer.policies, Vec::from_iter(rules(policy)));
+        let Some(subject) = index.overloaded_subject(&policy.name, &rules) else { return Ok(()) };
+        let text = format!(
+            "the policies of the namespace list more than {NAMES_MAX} names for {subject}, where a \
+             pattern counts as {PATTERN_NAMES}; use fewer and wider patterns"
+        );
+        Err(Error::new(ErrorKind::Invalid, text))
     }
 
     fn authorize_question(&self, session: &Session, about: Resource<'_>) -> Result<(), Error> {

@@ -77,7 +77,7 @@ impl Engine {
             return true;
         }
         let is_refused = mode == AuthorizationMode::Enforce;
-        let caller = (&session.principal, Some(&*session.origin));
+        let caller = (&session.principal, Some(session));
         let request = (Action::Publish, Resource::Topic(topic));
         self.access.record(caller, request, is_refused, "producer id of another principal");
         !is_refused

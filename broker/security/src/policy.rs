@@ -5,7 +5,13 @@
 use crate::action::{Action, Resource};
 use crate::principal::{Principal, Subject};
 use std::collections::HashMap;
-use weir_pattern::covers;
+use weir_pattern::{covers, is_pattern};
+
+/// Limit of the names that the policies of one namespace list for one subject. It bounds the work
+/// that one tenant can add to the requests of others.
+pub const NAMES_MAX: u32 = 4_096;
+/// Number of names as which a pattern counts.
+pub const PATTERN_NAMES: u32 = 8;
 
 /// A rule of a policy, as input of a [`PolicyIndex`].
 #[derive(Clone, Debug, Default)]
@@ -18,6 +24,14 @@ pub struct Rule {
     pub topics: Vec<String>,
     /// Names or patterns of subscriptions, without a namespace.
     pub subscriptions: Vec<String>,
+}
+
+impl Rule {
+    /// Its part of [`NAMES_MAX`].
+    fn cost(&self) -> u32 {
+        let names = self.topics.iter().chain(&self.subscriptions);
+        names.map(|name| if is_pattern(name) { PATTERN_NAMES } else { 1 }).sum::<u32>().max(1)
+    }
 }
 
 /// Identifies a rule.
@@ -49,14 +63,23 @@ struct Compiled {
     policy: Span,
     namespace: Span,
     number: u32,
+    cost: u32,
     /// one bit for each [`Action`]
     actions: u8,
     topics: Span,
     subscriptions: Span,
 }
 
-/// Positions of rules by the name of a subject, in the order of their namespaces.
-type BySubject = HashMap<Box<str>, Vec<u32>>;
+/// The rules of a subject.
+#[derive(Debug, Default)]
+struct Granted {
+    /// positions, in the order of their namespaces
+    rules: Vec<u32>,
+    /// cost of the rules in the last namespace
+    cost: u32,
+}
+
+type BySubject = HashMap<Box<str>, Granted>;
 
 /// Compiled policies. Their texts share one allocation, which is limited to 4 GiB.
 #[derive(Debug, Default)]
@@ -74,7 +97,8 @@ fn bit(action: Action) -> u8 {
 }
 
 impl PolicyIndex {
-    /// Compiles policies, each given by its full name and its rules.
+    /// Compiles policies, each given by its full name and its rules. Rules beyond [`NAMES_MAX`]
+    /// grant nothing; [`Self::overloaded_subject`] finds them before they are stored.
     pub fn compile<'a, R>(policies: impl Iterator<Item = (&'a str, R)>) -> Self
     where
         R: Iterator<Item = Rule>,
@@ -83,19 +107,25 @@ impl PolicyIndex {
         let mut policies: Vec<_> = policies.filter_map(split).collect();
         policies.sort_by_key(|(namespace, ..)| *namespace);
         let mut index = Self::default();
+        let (mut previous, mut first) = ("", 0);
         for (namespace, name, rules) in policies {
+            if namespace != previous {
+                (previous, first) = (namespace, index.rules.len() as u32);
+            }
             let policy = index.add_text(name);
             let namespace = Span(policy.0, policy.0 + namespace.len() as u32);
             for (number, rule) in (1..).zip(rules) {
+                let cost = rule.cost();
                 let allowed = rule.actions.into_iter().filter(|a| *a != Action::Administer);
                 let actions = allowed.fold(0, |all, a| all | bit(a) | bit(Action::Describe));
                 if actions == 0 {
                     continue;
                 }
-                rule.subjects.iter().for_each(|subject| index.add_subject(subject));
+                rule.subjects.iter().for_each(|subject| index.add_subject(subject, cost, first));
                 let topics = index.add_patterns(&rule.topics);
                 let subscriptions = index.add_patterns(&rule.subscriptions);
-                let rule = Compiled { policy, namespace, number, actions, topics, subscriptions };
+                let rule =
+                    Compiled { policy, namespace, number, cost, actions, topics, subscriptions };
                 index.rules.push(rule);
             }
         }
@@ -120,16 +150,19 @@ impl PolicyIndex {
         Span(start, self.patterns.len() as u32)
     }
 
-    /// Gives a subject the rule that is added next.
-    fn add_subject(&mut self, subject: &str) {
+    /// Gives a subject the rule that is added next. `first` is the first rule of its namespace.
+    fn add_subject(&mut self, subject: &str, cost: u32, first: u32) {
         let (map, name) = match subject.split_once(':') {
             Some(("group", name)) => (&mut self.groups, name),
             Some(("namespace", name)) => (&mut self.namespaces, name),
             _ => (&mut self.principals, subject),
         };
-        let (rules, rule) = (map.entry(name.into()).or_default(), self.rules.len() as u32);
-        if rules.last() != Some(&rule) {
-            rules.push(rule);
+        let (granted, rule) = (map.entry(name.into()).or_default(), self.rules.len() as u32);
+        let last = granted.rules.last().copied();
+        let total = cost + if last >= Some(first) { granted.cost } else { 0 };
+        if last != Some(rule) && total <= NAMES_MAX {
+            granted.rules.push(rule);
+            granted.cost = total;
         }
     }
 
@@ -142,25 +175,56 @@ impl PolicyIndex {
     }
 
     /// The rules of each subject that contains a principal.
-    fn rules_of<'a>(&'a self, principal: &Principal) -> impl Iterator<Item = &'a Vec<u32>> {
+    fn rules_of<'a>(&'a self, principal: &Principal) -> impl Iterator<Item = &'a Granted> {
         let namespace = principal.namespace.iter().filter_map(|name| self.namespaces.get(&**name));
         let groups = principal.groups.iter().filter_map(|name| self.groups.get(&**name));
         self.principals.get(&*principal.name).into_iter().chain(namespace).chain(groups)
     }
 
-    /// Finds the first of a subject's rules that allows an action.
-    fn find(&self, rules: &[u32], action: Action, on: Resource<'_>) -> Option<RuleName<'_>> {
-        let (namespace, name) = on.split()?;
-        let rule = |at: &u32| &self.rules[*at as usize];
+    /// The rules of a subject in one namespace.
+    fn within<'a>(
+        &'a self,
+        granted: &Granted,
+        namespace: &str,
+    ) -> impl Iterator<Item = &'a Compiled> {
+        let (rules, rule) = (&granted.rules, |at: &u32| &self.rules[*at as usize]);
         let first = rules.partition_point(|at| self.text(rule(at).namespace) < namespace);
+        rules[first..].iter().map(rule).take_while(move |r| self.text(r.namespace) == namespace)
+    }
+
+    /// Returns a subject that would exceed [`NAMES_MAX`] if a policy had these rules.
+    pub fn overloaded_subject<'a>(&self, policy: &str, rules: &'a [Rule]) -> Option<&'a str> {
+        let (namespace, _) = policy.split_once('/')?;
+        let in_others = |subject: &str| -> u32 {
+            let granted = match subject.split_once(':') {
+                Some(("group", name)) => self.groups.get(name),
+                Some(("namespace", name)) => self.namespaces.get(name),
+                _ => self.principals.get(subject),
+            };
+            let rules = granted.into_iter().flat_map(|granted| self.within(granted, namespace));
+            rules.filter(|rule| self.text(rule.policy) != policy).map(|rule| rule.cost).sum()
+        };
+        let mut totals = HashMap::new();
+        for (rule, cost) in rules.iter().map(|rule| (rule, rule.cost())) {
+            for subject in &rule.subjects {
+                let total = totals.entry(subject).or_insert_with(|| in_others(subject));
+                *total += cost;
+                if *total > NAMES_MAX {
+                    return Some(subject);
+                }
+            }
+        }
+        None
+    }
+
+    /// Finds the first of a subject's rules that allows an action.
+    fn find(&self, granted: &Granted, action: Action, on: Resource<'_>) -> Option<RuleName<'_>> {
+        let (namespace, name) = on.split()?;
         let names = |rule: &&Compiled| {
             let of = if let Resource::Topic(_) = on { rule.topics } else { rule.subscriptions };
             self.patterns(of).any(|pattern| covers(pattern, name))
         };
-        rules[first..]
-            .iter()
-            .map(rule)
-            .take_while(|rule| self.text(rule.namespace) == namespace)
+        self.within(granted, namespace)
             .filter(|rule| rule.actions & bit(action) != 0)
             .find(names)
             .map(|rule| RuleName { policy: self.text(rule.policy), number: rule.number })
@@ -173,7 +237,8 @@ impl PolicyIndex {
 
     /// Returns any rule that applies to a principal.
     pub(crate) fn any_rule(&self, principal: &Principal) -> Option<RuleName<'_>> {
-        let rule = &self.rules[*self.rules_of(principal).next()?.first()? as usize];
+        let rule = &self.rules
+            [*self.rules_of(principal).find_map(|granted| granted.rules.first())? as usize];
         Some(RuleName { policy: self.text(rule.policy), number: rule.number })
     }
 
@@ -194,7 +259,7 @@ impl PolicyIndex {
 
     /// Lists the objects that policies let a principal describe, possibly with repetitions.
     pub fn scopes<'a>(&'a self, principal: &Principal) -> impl Iterator<Item = Scope<'a>> {
-        self.rules_of(principal).flatten().flat_map(move |at| {
+        self.rules_of(principal).flat_map(|granted| &granted.rules).flat_map(move |at| {
             let rule = &self.rules[*at as usize];
             let namespace = self.text(rule.namespace);
             let scopes = |span, of_topics| {

@@ -258,3 +258,22 @@ async fn a_blocked_deletion_updates_the_observed_generation() {
         assert_eq!(server.get(path).unwrap()["status"]["observedGeneration"], 2, "{path}");
     }
 }
+
+#[tokio::test]
+async fn a_subscription_is_not_ready_while_it_lacks_a_grant() {
+    let server =
+        Server::with(&[(TOPIC, topic_object("Retain")), (SUBSCRIPTION, subscription_object())]);
+    let (scripted, brokers) = Scripted::lonely(&server).await;
+    let context = context(&server, brokers);
+    cache_cluster(&context, true);
+    for path in [TOPIC, SUBSCRIPTION, SUBSCRIPTION] {
+        reconcile(server.get(path).unwrap(), &context).await.unwrap();
+    }
+    for (denied, wanted) in [("no grant", ["False", "AccessDenied"]), ("", ["True", "Serving"])] {
+        scripted.state().subscriptions.get_mut("shop/mail").unwrap().access_denied = denied.into();
+        context.brokers.forget(ADDRESS);
+        reconcile(server.get(SUBSCRIPTION).unwrap(), &context).await.unwrap();
+        let ready = &server.get(SUBSCRIPTION).unwrap()["status"]["conditions"][0];
+        assert_eq!([&ready["status"], &ready["reason"]], wanted);
+    }
+}

@@ -41,7 +41,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("e2e", "crds"),
     ("sim", "checker core store"),
     ("fuzz", "core crds engine proto records rpc security sim store webhook"),
-    ("bench", "broker client core engine proto records store"),
+    ("bench", "broker client core engine proto records security store"),
 ];
 
 /// Prefixes of libraries on which a crate does not depend, not even through others.
@@ -220,7 +220,7 @@ fn the_leaves_of_the_core_import_only_each_other() {
 fn within_the_engine_only_the_requests_of_the_facade_depend_on_it() {
     let graph = modules("broker/engine/src/");
     let above: Vec<_> = graph.keys().filter(|m| reachable(&graph, m).contains("broker")).collect();
-    assert_eq!(above, ["admin", "cluster", "fetch", "publish"]);
+    assert_eq!(above, ["admin", "cluster", "fetch", "grants", "publish"]);
 }
 
 /// The compiler keeps these types out of reach of a `Broker`. This test keeps the server from

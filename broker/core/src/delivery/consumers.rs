@@ -94,8 +94,7 @@ impl Consumers {
     /// Returns the refusal of `name` if a consumer with another name is attached.
     pub(super) fn held_against(&self, name: &str) -> Option<ExclusiveConflict> {
         let other = self.by_id.values().find(|consumer| consumer.name != name)?;
-        let holder = if other.name.is_empty() { "a consumer without a name" } else { &other.name };
-        Some(ExclusiveConflict { holder: holder.to_owned() })
+        Some(ExclusiveConflict { holder: other.name.clone() })
     }
 
     /// Number of messages that can be leased now, all consumers together.

@@ -279,15 +279,15 @@ impl Access {
 
     fn enforce(
         &self,
-        (by, origin): (&Principal, Option<&Origin>),
+        (by, session): (&Principal, Option<&Session>),
         request: (Action, Resource<'_>),
         is_change: bool,
     ) -> Result<(), Error> {
-        let verdict = self.verdict(by, request, origin.filter(|_| is_change));
+        let verdict = self.verdict(by, request, session.filter(|_| is_change).map(|s| &*s.origin));
         if let Verdict::Deny | Verdict::WouldDeny = verdict {
             self.translated(request, |action, on| {
                 self.denials.add(&by.name, action, on, self.view.now().log_ms);
-                self.record((by, origin), (action, on), verdict == Verdict::Deny, "no grant");
+                self.record((by, session), (action, on), verdict == Verdict::Deny, "no grant");
             });
         }
         verdict.result(by, request.0, request.1)
@@ -296,7 +296,7 @@ impl Access {
     /// Counts a request that lacks a right, and writes it to the audit log.
     pub(crate) fn record(
         &self,
-        (by, origin): (&Principal, Option<&Origin>),
+        (by, session): (&Principal, Option<&Session>),
         (action, on): (Action, Resource<'_>),
         is_refused: bool,
         reason: &str,
@@ -315,7 +315,7 @@ impl Access {
             reason: reason.to_owned(),
             ..Event::new(Kind::Authz, outcome)
         };
-        self.metrics.audit.record(origin.into_iter().fold(event, Event::at));
+        self.metrics.audit.record(session.into_iter().fold(event, Event::by));
     }
 
     /// Refuses and records a request without a grant. Fails with [`ErrorKind::Denied`] or
@@ -326,7 +326,7 @@ impl Access {
         action: Action,
         on: Resource<'_>,
     ) -> Result<(), Error> {
-        self.enforce((&session.principal, Some(&session.origin)), (action, on), is_change(action))
+        self.enforce((&session.principal, Some(session)), (action, on), is_change(action))
     }
 
     /// As [`Self::authorize`], for a change of the metadata. A client on another machine needs a
@@ -337,10 +337,10 @@ impl Access {
         action: Action,
         on: Resource<'_>,
     ) -> Result<(), Error> {
-        self.enforce((&session.principal, Some(&session.origin)), (action, on), true)
+        self.enforce((&session.principal, Some(session)), (action, on), true)
     }
 
-    /// As [`Self::authorize`], for a batch of a session's stream. It decides again only if the topic
+    /// As [`Self::authorize`], for a batch of a stream. It decides again only if the topic
     /// or the grants have changed.
     #[inline]
     pub fn authorize_batch(
@@ -446,3 +446,6 @@ impl Access {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -15,7 +15,7 @@ pub(crate) struct Visible {
     pub(crate) subscriptions: BTreeSet<String>,
 }
 
-/// Returns the objects in a scope. `from` lists objects in the order of their names, from a name on.
+/// Returns the objects in a scope. `from` lists objects by name, from a name on.
 fn select<'a, T: 'a, I>(scope: Scope<'_>, from: impl Fn(String) -> I) -> impl Iterator<Item = &'a T>
 where
     I: Iterator<Item = (&'a String, &'a T)>,

@@ -15,6 +15,7 @@ impl Broker {
     /// Creates or changes a policy.
     pub async fn apply_policy(&self, session: &Session, policy: Policy) -> Result<u64, Error> {
         self.authorize_administrator(session)?;
+        self.check_cost(&policy)?;
         let act = self.act(session, "ApplyPolicy", &policy.name);
         act.end(self.change(CommandKind::ApplyPolicy(policy)).await)
     }

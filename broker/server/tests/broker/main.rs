@@ -3,6 +3,7 @@
 mod administration;
 mod arguments;
 mod authentication;
+mod authorization;
 mod connections;
 mod deliveries;
 mod issuer_keys;

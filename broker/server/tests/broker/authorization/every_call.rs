@@ -1,22 +1,9 @@
 //! Every call of clients and administrators passes the authorizer. The descriptors of `weir.v1`
 //! list the calls, so a new one fails this test until it is added.
 
-use crate::node;
-use futures::stream::iter;
+use super::*;
 use prost::Message as _;
-use std::collections::BTreeSet;
-use std::sync::Arc;
-use tonic_types::StatusExt as _;
-use weir_proto::v1;
-use weir_security::{Action, Authorizer, Resource, Session};
-
-struct DenyAll;
-
-impl Authorizer for DenyAll {
-    fn permits(&self, _: &Session, _: Action, _: Resource<'_>) -> bool {
-        false
-    }
-}
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Name of a call that is the same in the spellings of Protobuf and of Rust.
 fn key(service: &str, method: &str) -> String {
@@ -26,26 +13,40 @@ fn key(service: &str, method: &str) -> String {
 fn declared_calls() -> BTreeSet<String> {
     let set = prost_types::FileDescriptorSet::decode(weir_proto::FILE_DESCRIPTOR_SET).unwrap();
     let files = set.file.iter().filter(|file| file.package() == "weir.v1");
-    let services = files.flat_map(|file| &file.service).filter(|s| s.name() != "Peer");
+    // peers have no grants, and sessions concern only the caller
+    let is_decided = |name: &str| !["Peer", "Session"].contains(&name);
+    let services = files.flat_map(|file| &file.service).filter(|s| is_decided(s.name()));
     services.flat_map(|s| s.method.iter().map(|m| key(s.name(), m.name()))).collect()
 }
 
-/// A message of `weir.v1` whose other fields have their defaults.
-macro_rules! message {
-    ($kind:ident { $($field:ident: $value:expr),* $(,)? }) => {{
-        #[allow(clippy::needless_update)] // some have no other fields
-        let message = v1::$kind { $($field: $value,)* ..Default::default() };
-        message
-    }};
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_grant_every_call_is_refused_alike_for_missing_and_existing_objects() {
+    let tenants = Tenants::start(&["a/b"]).await;
+    let Tenants { operator, x, .. } = &tenants;
+    let mut times = [Vec::new(), Vec::new()];
+    for (kind, topic) in ["a", "b"].into_iter().enumerate().cycle().take(400) {
+        let begun = Instant::now();
+        denial(x.publish(topic).await);
+        times[kind].push(begun.elapsed());
+    }
+    let [missing, existing] = times.map(|mut all| *all.select_nth_unstable(100).1);
+    println!("median of a refusal: {missing:?} for a missing topic, {existing:?} otherwise");
+    let missing = refusals(x.0.clone()).await;
+    operator.apply_topic("a/a", "").await.unwrap();
+    operator.subscribe("a/a", reading("a/a")).await.unwrap();
+    assert_eq!(refusals(x.0.clone()).await, missing);
+    assert_eq!(missing.into_keys().collect::<BTreeSet<_>>(), declared_calls());
+    assert_eq!(
+        denial(x.publish("shop/orders").await),
+        "system:serviceaccount:a:x may not Publish to shop/orders: \
+         ask for an AccessPolicy in namespace shop (kubectl weir access request prints one)"
+    );
+    tenants.broker.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_authorizer_that_denies_everything_makes_every_call_fail() {
-    let data = tempfile::tempdir().unwrap();
-    let config = node::config(data.path(), &[]);
-    let running = weir_broker::start_with(config, Arc::new(DenyAll)).await.unwrap();
-    running.ready().await;
-    let mut called = BTreeSet::new();
+/// Makes every call about the objects named `a`, and returns the bytes of each refusal.
+async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
+    let mut called = BTreeMap::new();
     macro_rules! denied {
         ($service:ident.$method:ident($kind:ident { $($fields:tt)* })) => {
             denied!($service.$method(message!($kind { $($fields)* })))
@@ -55,13 +56,13 @@ async fn an_authorizer_that_denies_everything_makes_every_call_fail() {
             let status = $service.$method($request).await.map(drop).expect_err(&call);
             let reason = status.get_details_error_info().map(|info| info.reason);
             assert_eq!(reason.as_deref(), Some("DENIED"), "{call}: {status}");
-            called.insert(call);
+            assert!(!status.message().contains("default/"), "{call} ignores the namespace");
+            called.insert(call, status.details().to_vec());
         }};
     }
-    let channel = node::connect(running.client).await;
     let name = || "a".to_owned();
 
-    let mut publisher = v1::publisher_client::PublisherClient::new(channel.clone());
+    let mut publisher = PublisherClient::new(channel.clone());
     for (partition, at) in [(None, None), (Some(0), None), (Some(0), Some(1))] {
         let list = vec![message!(Message { deliver_at_ms: at })];
         denied!(publisher.publish(PublishRequest {
@@ -79,18 +80,19 @@ async fn an_authorizer_that_denies_everything_makes_every_call_fail() {
     // a stream names no topic; each of its batches is refused
     let batches = iter([message!(PublishBatch { topic: name(), partition: Some(0) })]);
     let mut acks = publisher.publish_stream(batches).await.unwrap().into_inner();
-    match acks.message().await.unwrap().unwrap().outcome {
+    let ack = acks.message().await.unwrap().unwrap();
+    match &ack.outcome {
         Some(v1::publish_ack::Outcome::Error(error)) => assert_eq!(error.reason, "DENIED"),
         other => panic!("{other:?}"),
     }
-    called.insert(key("publisher", "publish_stream"));
+    called.insert(key("publisher", "publish_stream"), ack.encode_to_vec());
 
-    let mut log = v1::log_client::LogClient::new(channel.clone());
+    let mut log = LogClient::new(channel.clone());
     denied!(log.fetch(FetchRequest { topic: name(), partition: Some(0) }));
     denied!(log.fetch_stream(FetchRequest { topic: name(), partition: Some(0) }));
     denied!(log.list_offsets(ListOffsetsRequest { topic: name(), partition: Some(0) }));
 
-    let mut subscriber = v1::subscriber_client::SubscriberClient::new(channel.clone());
+    let mut subscriber = SubscriberClient::new(channel.clone());
     let first = message!(PullRequest {
         open: Some(message!(PullOpen { subscription: name(), partition: Some(0) }))
     });
@@ -130,13 +132,19 @@ async fn an_authorizer_that_denies_everything_makes_every_call_fail() {
     let mut requester = v1::requester_client::RequesterClient::new(channel.clone());
     denied!(requester.inbox(InboxRequest {}));
     let reply = v1::Message::default();
-    denied!(requester.reply(ReplyRequest { address: "1/a".into(), message: Some(reply) }));
+    let reply = v1::ReplyRequest { address: "1/a".into(), message: Some(reply) };
+    assert_eq!(reason(requester.reply(reply).await), "NO_INBOX", "the address is the grant");
 
-    let mut metadata = v1::metadata_client::MetadataClient::new(channel);
-    denied!(metadata.get(GetMetadataRequest {}));
-    denied!(metadata.describe(DescribeRequest {}));
+    let mut metadata = MetadataClient::new(channel.clone());
+    let seen = metadata.get(message!(GetMetadataRequest {})).await.unwrap().into_inner();
+    assert_eq!((seen.brokers.len(), seen.topics.len(), seen.subscriptions.len()), (1, 0, 0));
+    let status = metadata.describe(message!(DescribeRequest {})).await.unwrap().into_inner();
+    assert!(status.partitions.is_empty());
+    called.extend(
+        ["requester.reply", "metadata.get", "metadata.describe"].map(|call| (call.into(), vec![])),
+    );
 
-    let mut admin = v1::admin_client::AdminClient::new(node::connect(running.admin).await);
+    let mut admin = AdminClient::new(channel.clone());
     let spec = message!(TopicSpec { partitions: 1, replicas: 1 });
     denied!(admin.apply_topic(ApplyTopicRequest { name: name(), spec: Some(spec) }));
     denied!(admin.delete_topic(DeleteRequest { name: name() }));
@@ -152,6 +160,37 @@ async fn an_authorizer_that_denies_everything_makes_every_call_fail() {
     denied!(admin.finalize_upgrade(FinalizeUpgradeRequest {}));
     denied!(admin.set_log_level(SetLogLevelRequest { filter: "info".into() }));
 
-    assert_eq!(called, declared_calls());
-    running.stop().await;
+    let mut access = AccessClient::new(channel.clone());
+    let permission = Some(on_topic(Read, "a"));
+    denied!(access.check(CheckAccessRequest { principal: Y.into(), permission: permission }));
+    denied!(access.who_can(on_topic(Read, "a")));
+    denied!(access.list_denials(ListDenialsRequest {}));
+
+    let (mut security, full) = (SecurityClient::new(channel), || "a/a".to_owned());
+    denied!(security.apply_policy(ApplyPolicyRequest { name: full() }));
+    denied!(security.delete_policy(DeleteRequest { name: full() }));
+    denied!(security.get_policy(GetRequest { name: full() }));
+    let verifier = message!(ScramVerifier {
+        mechanism: "SCRAM-SHA-256".into(),
+        salt: vec![1; 16].into(),
+        iterations: 8_192,
+        stored_key: vec![1; 32].into(),
+        server_key: vec![1; 32].into()
+    });
+    denied!(security.apply_user(ApplyUserRequest { name: full(), verifiers: vec![verifier] }));
+    denied!(security.delete_user(DeleteRequest { name: full() }));
+    denied!(security.get_user(GetRequest { name: full() }));
+    denied!(security.apply_issuer(Issuer {
+        name: name(),
+        kind: v1::IssuerKind::Oidc.into(),
+        issuer: name(),
+        audiences: vec![name()],
+        jwks_uri: "https://example.org/keys".into()
+    }));
+    denied!(security.delete_issuer(DeleteRequest { name: name() }));
+    denied!(security.revoke(Revocation { of: Some(v1::revocation::Of::Principal(Y.into())) }));
+    denied!(security.list_objects(ListObjectsRequest {}));
+    denied!(security.list_issuers(ListIssuersRequest {}));
+    denied!(security.get_security(GetSecurityRequest {}));
+    called
 }

@@ -1,0 +1,128 @@
+//! Changes of grants act on open streams, and callers cannot act for each other.
+
+use super::*;
+use v1::publish_ack::Outcome;
+use weir_records::{self as records, Compression, Record, Stamp};
+
+/// Opens a stream, and returns a function that publishes a batch of a producer on it.
+async fn producer(
+    caller: &Caller,
+) -> impl AsyncFnMut(&str, u64, i32) -> Result<u64, String> + use<> {
+    let (batches, receiver) = futures::channel::mpsc::unbounded();
+    let acks = PublisherClient::new(caller.0.clone()).publish_stream(receiver).await;
+    let mut acks = acks.unwrap().into_inner();
+    async move |topic: &str, id, sequence| {
+        let stamp = Some(Stamp { id: id as i64, epoch: 0, sequence });
+        let batch = records::encode(&[Record::default()], Compression::None, stamp).unwrap();
+        let batch =
+            message!(PublishBatch { topic: topic.into(), partition: Some(0), batch: batch });
+        batches.unbounded_send(batch).unwrap();
+        match acks.message().await.unwrap().unwrap().outcome.unwrap() {
+            Outcome::BaseOffset(offset) => Ok(offset),
+            Outcome::Error(error) => {
+                assert_eq!(error.code, Code::PermissionDenied as i32, "{error:?}");
+                Err(error.reason)
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_rule_ends_reads_and_refuses_later_batches_of_its_principal_only() {
+    let tenants = Tenants::start(&["a/t", "a/idle"]).await;
+    let Tenants { broker, operator, x, y } = &tenants;
+    for (name, topic) in [("a/s", "a/t"), ("a/idle", "a/idle")] {
+        let mode = v1::SubscriptionMode::Failover.into();
+        operator.subscribe(name, v1::SubscriptionSpec { mode, ..reading(topic) }).await.unwrap();
+    }
+    let all = [(X, Publish, "t"), (X, Read, "#"), (X, Consume, "#"), (Y, Consume, "s")];
+    tenants.grant("a", &all).await;
+    let (polls, fetches) = (x.clone(), x.clone());
+    let poll = tokio::spawn(async move { polls.pull("idle").await });
+    let fetch = tokio::spawn(async move { fetches.fetch("idle", 0, 30_000).await });
+    let (mut send, id) = (producer(x).await, x.producer_id().await);
+    assert_eq!(send("t", id, 0).await, Ok(0));
+    assert_eq!(send("idle", id, 0).await, Err("DENIED".into()), "each topic is decided");
+    let (mut active, mut standby) =
+        (x.open("s", "").await.unwrap(), y.open("s", "").await.unwrap());
+    assert_eq!(next_message(&mut active).await.offset, 0);
+    let from = message!(FetchRequest { topic: "t".into(), partition: Some(0) });
+    let follow = LogClient::new(x.0.clone()).fetch_stream(from).await.unwrap().into_inner();
+
+    let begun = Instant::now();
+    tenants.grant("a", &all[3..]).await;
+    assert_eq!(send("t", id, 1).await, Err("DENIED".into()));
+    denial(end(active).await);
+    denial(end(follow).await);
+    denial(poll.await.unwrap());
+    denial(fetch.await.unwrap());
+    println!("all streams and calls ended {:?} after the change", begun.elapsed());
+    let taken_over = next_message(&mut standby).await;
+    assert_eq!((taken_over.offset, taken_over.delivery_attempt), (0, 1));
+
+    tenants.grant("a", &all).await;
+    assert_eq!(send("t", id, 1).await, Ok(1), "the refused batch was not stored");
+    assert_eq!(broker.metric("weir_authorization_denied_total{action=\"Publish\"}").await, 2.0);
+    for (action, on) in [("Publish", "topic a/t"), ("Consume", "subscription a/s")] {
+        let fields = ["kind", "decision", "principal", "method", "listener", "action", "resource"];
+        let wanted = ["authz", "deny", X, "certificate", "grpc", action, on];
+        let lines = broker.audit();
+        assert!(
+            lines.iter().any(|line| fields.map(|f| &line[f]) == wanted.each_ref()),
+            "{lines:?}"
+        );
+    }
+    tenants.broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_producer_id_of_another_principal_is_refused_and_causes_no_duplicate() {
+    let tenants = Tenants::start(&["a/t"]).await;
+    let Tenants { x, y, .. } = &tenants;
+    tenants.grant("a", &[("namespace:a", Publish, "t")]).await;
+    let (mut as_x, mut as_y, id) = (producer(x).await, producer(y).await, x.producer_id().await);
+    assert_eq!(as_x("t", id, 0).await, Ok(0));
+    assert_eq!(as_y("t", y.producer_id().await, 0).await, Ok(1));
+    for forged in [id, 1 << 62] {
+        assert_eq!(as_y("t", forged, 1).await, Err("PRODUCER".into()));
+    }
+    for deliver_at_ms in [None, Some(1)] {
+        let message = v1::Message { deliver_at_ms, ..Default::default() };
+        denial(y.send("t", message, Some(v1::ProducerStamp { id, sequence: 1 })).await);
+    }
+    assert_eq!(y.publish("t").await.unwrap(), 2);
+    assert_eq!(as_x("t", id, 1).await, Ok(3));
+    tenants.broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn producers_continue_when_the_mode_of_authorization_changes() {
+    use AuthorizationMode::{Audit, Enforce, Off};
+    let tenants = Tenants::start(&["a/t"]).await;
+    let Tenants { x, .. } = &tenants;
+    tenants.grant("a", &[(X, Publish, "t")]).await;
+    let (mut send, mut producers) = (producer(x).await, Vec::new());
+    for mode in [Off, Audit, Enforce, Off] {
+        tenants.set_mode(mode).await;
+        let id = x.producer_id().await;
+        assert_eq!(id < weir_security::producer::NUMBERS, mode == Off);
+        producers.push((id, 0..));
+        for (id, sequences) in &mut producers {
+            send("t", *id, sequences.next().unwrap()).await.unwrap();
+        }
+    }
+    tenants.broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_same_principal_replaces_a_consumer_of_the_same_name() {
+    let tenants = Tenants::start(&["a/t"]).await;
+    let Tenants { operator, x, y, .. } = &tenants;
+    operator.subscribe("a/s", reading("a/t")).await.unwrap();
+    tenants.grant("a", &[("namespace:a", Consume, "s")]).await;
+    let first = x.open("s", "").await.unwrap();
+    assert_eq!(reason(y.open("s", "").await), "EXCLUSIVE");
+    let _second = x.open("s", "").await.unwrap();
+    assert_eq!(reason(end(first).await), "REPLACED");
+    tenants.broker.running.stop().await;
+}

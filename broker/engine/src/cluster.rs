@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{self, Unbounded};
 use std::sync::Arc;
 use weir_core::machine::metadata::index::Metadata;
-use weir_security::{Action, Resource, Session};
+use weir_security::{Action, Origin, Resource, Session};
 
 /// One version of the metadata, with the current leaders. It leaves out the topics and
 /// subscriptions that the session may not describe.
@@ -34,6 +34,16 @@ impl Broker {
             Visible::new(&meta, access.in_force().authorizer.scopes(&session.principal), may_read)
         });
         Ok(ClusterView { engine: &self.engine, session, meta, visible })
+    }
+
+    /// Makes an error that names a leader name its address at the caller's listener.
+    pub fn redirect(&self, caller: &Origin, error: Error) -> Error {
+        let meta = self.engine.view.metadata();
+        // the newest, since a rebuilt broker has the address of its predecessor
+        match meta.brokers.values().rfind(|b| Some(&b.client_address) == error.leader.as_ref()) {
+            Some(leader) => Error::not_leader(Some(leader.address_of(&caller.listener).to_owned())),
+            None => error,
+        }
     }
 
     /// Returns all metrics in Prometheus' text format. They name topics and subscriptions.

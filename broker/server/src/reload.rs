@@ -227,7 +227,6 @@ impl Reloader {
             authentication: listener.authentication.iter().map(spelling).collect(),
         };
         let report = v1::SecurityReport {
-            broker: self.config.name.clone(),
             revision: settings.revision.clone(),
             internal_mode: settings.internal.as_ref().map_or("Off".into(), |i| spelling(i.mode)),
             internal_certificate: certificate(INTERNAL),

@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    /// Records the versions of the brokers in the metadata.
+    /// Records the versions and the listeners of the brokers in the metadata.
     pub(crate) fn report_versions(&mut self) {
         if !self.mixed || !self.dice.chance(5) {
             return;
@@ -95,8 +95,11 @@ impl World {
         let stale = |(id, host): (&BrokerId, &crate::host::Host)| {
             let known = meta.broker(*id).filter(|_| host.node.is_some())?;
             let feature_level_max = host.supports.stored();
-            (known.feature_level_max != feature_level_max)
-                .then(|| Broker { feature_level_max, ..known.clone() })
+            let mut update = Broker { feature_level_max, ..known.clone() };
+            if meta.feature_level() >= weir_core::features::LEVEL_SECURITY {
+                update.listeners.insert("outer".to_owned(), format!("{}:443", known.name));
+            }
+            (update != *known).then_some(update)
         };
         let updates: Vec<Broker> = self.hosts.iter().filter_map(stale).collect();
         for update in updates {

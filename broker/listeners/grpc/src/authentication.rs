@@ -95,7 +95,7 @@ async fn call(broker: &Arc<Broker>, route: Route, request: Request) -> Result<Re
     if let Some(id) = login.id().and_then(|id| id.parse().ok()) {
         response.headers_mut().insert(SESSION, id);
     }
-    Ok(response)
+    Ok(crate::redirect::apply(broker, &login.session.origin, response))
 }
 
 /// Counts a call for the quotas of connections and streams. A renewal is exempt, because a new

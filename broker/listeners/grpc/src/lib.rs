@@ -8,6 +8,7 @@ mod metadata;
 mod methods;
 mod pages;
 mod publisher;
+mod redirect;
 mod requester;
 mod security;
 mod server;

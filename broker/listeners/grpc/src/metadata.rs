@@ -45,11 +45,11 @@ fn topic(cluster: &ClusterView<'_>, topic: &model::Topic) -> v1::Topic {
     }
 }
 
-fn broker(broker: &model::Broker) -> v1::Broker {
+fn broker(broker: &model::Broker, listener: &str) -> v1::Broker {
     v1::Broker {
         id: broker.id,
         name: broker.name.clone(),
-        client_address: broker.client_address.clone(),
+        client_address: broker.address_of(listener).to_owned(),
         admin_address: broker.admin_address.clone(),
         rack: broker.rack.clone(),
         phase: format!("{:?}", broker.phase()).to_lowercase(),
@@ -170,7 +170,7 @@ impl Metadata for GrpcContext {
         let mut head = v1::GetMetadataResponse {
             cluster_id: cluster.id().to_owned(),
             version: cluster.version(),
-            brokers: cluster.brokers().map(broker).collect(),
+            brokers: cluster.brokers().map(|b| broker(b, &session.origin.listener)).collect(),
             answered_by: cluster.this_broker().0,
             controller: cluster.leader(METADATA_GROUP).map_or(0, |b| b.0),
             metadata_group: Some(partition(cluster, 0, METADATA_GROUP.0)),

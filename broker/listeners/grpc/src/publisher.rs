@@ -96,10 +96,13 @@ impl Publisher for GrpcContext {
         let (mut producer, outcomes) = self.produce(&session, self.connection(&request));
         producer.reports_throttling =
             request.metadata().contains_key(weir_proto::REPORT_THROTTLING);
+        let (broker, origin) = (self.broker.clone(), session.origin.clone());
         tokio::spawn(submit(session, producer, request.into_inner()));
         let next = async |mut outcomes: Outcomes| Some((outcomes.next().await?, outcomes));
         let answers = futures::stream::unfold(outcomes, next);
-        Ok(Response::new(Box::pin(answers.map(|outcome| Ok(acknowledgement(outcome))))))
+        Ok(Response::new(Box::pin(answers.map(move |(id, outcome)| {
+            Ok(acknowledgement((id, outcome.map_err(|error| broker.redirect(&origin, error)))))
+        }))))
     }
 
     async fn cancel_scheduled(

@@ -2,6 +2,7 @@
 
 use crate::node;
 use crate::process::{Broker, PATIENCE};
+use crate::secured::until;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -35,14 +36,6 @@ async fn still_open(streams: &mut [TcpStream], most: usize) {
             return;
         }
         assert!(Instant::now() < end, "{open} are open, not {most}");
-    }
-}
-
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !holds().await {
-        assert!(Instant::now() < end, "{what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
@@ -95,7 +88,7 @@ async fn idle(to: SocketAddr, count: usize, word: &[u8]) -> Vec<TcpStream> {
     open
 }
 
-async fn get(from: SocketAddr, path: &str) -> String {
+pub(crate) async fn get(from: SocketAddr, path: &str) -> String {
     let mut stream = connect(from, 1).await;
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -151,7 +144,7 @@ async fn idle_connections_do_not_exhaust_the_files_or_the_processor_time_of_a_br
 }
 
 /// Beginning of an HTTP/2 connection: the preface and an empty SETTINGS frame.
-const BEGINNING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+pub(crate) const BEGINNING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// Types and flags of frames.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;

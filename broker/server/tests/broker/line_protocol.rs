@@ -5,19 +5,23 @@
 use crate::node;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
 use weir_engine::Broker;
 use weir_engine::authenticate::Credential;
 use weir_engine::budget::Connection;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::fetch::Position;
 use weir_engine::publish::Batch;
+use weir_net::{Accepted, Callers, Lifetime, Limits, Listener, Port, Socket, Transport};
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_records::{Compression, Record, decode, encode};
-use weir_security::{Channel, Origin, Session};
+use weir_security::Session;
+use weir_security::settings::DEFAULT_LISTENER;
 
+const LINE_BYTES_MAX: u64 = 4 << 10;
 const FETCH_BYTES: usize = 1 << 20;
 const FETCH_WAIT: Duration = Duration::from_secs(1);
 
@@ -32,7 +36,6 @@ async fn answer(
     let (Some(topic), Some(rest)) = (topic, rest) else { return Err(invalid()) };
     let (topic, topic_id, partition) = (format!("default/{topic}"), 0, 0);
     let login = broker.authenticator.authenticate(connection, &[], Credential::None).await?;
-    let session = login.session.clone();
     match command {
         Some("PUB") => {
             let value = Some(rest.as_bytes().to_vec().into());
@@ -40,7 +43,7 @@ async fn answer(
             let data = encode(&[record], Compression::None, None)
                 .map_err(|why| Error::new(ErrorKind::InvalidRecords, why))?;
             let batch = Batch { topic, topic_id, partition, data };
-            let appended = broker.publish(&session, batch).await?;
+            let appended = broker.publish(&login.session, batch).await?;
             Ok(appended.base_offset.to_string())
         }
         Some("GET") => {
@@ -48,7 +51,7 @@ async fn answer(
             let from = Position { topic, topic_id, partition, offset };
             let answers = broker.budget().answers(connection.clone());
             let limits = (FETCH_BYTES, FETCH_WAIT);
-            let (fetched, _held) = broker.fetch(&session, &from, limits, &answers).await?;
+            let (fetched, _held) = broker.fetch(&login.session, &from, limits, &answers).await?;
             let records = fetched.batches.first().and_then(|batch| decode(&batch.data).ok());
             let first = records.unwrap_or_default().into_iter().next().unwrap_or_default();
             Ok(String::from_utf8_lossy(&first.value.unwrap_or_default()).into_owned())
@@ -57,20 +60,29 @@ async fn answer(
     }
 }
 
-async fn serve(broker: Broker, mut stream: TcpStream) -> std::io::Result<()> {
-    let (peer, channel) = (Some(stream.peer_addr()?.ip()), Channel::Plain);
-    let origin = Origin { protocol: "lines", peer, channel, ..Origin::default() };
-    let connection = Arc::new(Connection::of(origin));
-    let (input, mut output) = stream.split();
-    let mut lines = BufReader::new(input).lines();
-    while let Some(line) = lines.next_line().await? {
-        let answer = match answer(&broker, &connection, &line).await {
-            Ok(text) => format!("OK {text}\n"),
-            Err(error) => format!("ERR {} {}\n", error.kind.reason(), error.message),
-        };
-        output.write_all(answer.as_bytes()).await?;
+struct Lines(Broker);
+
+impl Listener for Lines {
+    const PROTOCOL: &'static str = "lines";
+    const LIFETIME: Lifetime = Lifetime::Lasting { beginning_bytes: 4 };
+
+    async fn connection(&self, Accepted { stream, connection, stop }: Accepted) {
+        let mut stream = BufReader::new(stream);
+        loop {
+            let (mut line, mut limited) = (String::new(), (&mut stream).take(LINE_BYTES_MAX));
+            stop.run_until_cancelled(limited.read_line(&mut line)).await;
+            let Some(line) = line.strip_suffix('\n') else { return };
+            let _call = connection.calls.begin();
+            let answer = answer(&self.0, &connection, line).await;
+            let answer = match answer.map_err(|error| self.0.redirect(&connection.origin, error)) {
+                Ok(text) => format!("OK {text}\n"),
+                Err(error) => format!("ERR {} {}\n", error.kind.reason(), error.message),
+            };
+            if stream.write_all(answer.as_bytes()).await.is_err() || stream.flush().await.is_err() {
+                return;
+            }
+        }
     }
-    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,14 +97,12 @@ async fn a_line_protocol_needs_no_more_than_the_requests_of_a_broker() {
     while running.api().check_position(&Session::default(), &at).await.is_err() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let broker = running.api().clone();
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(serve(broker.clone(), stream));
-        }
-    });
+    let (socket, address) = Socket::tcp(([127, 0, 0, 1], 0).into()).unwrap();
+    let limits = Limits::new(16, Default::default(), running.api().metrics().clone());
+    let (_open, transport) = watch::channel(Arc::new(Transport::plain(Callers::Clients)));
+    // the name selects the settings for authentication
+    let port = Port { name: DEFAULT_LISTENER.into(), limits, transport };
+    tokio::spawn(weir_net::serve(socket, port, Arc::new(Lines(running.api().clone()))));
     let mut client = BufReader::new(TcpStream::connect(address).await.unwrap());
     for (request, expected) in [
         ("PUB notes hello, world", "OK 0"),

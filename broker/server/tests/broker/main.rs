@@ -8,6 +8,7 @@ mod connections;
 mod deliveries;
 mod issuer_keys;
 mod line_protocol;
+mod listeners;
 mod node;
 mod options;
 mod process;

@@ -83,8 +83,9 @@ fn not_a_name(name: &str) -> MetadataError {
 fn texts(broker: &Broker) -> Result<(), MetadataError> {
     let addresses = [&broker.client_address, &broker.peer_address, &broker.admin_address];
     let others = [&broker.name, &broker.rack, &broker.rebuilt_because, &broker.version];
-    if addresses.into_iter().chain(others).all(|text| text.len() <= TEXT_BYTES_MAX) {
-        return Ok(());
+    let listeners = broker.listeners.iter().flat_map(|(name, address)| [name, address]);
+    if listeners.chain(addresses).chain(others).all(|text| text.len() <= TEXT_BYTES_MAX) {
+        return size(broker);
     }
     Err(invalid(format!("a text of a broker has more than {TEXT_BYTES_MAX} bytes")))
 }

@@ -200,3 +200,18 @@ fn the_feature_level_never_falls_and_a_broker_below_it_cannot_join() {
     assert_eq!((state.feature_level, state.brokers[&2].phase()), (2, Phase::Active));
     apply(&mut state, CommandKind::Register(newer(2))).unwrap();
 }
+
+#[test]
+fn addresses_of_further_listeners_are_stored_and_an_older_broker_refuses_them() {
+    use crate::features::{LEVEL_KAFKA_NAMES, LEVEL_SECURITY};
+    let mut state = MetadataState::form("c", &[broker(1)]);
+    state.feature_level = LEVEL_SECURITY.stored();
+    let listeners = [("outer".to_owned(), "b.example.org:443".to_owned())].into();
+    let update = Broker { listeners, client_address: "b:7420".into(), ..broker(1) };
+    let bytes = Command::from(CommandKind::UpdateBroker(update)).to_bytes();
+    assert!(Command::read(&bytes, LEVEL_KAFKA_NAMES).is_err());
+    state.apply(&Command::read(&bytes, LEVEL_SECURITY).unwrap()).unwrap();
+    let stored = &MetadataState::decode(state.encode()).unwrap().brokers[&1];
+    assert_eq!(stored.address_of("outer"), "b.example.org:443");
+    assert_eq!(stored.address_of("unknown"), "b:7420");
+}

@@ -65,19 +65,6 @@ pub fn spawn(
     })
 }
 
-/// Spawns a server; its end exits the process, because no further connections would be accepted.
-pub fn serve<E: Display>(
-    name: &'static str,
-    server: impl Future<Output = Result<(), E>> + Send + 'static,
-) -> JoinHandle<()> {
-    spawn(name, async move {
-        match server.await {
-            Ok(()) => fail_stop(&format!("{name} ended")),
-            Err(error) => fail_stop(&format!("{name} ended: {error}")),
-        }
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,7 +87,6 @@ mod tests {
         match victim.as_str() {
             "caller" | "thread" => engine.driver.panic(victim == "thread"),
             "task" => drop(spawn("a task", async { panic!("injected fault") })),
-            "server" => drop(serve("a server", async { Err::<(), _>("its listener is closed") })),
             "disk" => drop(std::thread::spawn(|| {
                 let _end = EndOnPanic("the disk's thread");
                 panic!("injected fault");
@@ -113,7 +99,7 @@ mod tests {
 
     #[test]
     fn the_process_ends_with_each_thread_and_task_it_cannot_live_without() {
-        for name in ["caller", "thread", "task", "server", "disk"] {
+        for name in ["caller", "thread", "task", "disk"] {
             let mut child = Command::new(std::env::current_exe().unwrap());
             child.args(["--exact", "vital::tests::victim", "--nocapture"]).env(VICTIM, name);
             let begun = Instant::now();

@@ -1,5 +1,5 @@
 //! What the listeners of all protocols share: sockets, connection limits, TLS and deadlines. A
-//! protocol implements [`Listener`], and [`serve`] passes it the connections that a [`Port`] admits.
+//! protocol implements [`Listener`], and [`serve`] passes it the connections of a [`Port`].
 
 #![warn(missing_docs)]
 

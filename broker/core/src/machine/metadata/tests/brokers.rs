@@ -211,7 +211,8 @@ fn addresses_of_further_listeners_are_stored_and_an_older_broker_refuses_them() 
     let bytes = Command::from(CommandKind::UpdateBroker(update)).to_bytes();
     assert!(Command::read(&bytes, LEVEL_KAFKA_NAMES).is_err());
     state.apply(&Command::read(&bytes, LEVEL_SECURITY).unwrap()).unwrap();
-    let stored = &MetadataState::decode(state.encode()).unwrap().brokers[&1];
+    let encoded = crate::machine::StateMachine::encode(&std::sync::Arc::new(state));
+    let stored = &MetadataState::decode(encoded).unwrap().brokers[&1];
     assert_eq!(stored.address_of("outer"), "b.example.org:443");
     assert_eq!(stored.address_of("unknown"), "b:7420");
 }

@@ -132,7 +132,7 @@ spec:
                       description: Names or patterns of subscriptions, as for topics.
                       items:
                         maxLength: 249
-                        pattern: ^([-_A-Za-z0-9]+|[*#])([.]([-_A-Za-z0-9]+|[*#]))*$
+                        pattern: ^([a-z0-9]+(-+[a-z0-9]+)*|[*#])([.]([a-z0-9]+(-+[a-z0-9]+)*|[*#]))*$
                         type: string
                       maxItems: 64
                       minItems: 1

@@ -85,6 +85,22 @@ spec:
                 - quorumSync
                 - quorumMemory
                 type: string
+              limits:
+                description: Limits of the topic's throughput, in addition to the quotas of its clients.
+                nullable: true
+                properties:
+                  publishBytesPerSecond:
+                    description: |-
+                      Bytes that all clients together may publish each second, such as `100Mi`; at most `1Ti`.
+                      Faster publishers are slowed down. Default: no limit.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: limits.publishBytesPerSecond must be 1 to 1Ti; omit it for no limit
+                      rule: quantity(self).compareTo(quantity('0')) > 0 && quantity(self).compareTo(quantity('1Ti')) <= 0
+                type: object
               maxMessageBytes:
                 description: Largest record batch that is accepted, such as `1Mi` (the default); `64` to `32Mi`.
                 maxLength: 64

@@ -163,6 +163,20 @@ spec:
                     maxLength: 2048
                     pattern: ^https?://[^/ ]+
                     type: string
+                  headersSecretRef:
+                    description: |-
+                      Secret whose keys and values are sent as headers with each request, such as `Authorization`.
+                      It needs the label `weir.dev/credentials=true`.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of a Secret in the namespace of this resource.
+                        maxLength: 200
+                        pattern: ^[a-z0-9][-.a-z0-9]*$
+                        type: string
+                    required:
+                    - name
+                    type: object
                   timeout:
                     description: Timeout of a request, such as `10s` (the default); `1ms` to `10m`.
                     maxLength: 64

@@ -51,7 +51,8 @@ async fn publish(broker: &Secured) {
     let mut publisher = PublisherClient::new(broker.channel().await);
     let messages = vec![v1::Message::default()];
     let request = v1::PublishRequest { topic: "shop/t".into(), messages, ..Default::default() };
-    until("a message is published", async || publisher.publish(request.clone()).await.is_ok()).await;
+    until("a message is published", async || publisher.publish(request.clone()).await.is_ok())
+        .await;
 }
 
 /// Declares a subscription that drops a message after its first failed delivery.
@@ -84,7 +85,8 @@ async fn forbidden_endpoints_are_never_connected_and_status_and_metric_give_the_
     let listed = "127.0.0.1 [::1] [::ffff:127.0.0.1] 2130706433 0177.0.0.1 0x7f.1 localhost \
         0.0.0.0 169.254.169.254";
     let allowed = listed.split(' ').map(String::from).collect();
-    let (broker, received) = (start(Push { allowed, ..Default::default() }).await, Received::default());
+    let (broker, received) =
+        (start(Push { allowed, ..Default::default() }).await, Received::default());
     let port = endpoint(received.clone()).await;
     let others = [("kubernetes.default.svc", "host"), ("mail.bank.svc", "host")];
     let cases: Vec<_> = listed.split(' ').map(|host| (host, "address")).chain(others).collect();

@@ -24,7 +24,8 @@ async fn start(quota: Quota) -> Secured {
 }
 
 async fn create_topic(admin: Channel, partitions: u32) {
-    let spec = Some(v1::TopicSpec { partitions, replicas: 1, quorum_memory: true, ..Default::default() });
+    let spec =
+        Some(v1::TopicSpec { partitions, replicas: 1, quorum_memory: true, ..Default::default() });
     let topic = v1::ApplyTopicRequest { name: "default/t".into(), spec, ..Default::default() };
     let mut admin = AdminClient::new(admin);
     until("the topic exists", async || admin.apply_topic(topic.clone()).await.is_ok()).await;
@@ -63,7 +64,8 @@ async fn an_exhausted_quota_refuses_publishes_but_neither_metadata_nor_another_p
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_and_streams_are_limited_for_each_principal_until_they_end() {
-    let broker = start(Quota { connections: Some(1), streams: Some(1), ..Default::default() }).await;
+    let broker =
+        start(Quota { connections: Some(1), streams: Some(1), ..Default::default() }).await;
     let connect = async |name| broker.channel_as(&broker.files.client(name)).await;
     let (first, second) = (connect("a").await, connect("a").await);
     let open = async |channel: &Channel| {

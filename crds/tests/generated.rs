@@ -84,7 +84,8 @@ fn conditions_of_every_resource_are_a_map_with_their_type_as_key() {
 #[test]
 fn numbers_and_lengths_have_the_same_bounds_in_the_resource_definitions_and_in_the_brokers() {
     // other units, and times, are texts with a pattern and a rule
-    let is_plain = |l: &&limits::Limit| l.unit == Unit::Count && **l != limits::START;
+    let others = [limits::START, limits::PUSH_HEADERS]; // the headers are in a Secret
+    let is_plain = |l: &&limits::Limit| l.unit == Unit::Count && !others.contains(l);
     let plain: Vec<_> = limits::ALL.iter().filter(is_plain).collect();
     let mut compared = 0;
     for (path, yaml) in weir_crds::crd_files() {

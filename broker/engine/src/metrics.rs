@@ -178,6 +178,11 @@ fn damage_counters(r: &Series) -> IntCounterVec {
     damage
 }
 
+fn push_counters(r: &Series) -> IntCounterVec {
+    let help = "Push deliveries by outcome: taken, refused, later";
+    counters(r, "weir_push_requests_total", help, &["subscription", "outcome"])
+}
+
 fn undecodable_counters(r: &Series) -> IntCounterVec {
     let undecodable = counters(
         r,
@@ -233,12 +238,7 @@ impl Default for Metrics {
                 "weir_scheduled_refused_total",
                 "Scheduled messages that are due and that their topic refuses; they are retained",
             ),
-            pushed: counters(
-                &r,
-                "weir_push_requests_total",
-                "Push deliveries by outcome: taken, refused, later",
-                &["subscription", "outcome"],
-            ),
+            pushed: push_counters(&r),
             limits: limits::Limits::new(&r),
             damage: damage_counters(&r),
             credentials: credentials::Credentials::new(&r),

@@ -952,6 +952,278 @@ data:
          "legendFormat": "{{reason}}"
         }
        ]
+      },
+      {
+       "id": 17,
+       "type": "timeseries",
+       "title": "Certificates expire in",
+       "description": "The earliest expiry among the brokers, by listener.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 52,
+        "w": 6,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "s",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "min by (listener) (weir_tls_not_after_seconds{namespace=~\"$namespace\"}) - time()",
+         "legendFormat": "{{listener}}"
+        }
+       ]
+      },
+      {
+       "id": 18,
+       "type": "timeseries",
+       "title": "TLS failures",
+       "description": "Handshakes that failed, and changed files that a broker could not load.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 6,
+        "y": 52,
+        "w": 6,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "cps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(rate(weir_tls_handshake_failures_total{namespace=~\"$namespace\"}[5m]))",
+         "legendFormat": "handshakes"
+        },
+        {
+         "refId": "B",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(rate(weir_tls_reload_failures_total{namespace=~\"$namespace\"}[5m]))",
+         "legendFormat": "reloads"
+        }
+       ]
+      },
+      {
+       "id": 19,
+       "type": "timeseries",
+       "title": "Authentications",
+       "description": "By result. With grace, an expired token was accepted during an outage of the API server.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 52,
+        "w": 6,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "cps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (result) (rate(weir_authentication_total{namespace=~\"$namespace\"}[5m]))",
+         "legendFormat": "{{result}}"
+        },
+        {
+         "refId": "B",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max(rate(weir_revocations_dropped_total{namespace=~\"$namespace\"}[5m]))",
+         "legendFormat": "revocations dropped"
+        }
+       ]
+      },
+      {
+       "id": 20,
+       "type": "timeseries",
+       "title": "Requests without a grant",
+       "description": "Denied by action, or served in mode Audit. The audit log names the principals.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 18,
+        "y": 52,
+        "w": 6,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "cps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (action) (rate(weir_authorization_denied_total{namespace=~\"$namespace\"}[5m]))",
+         "legendFormat": "{{action}}"
+        },
+        {
+         "refId": "B",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(rate(weir_access_would_deny_total{namespace=~\"$namespace\"}[5m]))",
+         "legendFormat": "served in mode Audit"
+        }
+       ]
+      },
+      {
+       "id": 21,
+       "type": "timeseries",
+       "title": "Time waiting for quotas",
+       "description": "100% for each quota that is exhausted all the time at one broker. The brokers' logs name its holder.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 60,
+        "w": 24,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "percentunit",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (quota) (rate(weir_throttled_seconds_total{namespace=~\"$namespace\"}[5m]))",
+         "legendFormat": "{{quota}}"
+        }
+       ]
       }
      ]
     }
@@ -1540,38 +1812,140 @@ metadata:
     helm.sh/chart: weir-0.1.0
 rules:
   - apiGroups: [weir.dev]
-    resources: [streamclusters, topics, subscriptions]
+    resources: [streamclusters, topics, subscriptions, accesspolicies, streamusers]
     verbs: [get, list, watch, patch]
   - apiGroups: [weir.dev]
-    resources: [streamclusters/status, topics/status, subscriptions/status]
+    resources: [streamclusters/status, topics/status, subscriptions/status, accesspolicies/status, streamusers/status]
     verbs: [patch]
   - apiGroups: [weir.dev]
     resources: [streamclusters/finalizers]
     verbs: [update]
   - apiGroups: [apps]
     resources: [statefulsets]
+    verbs: [get, list, watch]
+  - apiGroups: [""]
+    resources: [services, serviceaccounts, pods]
+    verbs: [get, list, watch]
+  # the CA for clients is copied into each namespace that uses a cluster
+  - apiGroups: [""]
+    resources: [configmaps]
     verbs: [get, list, watch, create, patch]
-  - apiGroups: [""]
-    resources: [services, configmaps, serviceaccounts]
-    verbs: [get, list, watch, create, patch]
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [get, list, watch, delete]
-  - apiGroups: [""]
-    resources: [persistentvolumeclaims]
-    verbs: [get, list, patch]
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
-    verbs: [get, list, watch, create, patch, delete]
+    verbs: [get, list, watch]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
+  - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
+    verbs: [get]
+---
+# Source: weir/templates/rbac.yaml
+# Bound only in single namespaces. It includes the brokers' objects, because a pod can mount any Secret of its namespace.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weir-operator-secrets
+  labels:
+    app.kubernetes.io/name: weir-operator
+    app.kubernetes.io/instance: weir
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/part-of: weir
+    helm.sh/chart: weir-0.1.0
+rules:
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, list, watch, create, patch]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    verbs: [create, patch]
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    verbs: [create, patch]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [create, patch, delete]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [patch, delete]
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [get, list, patch]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [create, patch]
+  - apiGroups: [networking.k8s.io]
+    resources: [networkpolicies]
+    verbs: [create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates/status]
+    verbs: [patch]
+  - apiGroups: [cert-manager.io]
+    resources: [issuers]
+    verbs: [get]
+---
+# Source: weir/templates/roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weir-admin
+  labels:
+    app.kubernetes.io/name: weir-operator
+    app.kubernetes.io/instance: weir
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/part-of: weir
+    helm.sh/chart: weir-0.1.0
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [weir.dev]
+    resources: [accesspolicies, streamusers]
+    verbs: [get, list, watch, create, update, patch, delete, deletecollection]
+---
+# Source: weir/templates/roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weir-edit
+  labels:
+    app.kubernetes.io/name: weir-operator
+    app.kubernetes.io/instance: weir
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/part-of: weir
+    helm.sh/chart: weir-0.1.0
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+rules:
+  - apiGroups: [weir.dev]
+    resources: [topics, subscriptions]
+    verbs: [get, list, watch, create, update, patch, delete, deletecollection]
+---
+# Source: weir/templates/roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weir-view
+  labels:
+    app.kubernetes.io/name: weir-operator
+    app.kubernetes.io/instance: weir
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/part-of: weir
+    helm.sh/chart: weir-0.1.0
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+  - apiGroups: [weir.dev]
+    resources: [streamclusters, topics, subscriptions, accesspolicies, streamusers]
+    verbs: [get, list, watch]
 ---
 # Source: weir/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1617,6 +1991,28 @@ rules:
     resources: [deployments]
     resourceNames: [weir-operator]
     verbs: [get, patch]
+---
+# Source: weir/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: weir-operator-secrets
+  namespace: "weir"
+  labels:
+    app.kubernetes.io/name: weir-operator
+    app.kubernetes.io/instance: weir
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/part-of: weir
+    helm.sh/chart: weir-0.1.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: weir-operator-secrets
+subjects:
+  - kind: ServiceAccount
+    name: weir-operator
+    namespace: weir
 ---
 # Source: weir/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1695,6 +2091,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: WEIR_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: WEIR_SERVICE_ACCOUNT
+              value: weir-operator
             - name: WEIR_BROKER_IMAGE
               value: weir:0.1.0
             - name: WEIR_BROKER_IMAGE_PULL_POLICY
@@ -1913,6 +2311,15 @@ spec:
             summary: "Weir subscription is behind"
             description: "{{ $labels.subscription }} is {{ $value | humanizeDuration }} behind; its topic's records are kept until it acknowledges them."
             runbook_url: https://runbook.example/weir#weirsubscriptionbehind
+        - alert: WeirClientsThrottled
+          expr: max by (namespace, quota) (rate(weir_throttled_seconds_total[5m])) > 0.5
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir clients wait for a quota"
+            description: "Clients have waited for a quota of the kind {{ $labels.quota }} for most of the last 15 minutes."
+            runbook_url: https://runbook.example/weir#weirclientsthrottled
         - alert: WeirDeadLetterTopicMissing
           expr: max by (namespace, subscription) (weir_subscription_dead_letter_topic_missing) > 0
           for: 5m
@@ -1958,6 +2365,84 @@ spec:
             summary: "Weir broker clocks differ"
             description: "A clock differs from that of {{ $labels.pod }} by {{ $value | humanizeDuration }}."
             runbook_url: https://runbook.example/weir#weirclockskew
+        - alert: WeirCertificateNotRenewed
+          expr: max by (namespace, pod, listener) ((time() - weir_tls_not_before_seconds) / (weir_tls_not_after_seconds - weir_tls_not_before_seconds)) > 0.75
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir certificate was not renewed"
+            description: "The certificate {{ $labels.listener }} of {{ $labels.pod }} has used three quarters of its lifetime."
+            runbook_url: https://runbook.example/weir#weircertificatenotrenewed
+        - alert: WeirCertificateExpiresSoon
+          expr: min by (namespace, pod, listener) ((weir_tls_not_after_seconds - time()) / clamp_max((weir_tls_not_after_seconds - weir_tls_not_before_seconds) / 8, 259200)) < 1
+          for: 5m
+          labels:
+            severity: critical
+          annotations:
+            summary: "Weir certificate expires soon"
+            description: "The certificate {{ $labels.listener }} of {{ $labels.pod }} has expired, or expires within three days."
+            runbook_url: https://runbook.example/weir#weircertificateexpiressoon
+        - alert: WeirTlsReloadFails
+          expr: sum by (namespace, pod) (increase(weir_tls_reload_failures_total[30m])) > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir broker refuses new certificates or settings"
+            description: "{{ $labels.pod }} could not load changed files, and kept the previous ones."
+            runbook_url: https://runbook.example/weir#weirtlsreloadfails
+        - alert: WeirTlsHandshakesFail
+          expr: sum by (namespace, weir_cluster) (rate(weir_tls_handshake_failures_total[5m])) > 1
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir TLS handshakes fail"
+            description: "More than one handshake a second has failed in cluster {{ $labels.weir_cluster }} for 15 minutes."
+            runbook_url: https://runbook.example/weir#weirtlshandshakesfail
+        - alert: WeirAuthenticationFails
+          expr: sum by (namespace, weir_cluster) (rate(weir_authentication_total{result="failed"}[5m])) > 0.1
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir refuses credentials"
+            description: "Cluster {{ $labels.weir_cluster }} has refused credentials for 15 minutes."
+            runbook_url: https://runbook.example/weir#weirauthenticationfails
+        - alert: WeirExpiredTokensAccepted
+          expr: sum by (namespace, weir_cluster) (increase(weir_authentication_total{result="grace"}[30m])) > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir accepts expired tokens"
+            description: "Cluster {{ $labels.weir_cluster }} accepts expired tokens because the API server or the operator is unavailable."
+            runbook_url: https://runbook.example/weir#weirexpiredtokensaccepted
+        - alert: WeirAccessDenied
+          expr: sum by (namespace, weir_cluster) (rate(weir_authorization_denied_total[5m])) > 0.1
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir denies requests"
+            description: "Cluster {{ $labels.weir_cluster }} has denied requests without a grant for 15 minutes."
+            runbook_url: https://runbook.example/weir#weiraccessdenied
+        - alert: WeirAccessWouldBeDenied
+          expr: sum by (namespace, weir_cluster) (rate(weir_access_would_deny_total[30m])) > 0
+          for: 1h
+          labels:
+            severity: info
+          annotations:
+            summary: "Weir serves requests without a grant"
+            description: "Cluster {{ $labels.weir_cluster }} is in mode Audit, and serves requests that mode Enforce would deny."
+            runbook_url: https://runbook.example/weir#weiraccesswouldbedenied
+        - alert: WeirRevocationsDropped
+          expr: max by (namespace, weir_cluster) (increase(weir_revocations_dropped_total[30m])) > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir has dropped revocations"
+            description: "The revocation list of cluster {{ $labels.weir_cluster }} is full."
+            runbook_url: https://runbook.example/weir#weirrevocationsdropped
         - alert: WeirDiskSlow
           expr: max by (namespace, pod) (weir_disk_slow) > 0
           for: 1m
@@ -2004,10 +2489,12 @@ spec:
     size: 10Gi
   allowedNamespaces:
     - '*'
+  authorization:
+    sameNamespace: ["Publish","Read","Consume"]
   deletionPolicy: Retain
 ---
 # Source: weir/templates/tests/metadata.yaml
-# `helm test` requests the cluster metadata. It fails if no broker responds.
+# `helm test` requests the cluster metadata. It fails if no broker responds, or if its token is refused.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -2027,19 +2514,27 @@ spec:
     runAsUser: 65532
     seccompProfile:
       type: RuntimeDefault
+  volumes:
+    - name: weir
+      projected:
+        sources:
+          - serviceAccountToken: {audience: weir.dev/weir/default, path: token}
+          - configMap: {name: weir-default-ca}
   containers:
-    - name: status
-      image: weir:0.1.0
+    - name: weir
       imagePullPolicy: IfNotPresent
-      command: [/usr/local/bin/weir, cluster, status]
       env:
         - name: WEIR_SERVER
           value: default.weir.svc:7420
+      volumeMounts:
+        - {name: weir, mountPath: /var/run/secrets/weir.dev}
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
         capabilities:
           drop: [ALL]
+      image: weir:0.1.0
+      command: [/usr/local/bin/weir, cluster, status]
 ---
 # Source: weir/templates/retire.yaml
 # Before `helm uninstall` takes the operator away, its finalizers come off: nobody would be left to carry them out.

@@ -51,6 +51,13 @@ fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json
         "assignment": partitions.map(partition).collect::<Vec<_>>()})
 }
 
+fn heading(topic: &v1::Topic) -> String {
+    match topic.spec.and_then(|spec| spec.publish_bytes_per_second) {
+        Some(limit) => format!("{}, limited to {limit} published bytes per second", topic.name),
+        None => topic.name.clone(),
+    }
+}
+
 fn in_sync(status: &v1::PartitionStatus) -> Vec<u64> {
     status.replicas.iter().filter(|r| r.in_sync && r.voter).map(|r| r.broker).collect()
 }
@@ -81,10 +88,7 @@ pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> an
                 outln!("{}", topic_json(topic, &statuses))?;
                 return Ok(());
             }
-            outln!("{}", topic.name)?;
-            if let Some(limit) = topic.spec.and_then(|spec| spec.publish_bytes_per_second) {
-                outln!("publishers are limited to {limit} bytes per second")?;
-            }
+            outln!("{}", heading(topic))?;
             outln!(
                 "{:>9} {:>7} {:<12} {:<12} {:>12} {:>12} {:>11} MOVING",
                 "PARTITION",

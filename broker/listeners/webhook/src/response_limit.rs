@@ -52,7 +52,10 @@ impl Allowance {
 pub(super) fn connector(addresses: Addresses, allowance: Allowance) -> Limited {
     BoxCloneSyncService::new(tower::service_fn(move |_| {
         let (addresses, allowance) = (addresses.clone(), allowance.clone());
-        async move { Ok(TokioIo::new(LimitedStream { tcp: connect(&addresses).await?, allowance })) }
+        async move {
+            let tcp = connect(&addresses).await?;
+            Ok(TokioIo::new(LimitedStream { tcp, allowance }))
+        }
     }))
 }
 

@@ -1,4 +1,4 @@
-//! Resolves push endpoints, and checks their addresses by the [rules](super::rules). Requests connect
+//! Resolves push endpoints, and checks their addresses by the [`rules`]. Requests connect
 //! only to these addresses and never resolve a name, so a name cannot change after its check.
 
 use super::rules;

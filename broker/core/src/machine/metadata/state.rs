@@ -319,11 +319,7 @@ pub struct Push {
 impl std::fmt::Debug for Push {
     /// Omits the endpoint and the values of headers, which may be secrets.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Push")
-            .field("concurrency", &self.concurrency)
-            .field("timeout_ms", &self.timeout_ms)
-            .field("headers", &self.headers.keys())
-            .finish_non_exhaustive()
+        f.debug_struct("Push").field("headers", &self.headers.keys()).finish_non_exhaustive()
     }
 }
 

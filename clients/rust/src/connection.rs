@@ -25,8 +25,7 @@ struct Inner {
     keyring: Arc<Keyring>,
     /// Scheme of addresses without a prefix, such as those that brokers return.
     scheme: Scheme,
-    /// Transports by address: the usual ones, and those for throttled publish streams.
-    channels: [Mutex<HashMap<String, Transport>>; 2],
+    channels: Mutex<HashMap<String, Transport>>,
     /// Local seeds by the advertised address of their broker. They replace that address.
     local_seeds: Mutex<HashMap<String, String>>,
     cluster: Mutex<Arc<Cluster>>,
@@ -58,7 +57,7 @@ impl Client {
             seeds,
             keyring,
             scheme: first.unwrap_or(default),
-            channels: Default::default(),
+            channels: Mutex::default(),
             local_seeds: Mutex::default(),
             cluster: Mutex::default(),
             refreshed: Default::default(),
@@ -68,16 +67,6 @@ impl Client {
     /// Returns the transport to a seed or to an address from the metadata. It connects when it is
     /// first used, and all users of an address share it.
     pub fn channel(&self, address: &str) -> Result<Transport, Error> {
-        self.channel_for(address, false)
-    }
-
-    /// As [`Self::channel`]. Throttled publish streams share a second connection, because their
-    /// unread batches would fill the HTTP/2 window that acknowledgements need.
-    pub(crate) fn channel_for(
-        &self,
-        address: &str,
-        is_throttled: bool,
-    ) -> Result<Transport, Error> {
         let local =
             self.0.local_seeds.lock().unwrap_or_else(PoisonError::into_inner).get(address).cloned();
         // A broker that ended in this process may have been started elsewhere.
@@ -86,9 +75,7 @@ impl Client {
             _ => true,
         };
         let address = local.as_deref().filter(is_there).unwrap_or(address);
-        let mut channels = self.0.channels[usize::from(is_throttled)]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.0.channels.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }

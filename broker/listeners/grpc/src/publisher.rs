@@ -1,7 +1,7 @@
 //! Publishing with single calls of plain messages and with streams of batches.
 
 use crate::GrpcContext;
-use futures::{Stream, StreamExt as _};
+use futures::Stream;
 use std::pin::Pin;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
@@ -94,15 +94,17 @@ impl Publisher for GrpcContext {
     ) -> Result<Response<AckStream>, Status> {
         let session = self.session(&request);
         let (mut producer, outcomes) = self.produce(&session, self.connection(&request));
-        producer.reports_throttling =
-            request.metadata().contains_key(weir_proto::REPORT_THROTTLING);
-        let (broker, origin) = (self.broker.clone(), session.origin.clone());
+        let notices = request.metadata().get(weir_proto::REPORT_THROTTLING);
+        producer.reports_throttling = notices.is_some();
+        let ends_with_notice = notices.is_some_and(|value| value == "end");
         tokio::spawn(submit(session, producer, request.into_inner()));
-        let next = async |mut outcomes: Outcomes| Some((outcomes.next().await?, outcomes));
-        let answers = futures::stream::unfold(outcomes, next);
-        Ok(Response::new(Box::pin(answers.map(move |(id, outcome)| {
-            Ok(acknowledgement((id, outcome.map_err(|error| broker.redirect(&origin, error)))))
-        }))))
+        let next = move |outcomes: Option<Outcomes>| async move {
+            let mut outcomes = outcomes?;
+            let ack = acknowledgement(outcomes.next().await?);
+            let continues = ack.outcome.is_some() || !ends_with_notice;
+            Some((Ok(ack), continues.then_some(outcomes)))
+        };
+        Ok(Response::new(Box::pin(futures::stream::unfold(Some(outcomes), next))))
     }
 
     async fn cancel_scheduled(

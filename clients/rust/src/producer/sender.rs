@@ -10,12 +10,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataValue;
 use weir_proto::v1;
 use weir_records::{self as records, Stamp};
 
 /// Number of unacknowledged batches of a partition. It must be less than the number of batches that
 /// a broker remembers of each producer (32).
 const IN_FLIGHT_MAX: usize = 16;
+/// Number of batches that are sent one at a time after a notice about a quota.
+const PACED_BATCHES: u32 = 32;
 /// Time after which a broker that does not answer counts as failed.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_000);
 /// Interval at which the other brokers are asked for a new leader while the leader does not answer.
@@ -98,8 +101,9 @@ pub(super) struct PartitionSender {
     uncertain_before: u64,
     /// Address of the last stream.
     last_leader: Option<String>,
-    /// A batch has waited for a quota, so streams use the connection for throttled ones.
-    is_throttled: bool,
+    /// Number of batches that are still sent one at a time, because one has waited for a quota.
+    /// Unread batches would fill the HTTP/2 window that other requests need.
+    paced: u32,
 }
 
 impl Drop for PartitionSender {
@@ -133,7 +137,7 @@ impl PartitionSender {
             next_id: 1,
             uncertain_before: 0,
             last_leader: None,
-            is_throttled: false,
+            paced: 0,
         }
     }
 
@@ -153,10 +157,7 @@ impl PartitionSender {
                     }
                     error.to_string()
                 }
-                Err(error) => {
-                    self.is_throttled = false; // a quota may refuse the second connection
-                    error.to_string()
-                }
+                Err(error) => error.to_string(),
             };
             self.expire(&last);
             if self.next_id - self.in_flight.len() as u64 > answered_before {
@@ -277,12 +278,14 @@ impl PartitionSender {
         if !self.has_stored {
             self.topic_id = self.client.cluster().topic(&self.topic).map_or(0, |t| t.id);
         }
-        let channel = self.client.channel_for(&address, self.is_throttled)?;
+        let channel = self.client.channel(&address)?;
         let mut client = v1::publisher_client::PublisherClient::new(channel)
             .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
         let (batches, receiver) = mpsc::channel(IN_FLIGHT_MAX);
         let mut request = tonic::Request::new(ReceiverStream::new(receiver));
-        request.metadata_mut().insert(weir_proto::REPORT_THROTTLING, 1.into());
+        // Only the broker can end a stream whose batches wait for its window.
+        let notices = MetadataValue::from_static(if self.paced > 0 { "continue" } else { "end" });
+        request.metadata_mut().insert(weir_proto::REPORT_THROTTLING, notices);
         let unresponsive = self.unresponsive(&address, Instant::now());
         let acks = tokio::select! {
             answer = client.publish_stream(request) => answer?.into_inner(),
@@ -290,7 +293,7 @@ impl PartitionSender {
         };
         // Only now, so that a stream that cannot be opened leaves no outcome open.
         self.in_flight.iter_mut().for_each(|batch| batch.refusal = None);
-        for batch in &self.in_flight {
+        for batch in self.in_flight.iter().take(self.sent_max()) {
             let _ = batches.try_send(self.to_wire(batch));
         }
         let end = self.exchange(&address, batches, acks).await;
@@ -315,7 +318,7 @@ impl PartitionSender {
             if !has_more && self.in_flight.is_empty() {
                 return Ok(StreamEnd::Finished);
             }
-            let may_send = has_more && self.in_flight.len() < IN_FLIGHT_MAX;
+            let may_send = has_more && self.in_flight.len() < self.sent_max();
             let is_waiting = unresponsive.is_none() && !self.in_flight.is_empty();
             tokio::select! {
                 biased;
@@ -324,7 +327,8 @@ impl PartitionSender {
                     let Some(ack) = ack? else {
                         return Ok(StreamEnd::Reopen(format!("{address} ended the stream")));
                     };
-                    if let Some(end) = self.on_ack(ack) {
+                    let decided = ack.outcome.is_some().then_some(ack.id);
+                    if let Some(end) = self.on_ack(ack).or_else(|| self.pace(decided?, &batches)) {
                         return Ok(end);
                     }
                 }
@@ -409,12 +413,28 @@ impl PartitionSender {
         (are_refused && !self.in_flight.is_empty()).then(|| self.on_refusals())
     }
 
-    /// Handles the notice that a batch waits for a quota. The stream ends if it must move to the
-    /// connection for throttled ones, or if records have missed their deadline.
+    /// Number of batches that may be on the stream without an outcome.
+    fn sent_max(&self) -> usize {
+        if self.paced > 0 { 1 } else { IN_FLIGHT_MAX }
+    }
+
+    /// Handles the notice that a batch waits for a quota. The stream ends if it is not paced yet,
+    /// or if records have missed their deadline.
     fn on_throttled(&mut self) -> Option<StreamEnd> {
         let is_late = self.in_flight.front()?.waiting.is_late(self.options.deadline);
-        let has_moved = std::mem::replace(&mut self.is_throttled, true);
-        (is_late || !has_moved).then(|| StreamEnd::Reopen("a quota is exhausted".to_owned()))
+        let was_paced = std::mem::replace(&mut self.paced, PACED_BATCHES) > 0;
+        (is_late || !was_paced).then(|| StreamEnd::Reopen("a quota is exhausted".to_owned()))
+    }
+
+    /// Continues a paced stream after the outcome of batch `id`, or ends it after its last batch.
+    fn pace(&mut self, id: u64, batches: &mpsc::Sender<v1::PublishBatch>) -> Option<StreamEnd> {
+        self.paced = self.paced.checked_sub(1)?;
+        if self.paced == 0 {
+            return Some(StreamEnd::Reopen("a quota was exhausted".to_owned()));
+        }
+        let next = self.in_flight.iter().find(|batch| batch.id > id)?;
+        let _ = batches.try_send(self.to_wire(next));
+        None
     }
 
     /// Handles the refusal of all batches in flight. Those that were refused only because of their

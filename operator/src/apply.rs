@@ -1,11 +1,12 @@
 //! Writes objects with server-side apply under one field manager, and statuses only if they have
-//! changed.
+//! changed. Keys and certificates are written with a precondition instead.
 
 use crate::context::MANAGER;
-use kube::api::{Patch, PatchParams};
+use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use std::fmt::Debug;
 
 /// Applies an object in its namespace.
@@ -16,6 +17,53 @@ where
 {
     let api: Api<K> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
     api.patch(&object.name_any(), &PatchParams::apply(MANAGER).force(), &Patch::Apply(object)).await
+}
+
+/// Creates a Secret or a ConfigMap, or replaces the data of the one that was `found`. It fails with
+/// a conflict if that read is outdated, and makes no request if nothing differs.
+pub async fn replace_data<K>(
+    client: &Client,
+    found: Option<&K>,
+    wanted: &K,
+) -> Result<(), kube::Error>
+where
+    K: Resource<DynamicType = (), Scope = kube::core::NamespaceResourceScope>,
+    K: Clone + Debug + Serialize + DeserializeOwned,
+{
+    let api: Api<K> = Api::namespaced(client.clone(), &wanted.namespace().unwrap_or_default());
+    let field_manager = Some(MANAGER.to_owned());
+    let Some(found) = found else {
+        return api.create(&PostParams { field_manager, dry_run: false }, wanted).await.map(drop);
+    };
+    let (before, mut patch) = (json!(found), json!(wanted));
+    let is_owned = wanted.owner_references().iter().all(|o| found.owner_references().contains(o));
+    if before["data"] == patch["data"] && is_owned {
+        return Ok(());
+    }
+    for (key, _) in before["data"].as_object().into_iter().flatten() {
+        if patch["data"].get(key).is_none() {
+            patch["data"][key] = Value::Null;
+        }
+    }
+    patch["metadata"]["resourceVersion"] = json!(found.resource_version());
+    let parameters = PatchParams { field_manager, ..Default::default() };
+    api.patch(&wanted.name_any(), &parameters, &Patch::Merge(patch)).await.map(drop)
+}
+
+/// Deletes an object if it exists and belongs to `owner`.
+pub async fn delete_owned<K: Resource + Clone + Debug + DeserializeOwned>(
+    api: &Api<K>,
+    name: &str,
+    owner: &ObjectMeta,
+) -> Result<(), kube::Error> {
+    let is_owned = |k: &K| k.owner_references().iter().any(|o| Some(&o.uid) == owner.uid.as_ref());
+    let Some(found) = api.get_opt(name).await?.filter(is_owned) else { return Ok(()) };
+    let exactly = Preconditions { uid: found.uid(), resource_version: found.resource_version() };
+    let parameters = DeleteParams { preconditions: Some(exactly), ..Default::default() };
+    match api.delete(name, &parameters).await {
+        Err(kube::Error::Api(e)) if e.code == 404 || e.code == 409 => Ok(()), // retried later
+        other => other.map(drop),
+    }
 }
 
 /// Applies a status if it differs from the current one.
@@ -34,7 +82,7 @@ where
         return Ok(());
     }
     let api: Api<K> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
-    let patch = serde_json::json!({"apiVersion": K::api_version(&()), "kind": K::kind(&()),
+    let patch = json!({"apiVersion": K::api_version(&()), "kind": K::kind(&()),
         "status": after});
     api.patch_status(
         &object.name_any(),

@@ -13,6 +13,8 @@ pub const KINDS: &[&str] = &[
     "TokensVerifiable",
     "UpgradeFinalized",
     "VolumesRolledBack",
+    "Secured",
+    "CertificateInvalid",
     "DeadLetterTopicMissing",
 ];
 

@@ -2,6 +2,7 @@
 
 use crate::brokers::Brokers;
 use crate::reason::{Blocked, Reason};
+use crate::recent::Recent;
 use crate::secrets::Secrets;
 use crate::signing_keys::SigningKeys;
 use crate::verifiers::Verifiers;
@@ -46,6 +47,8 @@ pub struct Context {
     pub verifiers: Verifiers,
     /// ServiceAccount of the operator, `namespace:name`.
     pub account: String,
+    /// Recent copies of the ConfigMaps with the CAs of clusters.
+    pub copied: Recent,
     /// Writes events.
     pub recorder: Recorder,
     /// Settings from the command line.

@@ -5,6 +5,7 @@
 use crate::apply;
 use crate::brokers::{BrokerError, Brokers, LEVEL_SECURITY, Snapshot};
 use crate::cluster::RECONCILE_TIMEOUT;
+use crate::cluster::security::bundle;
 use crate::conditions::{ConditionUpdate, alike, figures_are_due, holds, merge, merge_known, own};
 use crate::context::Context;
 use crate::locate::{
@@ -244,7 +245,10 @@ async fn reconcile_once<K: Declared>(
 async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, ReconcileError> {
     let namespace = object.namespace().unwrap_or_default();
     let mut outcome = match locate(context, &namespace, object.cluster_ref(), !K::GIVES_ACCESS) {
-        Ok(located) => apply_to_cluster(object, context, &located).await,
+        Ok(located) => {
+            bundle::copy_for(context, &located.cluster, &object.object_ref(&())).await;
+            apply_to_cluster(object, context, &located).await
+        }
         Err(blocked) => Err(blocked),
     };
     let (now, before) = (Timestamp::now(), own_status(object));

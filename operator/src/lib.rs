@@ -17,6 +17,7 @@ pub mod locate;
 pub mod orphans;
 pub mod policy;
 pub mod reason;
+pub mod recent;
 pub mod retire;
 pub mod secrets;
 pub mod serve;

@@ -186,6 +186,7 @@ async fn lead(client: &kube::Client, options: &Options, health: &Arc<Health>) ->
         signing_keys: Default::default(),
         verifiers: Default::default(),
         account: format!("{}:{}", options.namespace, options.service_account),
+        copied: Default::default(),
         recorder: Recorder::new(client.clone(), reporter),
         settings: Settings {
             image: options.image.clone(),

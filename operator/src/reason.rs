@@ -76,6 +76,24 @@ reasons! {
     Formed,
     /// Event: a larger volume was requested.
     VolumeGrows,
+    /// All brokers require TLS, credentials and grants.
+    Secured,
+    /// A broker that is ready has not reported its settings.
+    NotReported,
+    /// The brokers change to mutual TLS. Event: they take the next step.
+    Migrating,
+    /// The spec admits clients without TLS, without a credential or without a grant.
+    Permissive,
+    /// Event: the rotation of a CA has entered a phase, or has ended.
+    CaRotation,
+    /// Event: certificates of the brokers were replaced.
+    CertificateRenewed,
+    /// A cluster that was created without security still admits every client.
+    OpenSinceUpgrade => "OpenSinceUpgrade",
+    /// The operator or a broker refuses a certificate.
+    CertificateInvalid => "CertificateInvalid",
+    /// A listener has an `issuerRef`, but cert-manager is not installed.
+    IssuerKindMissing => "IssuerKindMissing",
     /// Event: a broker started with an empty disk and is rebuilt.
     BrokerRebuilt => "BrokerRebuilt",
     /// Event: the new size of a volume claim was refused.

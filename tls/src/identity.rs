@@ -13,11 +13,8 @@ use rustls::sign::CertifiedKey;
 use std::time::Duration;
 use time::OffsetDateTime;
 
-/// Certificates are valid from this long before they are issued, because clocks differ.
-const BACKDATED_MS: u64 = 3_600_000;
-
 /// A certificate with its private key: that of a CA, a server or a client.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Identity {
     /// The certificate, followed by intermediate ones, PEM.
     pub chain: String,
@@ -45,6 +42,9 @@ pub struct Leaf {
 }
 
 impl Identity {
+    /// Certificates are valid from this long before they are issued, because clocks differ.
+    pub const BACKDATED_MS: u64 = 3_600_000;
+
     /// Creates a CA with a new P-256 key. Its name gets a suffix, so that successive CAs differ.
     pub fn authority(name: &str, now_ms: u64, lifetime: Duration) -> Result<Self, Error> {
         let key = KeyPair::generate()?;
@@ -144,7 +144,7 @@ fn params(
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    params.not_before = time(now_ms.saturating_sub(BACKDATED_MS))?;
+    params.not_before = time(now_ms.saturating_sub(Identity::BACKDATED_MS))?;
     params.not_after = time(until_ms)?;
     Ok(params)
 }
@@ -167,7 +167,7 @@ mod tests {
     fn a_leaf_is_backdated_and_never_outlives_its_ca() {
         let (leaf, authority) = issued("a");
         let hosts = ["a.weir.svc".into(), "127.0.0.1".into()];
-        let certificate = leaf.check(&hosts, NOW_MS - BACKDATED_MS).unwrap();
+        let certificate = leaf.check(&hosts, NOW_MS - Identity::BACKDATED_MS).unwrap();
         let root = leaf.check_issuer(&authority.chain).unwrap();
         assert_eq!(certificate.not_after_ms, root.not_after_ms);
     }

@@ -2,9 +2,12 @@
 //! and cannot fail.
 
 use super::names::{
-    ADMIN_PORT, CLIENT_PORT, CLUSTER_LABEL, CONTAINER, METRICS_PORT, Names, PEER_PORT,
+    ADMIN_PORT, CLIENT_PORT, CLUSTER_LABEL, CONTAINER, FILES_VOLUME, METRICS_PORT, Names,
+    PEER_PORT, PORTS, SETTINGS_FILE,
 };
+use super::network;
 use super::plan::Wanted;
+use super::seen::Seen;
 use crate::context::Settings;
 use k8s_openapi::api::apps::v1::{
     StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
@@ -14,17 +17,14 @@ use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMap, ConfigMapKeySelector, Container, ContainerPort, EnvVar,
     EnvVarSource, HTTPGetAction, ObjectFieldSelector, PersistentVolumeClaim,
     PersistentVolumeClaimSpec, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
-    PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile, SecurityContext, Service,
-    ServiceAccount, ServicePort, ServiceSpec, TopologySpreadConstraint, VolumeMount,
+    PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile, SecretVolumeSource,
+    SecurityContext, Service, ServiceAccount, TopologySpreadConstraint, Volume, VolumeMount,
     VolumeResourceRequirements, WeightedPodAffinityTerm,
 };
-use k8s_openapi::api::networking::v1::{
-    NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
-    NetworkPolicySpec,
-};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource as _;
 use std::collections::BTreeMap;
@@ -35,6 +35,8 @@ use weir_proto::log_filter;
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// User and group of brokers if the platform does not assign them.
 const USER: i64 = 65_532;
+/// Folder at which brokers have their settings and certificates.
+const FILES_PATH: &str = "/etc/weir/tls";
 
 /// Objects that a cluster owns.
 pub struct Children {
@@ -42,8 +44,8 @@ pub struct Children {
     pub account: ServiceAccount,
     /// Settings that brokers read at start and that can change without replacing pods.
     pub config: ConfigMap,
-    /// Services for the DNS names of brokers, for clients, and for administrators.
-    pub services: [Service; 3],
+    /// Services for the DNS names of brokers, for clients, for the operator and for single brokers.
+    pub services: Vec<Service>,
     /// Allows the eviction of one broker at a time, and of none while a replica is missing.
     pub budget: PodDisruptionBudget,
     /// Allowed sources of each port; `None` if the spec disables it.
@@ -60,20 +62,28 @@ impl Children {
     }
 }
 
-/// Builds all objects of a cluster.
-pub fn children(
-    cluster: &StreamCluster,
-    names: &Names,
-    wanted: &Wanted,
-    settings: &Settings,
-) -> Children {
-    let meta = |name: String| ObjectMeta {
+/// Returns the metadata of an object that a cluster owns.
+pub(super) fn metadata(cluster: &StreamCluster, names: &Names, name: String) -> ObjectMeta {
+    ObjectMeta {
         name: Some(name),
         namespace: Some(names.namespace.clone()),
         labels: Some(names.labels()),
         owner_references: cluster.controller_owner_ref(&()).map(|owner| vec![owner]),
         ..Default::default()
-    };
+    }
+}
+
+/// Builds all objects of a cluster except those with certificates. `is_open` is true while a
+/// cluster that is older than security admits every client.
+pub fn children(
+    cluster: &StreamCluster,
+    names: &Names,
+    seen: &Seen,
+    wanted: &Wanted,
+    settings: &Settings,
+    is_open: bool,
+) -> Children {
+    let meta = |name| metadata(cluster, names, name);
     let unhealthy =
         if wanted.disruption.unready_may_go { "AlwaysAllow" } else { "IfHealthyBudget" };
     Children {
@@ -90,11 +100,7 @@ pub fn children(
             data: Some(config(cluster, names, wanted, settings)),
             ..Default::default()
         },
-        services: [
-            service(meta(names.headless()), names, &PORTS, true),
-            service(meta(names.client()), names, &PORTS[..1], false),
-            service(meta(names.admin()), names, &PORTS[2..3], false),
-        ],
+        services: network::services(cluster, names, seen, wanted.pods),
         budget: PodDisruptionBudget {
             metadata: meta(names.config()),
             spec: Some(PodDisruptionBudgetSpec {
@@ -107,7 +113,7 @@ pub fn children(
         },
         policy: cluster.spec.network_policy.enabled.then(|| NetworkPolicy {
             metadata: meta(names.config()),
-            spec: Some(network(cluster, names, settings)),
+            spec: Some(network::policy(cluster, names, settings, is_open)),
         }),
         brokers: StatefulSet {
             metadata: meta(names.stateful_set()),
@@ -116,13 +122,6 @@ pub fn children(
         },
     }
 }
-
-const PORTS: [(&str, i32); 4] = [
-    ("grpc", CLIENT_PORT),
-    ("grpc-peer", PEER_PORT),
-    ("grpc-admin", ADMIN_PORT),
-    ("metrics", METRICS_PORT),
-];
 
 fn config(
     cluster: &StreamCluster,
@@ -140,79 +139,6 @@ fn config(
         ("clusterId".to_owned(), wanted.cluster_id.clone()),
         ("log".to_owned(), log_filter::or_info(&cluster.spec.log_level).0.to_owned()),
     ])
-}
-
-fn service(metadata: ObjectMeta, names: &Names, ports: &[(&str, i32)], headless: bool) -> Service {
-    let port = |(name, port): &(&str, i32)| ServicePort {
-        name: Some((*name).to_owned()),
-        port: *port,
-        target_port: Some(IntOrString::String((*name).to_owned())),
-        app_protocol: name.starts_with("grpc").then(|| "kubernetes.io/h2c".to_owned()),
-        ..Default::default()
-    };
-    Service {
-        metadata,
-        spec: Some(ServiceSpec {
-            selector: Some(names.selector()),
-            ports: Some(ports.iter().map(port).collect()),
-            cluster_ip: headless.then(|| "None".to_owned()),
-            // brokers must find each other before they are ready: the cluster forms first
-            publish_not_ready_addresses: headless.then_some(true),
-            ..Default::default()
-        }),
-        ..Default::default()
-    }
-}
-
-fn network(cluster: &StreamCluster, names: &Names, settings: &Settings) -> NetworkPolicySpec {
-    let port =
-        |port: i32| NetworkPolicyPort { port: Some(IntOrString::Int(port)), ..Default::default() };
-    let anywhere = |p: i32| NetworkPolicyIngressRule { ports: Some(vec![port(p)]), from: None };
-    let brokers =
-        NetworkPolicyPeer { pod_selector: Some(names.label_selector()), ..Default::default() };
-    let operator = NetworkPolicyPeer {
-        // Kubernetes sets this label of the namespace, while any user could set labels of pods
-        namespace_selector: Some(LabelSelector {
-            match_labels: Some(BTreeMap::from([(
-                "kubernetes.io/metadata.name".to_owned(),
-                settings.namespace.clone(),
-            )])),
-            ..Default::default()
-        }),
-        pod_selector: Some(LabelSelector {
-            match_labels: Some(BTreeMap::from([(
-                "app.kubernetes.io/name".to_owned(),
-                "weir-operator".to_owned(),
-            )])),
-            ..Default::default()
-        }),
-        ..Default::default()
-    };
-    let from = &cluster.spec.network_policy.from;
-    let clients = NetworkPolicyIngressRule {
-        ports: Some(vec![port(CLIENT_PORT)]),
-        from: (!from.is_empty()).then(|| {
-            // the operator and the brokers are also clients of the brokers
-            from.iter().cloned().chain([brokers.clone(), operator.clone()]).collect()
-        }),
-    };
-    NetworkPolicySpec {
-        pod_selector: Some(names.label_selector()),
-        policy_types: Some(vec!["Ingress".to_owned()]),
-        ingress: Some(vec![
-            clients,
-            anywhere(METRICS_PORT),
-            NetworkPolicyIngressRule {
-                ports: Some(vec![port(PEER_PORT)]),
-                from: Some(vec![brokers.clone()]),
-            },
-            NetworkPolicyIngressRule {
-                ports: Some(vec![port(ADMIN_PORT)]),
-                from: Some(vec![brokers, operator]),
-            },
-        ]),
-        ..Default::default()
-    }
 }
 
 fn stateful_set(
@@ -334,8 +260,23 @@ fn pod(cluster: &StreamCluster, names: &Names, settings: &Settings) -> PodSpec {
             ..Default::default()
         }),
         containers: vec![container(cluster, names, settings)],
+        volumes: Some(vec![files(names)]),
         ..Default::default()
     }
+}
+
+/// The Secret is mounted whole, because kubelet never updates a single file of it.
+fn files(names: &Names) -> Volume {
+    let secret = SecretVolumeSource {
+        secret_name: Some(names.files()),
+        default_mode: Some(0o440),
+        ..Default::default()
+    };
+    Volume { name: FILES_VOLUME.to_owned(), secret: Some(secret), ..Default::default() }
+}
+
+fn mount(name: &str, path: &str, read_only: Option<bool>) -> VolumeMount {
+    VolumeMount { name: name.into(), mount_path: path.into(), read_only, ..Default::default() }
 }
 
 /// Returns the image of the brokers.
@@ -372,6 +313,12 @@ fn environment(names: &Names) -> Vec<EnvVar> {
         from_config("WEIR_PEERS", "peers"),
         from_config("WEIR_CLUSTER_ID", "clusterId"),
         from_config("WEIR_LOG", "log"),
+        // a variable, because an older version would refuse an argument
+        EnvVar {
+            name: "WEIR_SETTINGS".to_owned(),
+            value: Some(format!("{FILES_PATH}/{SETTINGS_FILE}")),
+            value_from: None,
+        },
     ]
 }
 
@@ -427,11 +374,10 @@ fn container(cluster: &StreamCluster, names: &Names, settings: &Settings) -> Con
             }),
             ..Default::default()
         }),
-        volume_mounts: Some(vec![VolumeMount {
-            name: "data".to_owned(),
-            mount_path: "/data".to_owned(),
-            ..Default::default()
-        }]),
+        volume_mounts: Some(vec![
+            mount("data", "/data", None),
+            mount(FILES_VOLUME, FILES_PATH, Some(true)),
+        ]),
         ..Default::default()
     }
 }
@@ -445,6 +391,8 @@ pub fn watch_label() -> String {
 mod tests {
     use super::*;
     use crate::cluster::plan::Disruption;
+    use k8s_openapi::api::networking::v1::NetworkPolicyIngressRule;
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
     use weir_crds::StreamClusterSpec;
 
     fn built(spec: StreamClusterSpec) -> Children {
@@ -467,7 +415,7 @@ mod tests {
         let disruption = Disruption { pods_max: 1, unready_may_go: pods == 1 };
         let wanted =
             Wanted { pods, peers: pods, cluster_id: "c1".to_owned(), template_storage, disruption };
-        children(&cluster, &Names::new("shop", "default"), &wanted, &settings)
+        children(&cluster, &Names::of(&cluster), &Seen::default(), &wanted, &settings, false)
     }
 
     fn recorded(c: &Children) -> String {
@@ -506,6 +454,17 @@ placement:
 allowedNamespaces: [shop, bank]
 networkPolicy: {from: [{namespaceSelector: {matchLabels: {team: shop}}}]}
 topicDefaults: {replicas: 5, retention: {time: 7d}}
+listeners:
+- name: grpc
+- name: outside
+  port: 8443
+  exposure:
+    hosts: ['b{ordinal}.example.org']
+    port: 443
+    loadBalancerSourceRanges: [10.0.0.0/8]
+    annotations: {dns: 'b{ordinal}.example.org'}
+tokenIssuers: [{name: corp, issuer: corp, jwks: {uri: 'https://example.org:9443/keys'}}]
+monitoring: {namespaces: [monitoring]}
 deletionPolicy: Delete
 logLevel: warn,weir=debug
 ",
@@ -547,7 +506,7 @@ logLevel: warn,weir=debug
             Some("RuntimeDefault")
         );
         assert_eq!((chosen.host_network, chosen.host_pid, chosen.host_ipc), (None, None, None));
-        assert_eq!(chosen.volumes, None, "its only volume is a claim");
+        assert!(chosen.volumes.iter().flatten().all(|volume| volume.secret.is_some()));
         let ports = chosen.containers[0].ports.iter().flatten();
         assert!(ports.clone().count() == 4 && ports.clone().all(|p| p.host_port.is_none()));
     }
@@ -575,10 +534,10 @@ logLevel: warn,weir=debug
             };
             rules.into_iter().find(of).unwrap().from
         };
-        let open = built(spec("{brokers: 3}"));
+        let open = built(spec("{allowedNamespaces: ['*']}"));
         for from in rule(&open, ADMIN_PORT).unwrap() {
             let name = |s: &LabelSelector| {
-                s.match_labels.as_ref()?.get("kubernetes.io/metadata.name").cloned()
+                Some(s.match_expressions.as_ref()?[0].values.as_ref()?.join(","))
             };
             let namespace = from.namespace_selector.as_ref();
             // without a namespace selector a rule applies to the policy's own namespace
@@ -588,8 +547,8 @@ logLevel: warn,weir=debug
         let from = "{networkPolicy: {from: [{podSelector: {matchLabels: {app: shop}}}]}}";
         assert_eq!(
             rule(&built(spec(from)), CLIENT_PORT).unwrap().len(),
-            3,
-            "those, brokers, and the operator"
+            2,
+            "those and the brokers"
         );
         assert!(built(spec("{networkPolicy: {enabled: false}}")).policy.is_none());
     }

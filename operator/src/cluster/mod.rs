@@ -5,8 +5,10 @@ pub mod build;
 mod calls;
 mod config;
 pub mod names;
+mod network;
 mod observe;
 pub mod plan;
+pub mod security;
 pub mod seen;
 pub mod status;
 pub mod upgrade;
@@ -16,11 +18,11 @@ use crate::apply;
 use crate::brokers::BrokerError;
 use crate::conditions::{ConditionUpdate, merge, merge_known, own};
 use crate::context::Context;
-use crate::reason::Reason;
 use crate::tokens::issuers;
+use crate::reason::{Blocked, Reason};
 use build::Children;
 use calls::call_brokers;
-use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
+use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -29,9 +31,10 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, Preconditions};
 use kube::runtime::controller::Action;
 use kube::{Api, Resource as _, ResourceExt as _};
-use names::Names;
+use names::{LISTENER_LABEL, Names};
 use observe::observe;
 use plan::Plan;
+use security::Security;
 use seen::{PodSeen, Seen};
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,6 +62,12 @@ pub enum ClusterError {
     /// A call to the brokers failed.
     #[error("{doing}: {source}")]
     Brokers { doing: &'static str, source: BrokerError },
+    /// A certificate cannot be issued.
+    #[error("{0}")]
+    Certificate(#[from] weir_tls::Error),
+    /// The cluster stays as it is until an administrator acts.
+    #[error("{}", .0.message)]
+    Blocked(Blocked),
 }
 
 fn kube(doing: &'static str) -> impl Fn(kube::Error) -> ClusterError {
@@ -78,19 +87,24 @@ async fn reconcile_once(
     cluster: Arc<StreamCluster>,
     context: Arc<Context>,
 ) -> Result<Action, ClusterError> {
-    let names = Names::new(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
+    let names = Names::of(&cluster);
     if cluster.metadata.deletion_timestamp.is_some() {
         // Kubernetes deletes all owned objects, and the volumes if the deletion policy requires it
         context.brokers.forget_cluster(&names.admin_address(&context.settings.domain));
         return Ok(Action::await_change());
     }
-    context.brokers.set_member(&names.admin_address(&context.settings.domain), None);
+    // also during a pause, in which other resources need the connections to the brokers
+    let security = Security::read(&context, &cluster, &names).await;
     if cluster.spec.paused {
         return paused(&cluster, &context).await;
     }
+    let security = match security {
+        Err(ClusterError::Blocked(why)) => return blocked(&cluster, &context, why).await,
+        other => other?,
+    };
     let seen = observe(&context, &cluster, &names).await?;
-    let mut plan = plan::plan(&cluster, &names, &seen, Timestamp::now());
-    let carried_out = carry_out(&context, &cluster, &names, &seen, &mut plan).await;
+    let mut plan = plan::plan(&security.cluster, &names, &seen, Timestamp::now());
+    let carried_out = carry_out(&context, &cluster, &names, &security, &seen, &mut plan).await;
     // the status is written even if a step has failed
     if let Err(error) = &carried_out {
         report_error(&mut plan, error);
@@ -106,18 +120,26 @@ async fn reconcile_once(
 }
 
 /// Carries out a plan, and adds to its conditions what is refused. Returns true if the state has
-/// changed since the plan was made.
+/// changed since the plan was made, or is about to.
 async fn carry_out(
     context: &Context,
     cluster: &StreamCluster,
     names: &Names,
+    security: &Security<'_>,
     seen: &Seen,
     plan: &mut Plan,
 ) -> Result<bool, ClusterError> {
     if let Err(invalid) = cluster.spec.validate() {
         plan.report_blocked(Reason::Invalid, &invalid.to_string());
     }
-    let children = build::children(cluster, names, &plan.wanted, &context.settings);
+    let (settings, is_open) = (&context.settings, security.is_open());
+    let children = build::children(&security.cluster, names, seen, &plan.wanted, settings, is_open);
+    if !children.allows_disruption() {
+        let applied = apply::apply(&context.client, &children.budget).await;
+        applied.map_err(kube("applying the PodDisruptionBudget"))?;
+    }
+    // before the StatefulSet, so that a new broker has its key
+    let waits_for_brokers = security.apply(seen, plan).await?;
     if let Some(refusal) = apply_children(context, cluster, names, seen, &children).await? {
         plan.report_blocked(Reason::Refused, &format!("spec.logLevel: {refusal}"));
     }
@@ -149,7 +171,7 @@ async fn carry_out(
     if plan.finalizes_upgrade && !has_changed {
         has_changed = finalize_upgrade(context, cluster, names).await?;
     }
-    Ok(has_changed)
+    Ok(has_changed || waits_for_brokers)
 }
 
 /// Raises the feature level of a cluster, which cannot be undone. Returns false if the resource has
@@ -177,7 +199,13 @@ async fn finalize_upgrade(
 fn report_error(plan: &mut Plan, error: &ClusterError) {
     let text = error.to_string();
     match error {
-        ClusterError::Kube { .. } => {
+        // the read was outdated, and the next reconciliation decides again
+        ClusterError::Kube { source: kube::Error::Api(e), .. } if e.code == 409 => {}
+        ClusterError::Blocked(Blocked { reason, .. }) => {
+            plan.set_condition(ConditionUpdate::new("Ready", false, *reason, text.clone()));
+            plan.set_condition(ConditionUpdate::new("Progressing", false, *reason, text));
+        }
+        ClusterError::Kube { .. } | ClusterError::Certificate(_) => {
             let failed = ConditionUpdate::new("Progressing", false, Reason::ApplyFailed, text);
             plan.set_condition(failed);
         }
@@ -210,8 +238,6 @@ async fn is_still_allowed(
 
 async fn paused(cluster: &StreamCluster, context: &Context) -> Result<Action, ClusterError> {
     let before = own_status(cluster);
-    let mut status =
-        StreamClusterStatus { observed_generation: cluster.metadata.generation, ..before.clone() };
     let mut updates: Vec<ConditionUpdate> = Vec::new();
     for kind in ["Ready", "Degraded"] {
         if let Some(c) = before.conditions.iter().find(|c| c.type_ == kind) {
@@ -225,12 +251,36 @@ async fn paused(cluster: &StreamCluster, context: &Context) -> Result<Action, Cl
         Reason::Paused,
         "spec.paused is true; set it to false to resume changes",
     ));
+    report_halt(cluster, context, updates).await
+}
+
+async fn blocked(
+    cluster: &StreamCluster,
+    context: &Context,
+    Blocked { reason, message }: Blocked,
+) -> Result<Action, ClusterError> {
+    if own_status(cluster).conditions.iter().all(|c| c.reason != reason.name()) {
+        context.event(&cluster.object_ref(&()), reason, "Observe", message.clone()).await;
+    }
+    let update = |kind| ConditionUpdate::new(kind, false, reason, message.clone());
+    report_halt(cluster, context, ["Ready", "Progressing"].map(update).into()).await
+}
+
+/// Writes the conditions of a cluster that is not observed, and keeps the rest of its status.
+async fn report_halt(
+    cluster: &StreamCluster,
+    context: &Context,
+    updates: Vec<ConditionUpdate>,
+) -> Result<Action, ClusterError> {
+    let before = own_status(cluster);
+    let mut status =
+        StreamClusterStatus { observed_generation: cluster.metadata.generation, ..before.clone() };
     status.conditions =
         merge_known(&before.conditions, updates, cluster.metadata.generation, Timestamp::now());
     apply::status(&context.client, cluster, cluster.status.as_ref().map(|_| &before), &status)
         .await
         .map_err(kube("writing the status"))?;
-    Ok(Action::await_change())
+    Ok(Action::requeue(IDLE))
 }
 
 /// Returns the part of a cluster's status that this operator wrote.
@@ -239,7 +289,7 @@ fn own_status(cluster: &StreamCluster) -> StreamClusterStatus {
     StreamClusterStatus { conditions: own(&status.conditions), ..status }
 }
 
-/// Applies the child objects. Returns why the brokers refuse the log level, if they do.
+/// Applies the children except the budget. Returns why the brokers refuse the log level, if so.
 async fn apply_children(
     context: &Context,
     cluster: &StreamCluster,
@@ -248,51 +298,32 @@ async fn apply_children(
     children: &Children,
 ) -> Result<Option<String>, ClusterError> {
     let client = &context.client;
-    let Children { account, config, services, budget, policy, brokers } = children;
-    if !children.allows_disruption() {
-        apply::apply(client, budget).await.map_err(kube("applying the PodDisruptionBudget"))?;
-    }
+    let Children { account, config, services, policy, brokers, .. } = children;
     apply::apply(client, account).await.map_err(kube("applying the ServiceAccount"))?;
     let address = names.admin_address(&context.settings.domain);
     let refusal = config::apply_config(context, &address, seen, config).await?;
     for service in services {
         apply::apply(client, service).await.map_err(kube("applying a Service"))?;
     }
+    for old in seen.services.iter().filter(|s| s.labels().contains_key(LISTENER_LABEL)) {
+        if services.iter().all(|service| service.metadata.name != old.metadata.name) {
+            let all: Api<Service> = Api::namespaced(client.clone(), &names.namespace);
+            let deleted = apply::delete_owned(&all, &old.name_any(), &cluster.metadata).await;
+            deleted.map_err(kube("deleting a Service"))?;
+        }
+    }
     match policy {
         Some(policy) => {
             drop(apply::apply(client, policy).await.map_err(kube("applying the NetworkPolicy"))?)
         }
-        None => remove_policy(context, cluster, account).await?,
+        None => {
+            let all: Api<NetworkPolicy> = Api::namespaced(client.clone(), &names.namespace);
+            let deleted = apply::delete_owned(&all, &names.config(), &cluster.metadata).await;
+            deleted.map_err(kube("deleting the NetworkPolicy"))?;
+        }
     }
     apply::apply(client, brokers).await.map_err(kube("applying the StatefulSet"))?;
     Ok(refusal)
-}
-
-/// Deletes the NetworkPolicy of a cluster that has disabled it, if this cluster owns the policy.
-async fn remove_policy(
-    context: &Context,
-    cluster: &StreamCluster,
-    account: &ServiceAccount,
-) -> Result<(), ClusterError> {
-    let policies: Api<NetworkPolicy> =
-        Api::namespaced(context.client.clone(), &account.namespace().unwrap_or_default());
-    let name = account.name_any();
-    let found =
-        policies.get_metadata_opt(&name).await.map_err(kube("reading the NetworkPolicy"))?;
-    let is_own = |m: &kube::core::ObjectMeta| {
-        m.owner_references
-            .iter()
-            .flatten()
-            .any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref())
-    };
-    let Some(found) = found.filter(|f| is_own(&f.metadata)) else { return Ok(()) };
-    let exactly = Preconditions { uid: found.uid(), resource_version: found.resource_version() };
-    let parameters = DeleteParams { preconditions: Some(exactly), ..Default::default() };
-    match policies.delete(&name, &parameters).await {
-        Ok(_) => Ok(()),
-        Err(kube::Error::Api(e)) if e.code == 404 || e.code == 409 => Ok(()), // retried later
-        Err(error) => Err(kube("deleting the NetworkPolicy")(error)),
-    }
 }
 
 /// Deletes a pod if it is unchanged, so that Kubernetes creates it again from the newest template.

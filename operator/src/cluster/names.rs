@@ -1,7 +1,9 @@
 //! Names, labels and ports of the objects that a StreamCluster owns.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::ResourceExt as _;
 use std::collections::BTreeMap;
+use weir_crds::StreamCluster;
 
 /// Port for clients.
 pub const CLIENT_PORT: i32 = 7420;
@@ -11,6 +13,21 @@ pub const PEER_PORT: i32 = 7421;
 pub const ADMIN_PORT: i32 = 7422;
 /// Port for metrics and health.
 pub const METRICS_PORT: i32 = 9464;
+/// Ports in the template of the pods, with their names.
+pub(super) const PORTS: [(&str, i32); 4] = [
+    ("grpc", CLIENT_PORT),
+    ("grpc-peer", PEER_PORT),
+    ("grpc-admin", ADMIN_PORT),
+    ("metrics", METRICS_PORT),
+];
+/// Volume with the settings and certificates of the brokers.
+pub(super) const FILES_VOLUME: &str = "tls";
+/// File with the settings in that volume.
+pub(super) const SETTINGS_FILE: &str = "broker.yaml";
+/// Annotation of a pod whose change makes kubelet refresh that volume.
+pub(super) const FILES_ANNOTATION: &str = "weir.dev/files";
+/// Label with the name of an exposed listener on the Services of single brokers.
+pub(super) const LISTENER_LABEL: &str = "weir.dev/listener";
 /// Name of the container in each broker's pod.
 pub const CONTAINER: &str = "broker";
 /// Label with the name of the cluster on each object that it owns.
@@ -29,6 +46,30 @@ impl Names {
     /// Creates the names of a cluster.
     pub fn new(namespace: &str, name: &str) -> Self {
         Self { namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+
+    pub(crate) fn of(cluster: &StreamCluster) -> Self {
+        Self::new(&cluster.namespace().unwrap_or_default(), &cluster.name_any())
+    }
+
+    /// Secret with the settings and certificates of the brokers.
+    pub(super) fn files(&self) -> String {
+        format!("{}-tls", self.name)
+    }
+
+    /// Secret of the CA `internal` or `serving`.
+    pub(super) fn authority(&self, ca: &str) -> String {
+        format!("{}-{ca}-ca", self.name)
+    }
+
+    /// ConfigMap with the CAs that clients trust.
+    pub(super) fn ca_bundle(&self) -> String {
+        format!("weir-{}-ca", self.name)
+    }
+
+    /// Certificate of cert-manager for a listener, and its Secret.
+    pub(super) fn certificate(&self, listener: &str) -> String {
+        format!("{}-listener-{listener}", self.name)
     }
 
     /// StatefulSet of the brokers; its pods are `NAME-broker-N`.
@@ -84,8 +125,13 @@ impl Names {
     }
 
     /// Address for clients, `host:port`.
-    pub fn client_address(&self) -> String {
-        format!("{}.{}.svc:{CLIENT_PORT}", self.client(), self.namespace)
+    pub fn client_address(&self, port: i32) -> String {
+        format!("{}:{port}", self.client_host())
+    }
+
+    /// DNS name of the Service for clients.
+    pub(super) fn client_host(&self) -> String {
+        format!("{}.{}.svc", self.client(), self.namespace)
     }
 
     /// Labels that select the broker pods.

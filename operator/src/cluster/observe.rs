@@ -1,14 +1,15 @@
 //! Reads the state of a cluster from the API server and the brokers. It changes nothing.
 
-use super::names::Names;
+use super::names::{ADMIN_PORT, Names};
 use super::seen::{self, PodSeen, Seen};
 use super::{ClusterError, build, kube};
-use crate::brokers::BrokerError;
+use crate::brokers::{BrokerError, Snapshot};
 use crate::context::Context;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
+use std::sync::Arc;
 use weir_crds::StreamCluster;
 
 /// Reads everything that the plan needs from the API server and the brokers.
@@ -21,10 +22,10 @@ pub(super) async fn observe(
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), &names.namespace);
     let set = sets.get_opt(&names.stateful_set()).await.map_err(kube("reading the StatefulSet"))?;
     let pods: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
-    let list = pods
-        .list(&ListParams::default().labels(&names.selector_text()))
-        .await
-        .map_err(kube("listing pods"))?;
+    let own = ListParams::default().labels(&names.selector_text());
+    let list = pods.list(&own).await.map_err(kube("listing pods"))?;
+    let services: Api<Service> = Api::namespaced(client.clone(), &names.namespace);
+    let services = services.list(&own).await.map_err(kube("listing Services"))?.items;
     let revision = set.as_ref().and_then(|s| s.status.as_ref()?.update_revision.clone());
     let label = cluster.spec.placement.zone_label.as_deref().unwrap_or(build::ZONE_LABEL);
     let mut seen_pods = Vec::new();
@@ -41,23 +42,17 @@ pub(super) async fn observe(
     let address = names.admin_address(&context.settings.domain);
     // decisions about pods need a current snapshot
     context.brokers.forget(&address);
-    let (snapshot, rolled_back, unreachable) = match &set {
-        None => (None, Vec::new(), "the brokers are being created".to_owned()),
-        Some(_) => match context.brokers.snapshot(&address).await {
-            Ok(snapshot) => {
-                (Some(snapshot.clone()), weir_proto::rolled_back(&snapshot.metadata), String::new())
-            }
-            Err(error) => {
-                let text = error.to_string();
-                let brokers = if let BrokerError::RolledBack { brokers } = error {
-                    brokers
-                } else {
-                    Vec::new()
-                };
-                (None, brokers, text)
-            }
-        },
+    // a pod without an address has no DNS name yet, and resolvers would cache that
+    let started = list.iter().filter(|pod| pod.status.as_ref().is_some_and(|s| s.pod_ip.is_some()));
+    let with_address = |name: String| {
+        let host = names.broker_host(&name, &context.settings.domain);
+        (name, format!("{host}:{ADMIN_PORT}"))
     };
+    let started = started.map(|pod| with_address(pod.name_any())).collect();
+    let ((snapshot, rolled_back, unreachable), reports) = tokio::join!(
+        snapshot(context, &address, set.is_some()),
+        context.brokers.reports(&address, started)
+    );
     let spec = set.as_ref().and_then(|s| s.spec.as_ref());
     let template = spec.and_then(|s| s.volume_claim_templates.as_ref()?.first()?.spec.as_ref());
     let storage = template
@@ -70,9 +65,31 @@ pub(super) async fn observe(
         template_storage: storage,
         pods: seen_pods,
         snapshot,
+        reports,
+        services,
         rolled_back,
         unreachable,
     })
+}
+
+/// Returns the state of the brokers, those whose volumes were rolled back, and why none responds.
+async fn snapshot(
+    context: &Context,
+    address: &str,
+    exist: bool,
+) -> (Option<Arc<Snapshot>>, Vec<String>, String) {
+    if !exist {
+        return (None, Vec::new(), "the brokers are being created".to_owned());
+    }
+    match &context.brokers.snapshot(address).await {
+        Ok(snapshot) => {
+            (Some(snapshot.clone()), weir_proto::rolled_back(&snapshot.metadata), String::new())
+        }
+        Err(error @ BrokerError::RolledBack { brokers }) => {
+            (None, brokers.clone(), error.to_string())
+        }
+        Err(error) => (None, Vec::new(), error.to_string()),
+    }
 }
 
 /// Returns the failure domain of a pod, from the cluster's status or from its node.

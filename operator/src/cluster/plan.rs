@@ -6,7 +6,7 @@ use super::seen::{PodSeen, Seen};
 use super::status::{members, moves, rebuilt, rolled_back};
 use super::upgrade;
 use crate::brokers::Snapshot;
-use crate::conditions::ConditionUpdate;
+use crate::conditions::{ConditionUpdate, last_known};
 use crate::reason::Reason;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeSet;
@@ -141,11 +141,15 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     conditions.extend(rolled_back(seen, &before.conditions));
     let (finalizes_upgrade, finalized) = upgrade::plan(cluster, seen, &conditions, now);
     conditions.extend(finalized);
+    // these are replaced when the Secrets have been written
+    let kept = ["Secured", "CertificateInvalid"].map(|kind| last_known(&before.conditions, kind));
+    conditions.extend(kept.into_iter().flatten());
     let mut status = StreamClusterStatus {
         observed_generation: cluster.metadata.generation,
         conditions: before.conditions,
         cluster_id: Some(cluster_id).filter(|id| !id.is_empty()),
-        address: Some(names.client_address()),
+        address: Some(names.client_address(spec.listeners_or_default()[0].port)),
+        audience: Some(cluster.audience()),
         brokers: Some(seen.pods.len() as i32),
         ready_brokers: Some(health.ready),
         selector: Some(names.selector_text()),
@@ -154,7 +158,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         under_replicated: snapshot.map(|_| health.under_replicated as i32),
         moves: snapshot.is_some().then_some(moving),
         members: snapshot.map_or(before.members, members),
-        ..before // versions and feature levels
+        ..before // versions, feature levels and security
     };
     if let Some(snapshot) = snapshot {
         upgrade::update_status(&mut status, snapshot);

@@ -1,12 +1,14 @@
 //! Observed state of a cluster, from which its next steps are planned.
 
-use super::names::CONTAINER;
+use super::names::{CONTAINER, FILES_ANNOTATION, FILES_VOLUME};
 use crate::brokers::Snapshot;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ContainerState, Pod};
+use k8s_openapi::api::core::v1::{ContainerState, Pod, Service};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use weir_proto::v1::SecurityReport;
 
 /// Exit code of a broker that is older than its data or the feature level of its cluster.
 pub const TOO_OLD: i32 = 76;
@@ -34,6 +36,8 @@ pub struct PodSeen {
     pub unready_since: Option<Timestamp>,
     /// Explanation of a broker that has ended because its version is too old.
     pub too_old: Option<String>,
+    /// Value of the annotation that refreshes its files.
+    pub files: String,
 }
 
 /// Observed state of a cluster.
@@ -51,6 +55,10 @@ pub struct Seen {
     pub pods: Vec<PodSeen>,
     /// State of the brokers, if one responded.
     pub snapshot: Option<Arc<Snapshot>>,
+    /// What each broker that responded has loaded, by its name.
+    pub reports: BTreeMap<String, SecurityReport>,
+    /// Services of the cluster.
+    pub services: Vec<Service>,
     /// Why no broker responded.
     pub unreachable: String,
     /// Brokers whose volumes were rolled back to an older state.
@@ -75,6 +83,7 @@ impl PodSeen {
                 || pod.labels().get("controller-revision-hash").map(String::as_str) == revision,
             terminating: pod.metadata.deletion_timestamp.is_some(),
             zone,
+            files: pod.annotations().get(FILES_ANNOTATION).cloned().unwrap_or_default(),
             ready_since: changed.filter(|_| ready).map(|t| t.0),
             unready_since: since.filter(|_| !ready).map(|t| t.0),
             too_old: too_old(pod).filter(|_| !ready),
@@ -99,6 +108,12 @@ fn too_old(pod: &Pod) -> Option<String> {
 pub fn is_observed(set: &StatefulSet) -> bool {
     let observed = set.status.as_ref().and_then(|s| s.observed_generation);
     observed.is_some() && observed == set.metadata.generation
+}
+
+/// Returns true if the template was written by a version without security.
+pub fn predates_security(set: &StatefulSet) -> bool {
+    let volumes = set.spec.as_ref().and_then(|s| s.template.spec.as_ref()?.volumes.as_ref());
+    volumes.into_iter().flatten().all(|volume| volume.name != FILES_VOLUME)
 }
 
 /// Returns the image of the brokers in the newest template.

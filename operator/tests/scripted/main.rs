@@ -45,6 +45,7 @@ fn context(server: &Server, brokers: Brokers) -> Arc<Context> {
         signing_keys: weir_operator::signing_keys::SigningKeys::new("/nowhere".into()),
         verifiers: Default::default(),
         account: "weir:weir-operator".into(),
+        copied: Default::default(),
         recorder: Recorder::new(client, reporter),
         settings: Settings {
             image: "weir:test".into(),

@@ -1,0 +1,206 @@
+//! Builds the Services and the NetworkPolicy of a cluster. All functions are pure.
+
+use super::build::metadata;
+use super::names::{ADMIN_PORT, LISTENER_LABEL, METRICS_PORT, Names, PEER_PORT, PORTS};
+use super::seen::Seen;
+use crate::context::Settings;
+use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::api::networking::v1::{
+    IPBlock, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
+    NetworkPolicyPort, NetworkPolicySpec,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt as _;
+use std::collections::BTreeSet;
+use tonic::transport::Uri;
+use weir_crds::StreamCluster;
+use weir_crds::cluster::listeners::{Exposure, ExposureKind, Listener, ORDINAL};
+use weir_security::settings::TlsMode;
+
+/// Builds the Services: for the DNS names of brokers, for clients, for the operator, and for each
+/// broker of an exposed listener. A port is added when every ready broker serves it.
+pub(super) fn services(
+    cluster: &StreamCluster,
+    names: &Names,
+    seen: &Seen,
+    pods: i32,
+) -> Vec<Service> {
+    let existing = seen.services.iter().find(|service| service.name_any() == names.client());
+    let existing = existing.and_then(|s| s.spec.as_ref()?.ports.clone()).unwrap_or_default();
+    let serves = |pod: &str, port: i32| {
+        seen.reports.get(pod).is_some_and(|r| r.listeners.iter().any(|l| l.port as i32 == port))
+    };
+    let all = cluster.spec.listeners_or_default();
+    let is_offered = |listener: &&Listener| {
+        existing.is_empty()
+            || existing.iter().any(|known| known.port == listener.port)
+            || seen.pods.iter().all(|pod| !pod.ready || serves(&pod.name, listener.port))
+    };
+    let offered: Vec<_> = all.iter().filter(is_offered).map(listener_port).collect();
+    // a Service needs a port
+    let clients = if offered.is_empty() { existing.clone() } else { offered };
+    // without a protocol, a service mesh would conclude from the name that there is no TLS
+    let [_, peer, admin, metrics] = PORTS.map(|(name, port)| {
+        service_port(name, port, if port == METRICS_PORT { "http" } else { "tcp" })
+    });
+    let service = |name: String, ports: Vec<ServicePort>, headless: bool| Service {
+        metadata: metadata(cluster, names, name),
+        spec: Some(ServiceSpec {
+            selector: Some(names.selector()),
+            ports: Some(ports),
+            cluster_ip: headless.then(|| "None".to_owned()),
+            // brokers must find each other before they are ready: the cluster forms first
+            publish_not_ready_addresses: headless.then_some(true),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let mut services = vec![
+        service(names.headless(), [&clients[..], &[peer, admin.clone(), metrics]].concat(), true),
+        service(names.client(), clients, false),
+        service(names.admin(), vec![admin], false),
+    ];
+    for listener in &all {
+        // a load balancer that exists is kept, because a new one would have another address
+        let exists = |s: &Service| s.labels().get(LISTENER_LABEL) == Some(&listener.name);
+        if let Some(exposure) = &listener.exposure
+            && (is_offered(&listener) || seen.services.iter().any(exists))
+        {
+            services.extend((0..pods).map(|at| exposed(cluster, names, listener, exposure, at)));
+        }
+    }
+    services
+}
+
+fn service_port(name: &str, port: i32, protocol: &str) -> ServicePort {
+    ServicePort {
+        name: Some(name.to_owned()),
+        port,
+        // a number, because the template of the pods does not name listeners
+        target_port: Some(IntOrString::Int(port)),
+        app_protocol: Some(protocol.to_owned()),
+        ..Default::default()
+    }
+}
+
+fn listener_port(listener: &Listener) -> ServicePort {
+    let protocol = if listener.tls.mode == TlsMode::Off { "kubernetes.io/h2c" } else { "tcp" };
+    service_port(&listener.name, listener.port, protocol)
+}
+
+fn exposed(
+    cluster: &StreamCluster,
+    names: &Names,
+    listener: &Listener,
+    exposure: &Exposure,
+    ordinal: i32,
+) -> Service {
+    let broker = names.broker(ordinal);
+    let mut metadata = metadata(cluster, names, format!("{broker}-{}", listener.name));
+    metadata.labels.get_or_insert_default().insert(LISTENER_LABEL.into(), listener.name.clone());
+    for (key, value) in &exposure.annotations {
+        let value = value.replace(ORDINAL, &ordinal.to_string());
+        metadata.annotations.get_or_insert_default().insert(key.clone(), value);
+    }
+    let mut selector = names.selector();
+    selector.insert("statefulset.kubernetes.io/pod-name".to_owned(), broker);
+    let port = exposure.port.unwrap_or(listener.port);
+    let ranges = Some(exposure.load_balancer_source_ranges.clone());
+    let spec = ServiceSpec {
+        type_: Some(format!("{:?}", exposure.kind)),
+        selector: Some(selector),
+        ports: Some(vec![ServicePort { port, ..listener_port(listener) }]),
+        load_balancer_source_ranges: ranges
+            .filter(|all| !all.is_empty() && exposure.kind == ExposureKind::LoadBalancer),
+        // a broker may lead partitions before it is ready
+        publish_not_ready_addresses: Some(true),
+        ..Default::default()
+    };
+    Service { metadata, spec: Some(spec), ..Default::default() }
+}
+
+fn port(protocol: &str, port: i32) -> NetworkPolicyPort {
+    let (port, protocol) = (Some(IntOrString::Int(port)), Some(protocol.to_owned()));
+    NetworkPolicyPort { port, protocol, end_port: None }
+}
+
+/// Selects all pods of `own` and of `others`, in which `*` is every namespace. Kubernetes sets this
+/// label of a namespace, while any user could set labels of pods.
+fn namespaces(own: &str, others: &[String]) -> NetworkPolicyPeer {
+    let all: BTreeSet<_> = others.iter().cloned().chain([own.to_owned()]).collect();
+    let match_expressions = (!all.contains("*")).then(|| {
+        let (key, values) = ("kubernetes.io/metadata.name".into(), Some(Vec::from_iter(all)));
+        vec![LabelSelectorRequirement { key, operator: "In".into(), values }]
+    });
+    let selector = LabelSelector { match_expressions, match_labels: None };
+    NetworkPolicyPeer { namespace_selector: Some(selector), ..Default::default() }
+}
+
+/// Builds the NetworkPolicy. A cluster that `is_open` keeps the connections that it had before it
+/// was upgraded to a version with security.
+pub(super) fn policy(
+    cluster: &StreamCluster,
+    names: &Names,
+    settings: &Settings,
+    is_open: bool,
+) -> NetworkPolicySpec {
+    let spec = &cluster.spec;
+    let rule = |at, from| NetworkPolicyIngressRule { ports: Some(vec![port("TCP", at)]), from };
+    let brokers =
+        NetworkPolicyPeer { pod_selector: Some(names.label_selector()), ..Default::default() };
+    let labels = [("name", "weir-operator"), ("part-of", "weir")]
+        .map(|(key, value)| (format!("app.kubernetes.io/{key}"), value.to_owned()));
+    let labels = LabelSelector { match_labels: Some(labels.into()), match_expressions: None };
+    let operator =
+        NetworkPolicyPeer { pod_selector: Some(labels), ..namespaces(&settings.namespace, &[]) };
+    let only = |others: &[String]| {
+        let is_limited = !is_open && others.iter().all(|name| name != "*");
+        is_limited.then(|| vec![namespaces(&names.namespace, others)])
+    };
+    let clients = match &spec.network_policy.from[..] {
+        [] => only(&spec.allowed_namespaces),
+        from => Some(from.iter().cloned().chain([brokers.clone()]).collect()),
+    };
+    // a load balancer may replace the address of a client by that of a node
+    let of_listener = |l: &Listener| rule(l.port, clients.clone().filter(|_| l.exposure.is_none()));
+    let mut ingress: Vec<_> = spec.listeners_or_default().iter().map(of_listener).collect();
+    ingress.extend([
+        rule(METRICS_PORT, only(&spec.monitoring.namespaces)),
+        rule(PEER_PORT, Some(vec![brokers.clone()])),
+        rule(ADMIN_PORT, Some(vec![brokers, operator])),
+    ]);
+    let types: &[&str] = if is_open { &["Ingress"] } else { &["Ingress", "Egress"] };
+    NetworkPolicySpec {
+        pod_selector: Some(names.label_selector()),
+        policy_types: Some(types.iter().map(|kind| (*kind).to_owned()).collect()),
+        ingress: Some(ingress),
+        egress: (!is_open).then(|| egress(cluster, names)),
+    }
+}
+
+/// A policy sees the ports of pods instead of those of Services, and no host names. So these rules
+/// are wider than the checks of the brokers.
+fn egress(cluster: &StreamCluster, names: &Names) -> Vec<NetworkPolicyEgressRule> {
+    let spec = &cluster.spec;
+    let rule = |to, ports| NetworkPolicyEgressRule { to, ports };
+    let uris = spec.token_issuers.iter().filter_map(|i| i.jwks.uri.as_ref()?.parse::<Uri>().ok());
+    let issuers: BTreeSet<_> = uris.map(|uri| uri.port_u16().unwrap_or(443)).collect();
+    // the pods of OpenShift's DNS listen on 5353
+    let dns = [53, 5353].into_iter().flat_map(|at| [port("UDP", at), port("TCP", at)]);
+    let mut rules = vec![rule(None, Some(dns.collect()))];
+    let pushes_outside = !spec.push.allowed.is_empty();
+    if !pushes_outside && issuers.is_empty() {
+        // other brokers, and the Services to which Subscriptions push
+        rules.push(rule(Some(vec![namespaces(&names.namespace, &spec.allowed_namespaces)]), None));
+        return rules;
+    }
+    let outside = [("0.0.0.0/0", "169.254.0.0/16"), ("::/0", "fe80::/10")].map(|(all, local)| {
+        let block = IPBlock { cidr: all.to_owned(), except: Some(vec![local.to_owned()]) };
+        NetworkPolicyPeer { ip_block: Some(block), ..Default::default() }
+    });
+    let ports = issuers.into_iter().map(|at| port("TCP", at.into()));
+    rules.push(rule(Some(vec![namespaces("*", &[])]), None));
+    rules.push(rule(Some(outside.into()), (!pushes_outside).then(|| ports.collect())));
+    rules
+}

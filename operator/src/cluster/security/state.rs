@@ -1,0 +1,127 @@
+//! What the operator remembers in the brokers' Secret, so that it changes atomically with the files
+//! that it describes.
+
+use crate::reason::Reason;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use weir_crds::cluster::access::{Audit, Authorization, PushRules, Quotas};
+use weir_crds::cluster::listeners::{Listener, Tls};
+use weir_crds::{Invalid, StreamCluster, StreamClusterSpec};
+use weir_security::settings::{AuthorizationMode, InternalMode, Mechanism, TlsMode};
+use weir_tls::Identity;
+
+/// Contents of a Secret, by key. They include private keys and must not be logged.
+pub(super) type Files = BTreeMap<String, String>;
+
+pub(super) const STATE_FILE: &str = "operator.json";
+
+/// Returns a file; a missing one is empty.
+pub(super) fn file<'a>(files: &'a Files, name: &str) -> &'a str {
+    files.get(name).map_or("", String::as_str)
+}
+
+/// Returns the files `STEM.crt` and `STEM.key`.
+pub(super) fn identity(files: &Files, stem: &str) -> Identity {
+    let [chain, key] = ["crt", "key"].map(|end| file(files, &format!("{stem}.{end}")).to_owned());
+    Identity { chain, key }
+}
+
+pub(super) fn insert_identity(files: &mut Files, stem: &str, identity: Identity) {
+    files.insert(format!("{stem}.crt"), identity.chain);
+    if !identity.key.is_empty() {
+        files.insert(format!("{stem}.key"), identity.key);
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct State {
+    /// Hash of everything that brokers load.
+    pub(super) revision: String,
+    /// Time at which the revision has changed, ms since the epoch.
+    pub(super) written_ms: u64,
+    pub(super) mode: InternalMode,
+    /// The cluster is older than security, and its spec has never had listeners.
+    pub(super) is_open: bool,
+    /// Last value of the annotation that renews certificates.
+    pub(super) renewal: String,
+    /// Certificates that were copied from other Secrets, by listener.
+    pub(super) copied: BTreeMap<String, Copied>,
+    /// CAs of copied certificates that a broker may still serve, PEM.
+    pub(super) served: BTreeSet<String>,
+    pub(super) accepted: Option<Accepted>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Copied {
+    /// Name of the Secret from which it was copied.
+    pub(super) secret: String,
+    /// Its CA, PEM; empty for a public one.
+    pub(super) ca: String,
+    /// The CA of its successor, and the time since which clients can load that CA.
+    pub(super) announced: Option<(String, u64)>,
+}
+
+/// The last valid values of the fields from which settings are made.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Accepted {
+    pub(super) listeners: Vec<Listener>,
+    tls: Tls,
+    authorization: Authorization,
+    quotas: Quotas,
+    push: PushRules,
+    audit: Audit,
+}
+
+impl State {
+    /// Returns the state of a cluster that has no Secret. If it has lost it, the status shows how
+    /// far a migration had come.
+    pub(super) fn initial(cluster: &StreamCluster, predates_security: bool) -> Self {
+        let status = cluster.status.clone().unwrap_or_default();
+        let has = |reason: Reason| status.conditions.iter().any(|c| c.reason == reason.name());
+        let is_open = predates_security || has(Reason::OpenSinceUpgrade);
+        let mode = match status.security.and_then(|s| s.internal_tls).as_deref() {
+            _ if predates_security => InternalMode::Accepted,
+            Some("Off" | "Accepted") => InternalMode::Accepted,
+            Some("Preferred") => InternalMode::Preferred,
+            _ => InternalMode::Required,
+        };
+        Self { mode, is_open, ..Self::default() }
+    }
+
+    /// Returns the spec that is in force. While its security fields are invalid, the last valid
+    /// ones are used, so that certificates are still renewed. Fails if there never were any.
+    pub(super) fn accept(
+        &mut self,
+        spec: &StreamClusterSpec,
+        namespace: &str,
+    ) -> Result<StreamClusterSpec, Invalid> {
+        let StreamClusterSpec { listeners, tls, authorization, quotas, push, audit, .. } =
+            spec.clone();
+        let accepted = match spec.settings(namespace) {
+            Ok(_) => Accepted { listeners, tls, authorization, quotas, push, audit },
+            Err(invalid) => self.accepted.clone().ok_or(invalid)?,
+        };
+        let Accepted { listeners, tls, authorization, quotas, push, audit } =
+            self.accepted.insert(accepted).clone();
+        self.is_open &= listeners.is_empty();
+        let mut spec = StreamClusterSpec {
+            listeners,
+            tls,
+            authorization,
+            quotas,
+            push,
+            audit,
+            ..spec.clone()
+        };
+        spec.listeners = spec.listeners_or_default();
+        if self.is_open {
+            spec.listeners[0].tls.mode = TlsMode::Optional;
+            spec.listeners[0].authentication.push(Mechanism::Anonymous);
+            spec.authorization.mode.get_or_insert(AuthorizationMode::Audit);
+        }
+        Ok(spec)
+    }
+}

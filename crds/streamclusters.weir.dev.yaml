@@ -278,8 +278,8 @@ spec:
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                       type: string
                       x-kubernetes-validations:
-                      - message: the names grpc-peer, grpc-admin and metrics are reserved
-                        rule: '!(self in [''grpc-peer'', ''grpc-admin'', ''metrics''])'
+                      - message: the names peer, admin, grpc-peer, grpc-admin, internal and metrics are reserved
+                        rule: '!(self in [''grpc-peer'', ''grpc-admin'', ''peer'', ''admin'', ''internal'', ''metrics''])'
                     namespace:
                       description: 'Namespace of names that clients write without one. Default: that of the caller.'
                       maxLength: 63

@@ -94,7 +94,8 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
     let Listener { name, port, tls, authentication, .. } = listener;
     require((1024..=65535).contains(port), "the port must be 1024 to 65535")?;
     require(![7421, 7422, 9464, 9465].contains(port), listeners::RESERVED_PORT)?;
-    require(!["grpc-peer", "grpc-admin", "metrics"].contains(&&**name), listeners::RESERVED_NAME)?;
+    let reserved = ["grpc-peer", "grpc-admin", "peer", "admin", "internal", "metrics"];
+    require(!reserved.contains(&&**name), listeners::RESERVED_NAME)?;
     require(!authentication.is_empty(), listeners::NO_MECHANISM)?;
     let is_encrypted = tls.mode != TlsMode::Off || listener.allow_plaintext_credentials;
     let is_anonymous = authentication.iter().all(|m| *m == Mechanism::Anonymous);

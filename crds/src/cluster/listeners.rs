@@ -14,7 +14,8 @@ pub(crate) const LABEL_PATTERN: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
 // The API server and the operator refuse with the same texts.
 pub(crate) const NOT_UNIQUE: &str = "each listener needs its own name and its own port";
 pub(crate) const RESERVED_PORT: &str = "the ports 7421, 7422, 9464 and 9465 are reserved";
-pub(crate) const RESERVED_NAME: &str = "the names grpc-peer, grpc-admin and metrics are reserved";
+pub(crate) const RESERVED_NAME: &str =
+    "the names peer, admin, grpc-peer, grpc-admin, internal and metrics are reserved";
 pub(crate) const NO_MECHANISM: &str =
     "authentication is empty; write [anonymous] to admit callers without a credential";
 pub(crate) const PLAINTEXT: &str = "credentials need TLS; set allowPlaintextCredentials if a \
@@ -31,8 +32,8 @@ pub(crate) const NO_ORDINAL: &str =
 pub struct Listener {
     /// Name of the listener and of its port in Services.
     #[schemars(length(max = 15), regex(pattern = LABEL_PATTERN))]
-    #[x_kube(validation = Rule::new("!(self in ['grpc-peer', 'grpc-admin', 'metrics'])")
-        .message(RESERVED_NAME))]
+    #[x_kube(validation = Rule::new("!(self in ['grpc-peer', 'grpc-admin', 'peer', 'admin', \
+        'internal', 'metrics'])").message(RESERVED_NAME))]
     pub name: String,
     /// Protocol of its clients: `grpc`.
     #[serde(default)]

@@ -157,12 +157,16 @@ impl State {
         };
         let patch: Value = serde_json::from_slice(body).unwrap();
         let fresh = !self.objects.contains_key(object);
-        if fresh && (subresource || patch.is_array()) {
+        if fresh && (subresource || patch["kind"].is_null()) {
             return refused(StatusCode::NOT_FOUND, "NotFound");
         }
         let uid = format!("uid-{}", self.version + 1);
         let new = || json!({"metadata": {"uid": uid, "generation": 1, "resourceVersion": "0"}});
         let before = self.objects.get(object).cloned().unwrap_or_else(new);
+        let expected = &patch["metadata"]["resourceVersion"];
+        if expected.is_string() && *expected != before["metadata"]["resourceVersion"] {
+            return refused(StatusCode::CONFLICT, "Conflict");
+        }
         let mut after = before.clone();
         if let Value::Array(operations) = &patch {
             // a JSON patch that adds or removes a finalizer

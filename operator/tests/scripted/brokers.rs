@@ -1,6 +1,8 @@
 //! Brokers in memory. They store topics and subscriptions, drain in steps, and record requests.
 
 use crate::api::Server;
+use crate::ports;
+use futures::TryStreamExt as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use tonic::{Code, Request, Response, Status};
@@ -30,6 +32,7 @@ pub(crate) struct State {
     /// feature level of the cluster
     pub(crate) feature_level: u32,
     pub(crate) security: crate::security::Stored,
+    pub(crate) ports: ports::Ports,
     ids: u64,
 }
 
@@ -139,7 +142,10 @@ impl Scripted {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
+        let accepting = scripted.clone();
+        let incoming = incoming.map_ok(move |tcp| ports::accept(&accepting, tcp));
         let router = tonic::transport::Server::builder()
+            .layer(tower::util::MapRequestLayer::new(ports::note_called))
             .add_service(v1::metadata_server::MetadataServer::new(scripted.clone()))
             .add_service(v1::security_server::SecurityServer::new(scripted.clone()))
             .add_service(v1::admin_server::AdminServer::new(scripted.clone()));

@@ -4,7 +4,9 @@
 mod access;
 mod api;
 mod brokers;
+mod certificates;
 mod disruption;
+mod ports;
 mod refusals;
 mod security;
 mod statuses;
@@ -74,7 +76,7 @@ async fn a_reconciliation_of_a_settled_cluster_changes_nothing_and_makes_few_req
     reconcile_cluster(&server).await;
     assert_eq!(server.objects(), before);
     let requests = server.take_requests();
-    assert!(requests.len() <= 14, "{requests:?}");
+    assert!(requests.len() <= 17, "{requests:?}");
     assert!(
         requests.iter().all(|(_, path)| !path.ends_with("/status")),
         "an unchanged status is not written"
@@ -87,12 +89,14 @@ async fn a_paused_cluster_is_not_changed() {
     server.change_spec(CLUSTER, "paused", json!(true));
     server.change_spec(CLUSTER, "brokers", json!(5));
     assert!(reconcile_cluster(&server).await);
-    assert_eq!(server.take_requests(), [(Method::PATCH, format!("{CLUSTER}/status"))]);
+    let writes =
+        || Vec::from_iter(server.take_requests().into_iter().filter(|r| r.0 != Method::GET));
+    assert_eq!(writes(), [(Method::PATCH, format!("{CLUSTER}/status"))]);
     // clients that wait for the observed generation must not wait until the end of the pause
     let object = server.get(CLUSTER).unwrap();
     assert_eq!(object["status"]["observedGeneration"], object["metadata"]["generation"]);
     assert!(reconcile_cluster(&server).await);
-    assert_eq!(server.take_requests(), [], "it is written once");
+    assert_eq!(writes(), [], "it is written once");
 }
 
 #[tokio::test]

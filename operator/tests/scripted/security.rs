@@ -109,7 +109,13 @@ impl v1::security_server::Security for Scripted {
         Ok(Response::new(v1::ListIssuersResponse { issuers }))
     }
 
-    async fn get_security(&self, _: Request<v1::GetSecurityRequest>) -> Reply<v1::SecurityReport> {
+    async fn get_security(
+        &self,
+        request: Request<v1::GetSecurityRequest>,
+    ) -> Reply<v1::SecurityReport> {
+        if let Some(crate::ports::Called(name)) = request.extensions().get() {
+            return self.state().ports.report(name).map(Response::new);
+        }
         let Stored { version, lag, report, .. } = &self.state().security;
         Ok(Response::new(v1::SecurityReport {
             broker: "default-broker-0".into(),

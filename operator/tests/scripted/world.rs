@@ -14,7 +14,7 @@ use weir_operator::context::Context;
 use weir_proto::v1;
 
 pub(crate) const CLUSTER: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/streamclusters/default";
-const SET: &str = "/apis/apps/v1/namespaces/shop/statefulsets/default-broker";
+pub(crate) const SET: &str = "/apis/apps/v1/namespaces/shop/statefulsets/default-broker";
 const BUDGET: &str = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/default-broker";
 const PODS: &str = "/api/v1/namespaces/shop/pods/default-broker-";
 /// Turns until a new pod is ready, and until its broker's replicas are in sync. Real brokers are
@@ -34,7 +34,7 @@ pub(crate) fn cluster_object() -> Value {
 pub(crate) struct World {
     pub(crate) server: Server,
     pub(crate) brokers: Scripted,
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
     /// turns until a new pod is ready
     pub(crate) ready_after: usize,
     /// turns since the start of each pod
@@ -54,7 +54,7 @@ fn pod(set: &Value, ordinal: usize, version: String) -> Value {
 
 fn set_ready(pod: &mut Value, ready: bool, version: String) {
     let status = if ready { "True" } else { "False" };
-    pod["status"] = json!({"conditions": [{"type": "Ready", "status": status,
+    pod["status"] = json!({"podIP": "10.0.0.1", "conditions": [{"type": "Ready", "status": status,
         "lastTransitionTime": k8s_openapi::jiff::Timestamp::now().to_string()}]});
     pod["metadata"]["resourceVersion"] = json!(version);
 }
@@ -126,6 +126,7 @@ impl World {
                 }
             }
             self.server.change(|o| o.insert(SET.to_owned(), set));
+            self.refresh_files(&mut state.ports, wanted);
         }
         if state.brokers.is_empty() && state.alive.len() == 3 {
             self.form(&mut state);
@@ -143,6 +144,13 @@ impl World {
         state.brokers.retain(|b| !gone.contains(&b.id));
         state.place();
         assert!(state.in_sync_min() >= 2, "a partition has lost two of three replicas");
+    }
+
+    fn refresh_files(&self, ports: &mut crate::ports::Ports, pods: usize) {
+        for ordinal in 0..pods {
+            let pod = self.server.get(&format!("{PODS}{ordinal}")).unwrap();
+            ports.refresh(&self.server, &format!("default-broker-{ordinal}"), &pod);
+        }
     }
 
     /// Sets the versions of the running brokers, which are the tags of their images. The version
@@ -294,8 +302,17 @@ impl World {
     pub(crate) fn outcome(&self) -> (Objects, Vec<String>) {
         let mut objects = self.server.objects();
         for object in objects.values_mut() {
-            for field in ["resourceVersion", "uid", "generation", "creationTimestamp"] {
+            for field in
+                ["resourceVersion", "uid", "generation", "creationTimestamp", "annotations"]
+            {
                 object["metadata"][field] = Value::Null;
+            }
+            // keys are random
+            if object["kind"] == "Secret" || object["data"]["ca.crt"].is_string() {
+                object["data"].as_object_mut().unwrap().values_mut().for_each(|v| *v = Value::Null);
+            }
+            if let Some(listener) = object.pointer_mut("/status/security/listeners/0") {
+                (listener["fingerprint"], listener["notAfter"]) = (Value::Null, Value::Null);
             }
             let status = object["status"].as_object_mut();
             status

@@ -5,6 +5,7 @@
 use super::authority::{Authority, Phase, Rotation};
 use super::files::{INTERNAL_BUNDLE, INTERNAL_LIFETIME, SERVING_BUNDLE, trust_domain};
 use super::state::{Files, STATE_FILE, State, file};
+use crate::brokers::LEVEL_SECURITY;
 use crate::cluster::names::Names;
 use crate::reason::Reason;
 use kube::ResourceExt as _;
@@ -21,8 +22,6 @@ pub(super) const ROTATE: &str = "weir.dev/rotate-ca";
 pub(super) const ROTATE_NOW: &str = "weir.dev/rotate-now";
 /// Annotation each new value of which renews the certificates.
 pub(super) const RENEW: &str = "weir.dev/renew-certificates";
-/// Feature level with which brokers store issuers, users and policies.
-pub(super) const LEVEL_SECURITY: u32 = 3;
 /// Longest wait for old connections to end. A stranger could keep one open indefinitely.
 pub(super) const DRAIN_MS_MAX: u64 = 300_000;
 

@@ -1,7 +1,8 @@
 //! Describes the security of a cluster from what its brokers report. The functions are pure.
 
 use super::authority::Phase;
-use super::plan::{Input, LEVEL_SECURITY, Plan};
+use super::plan::{Input, Plan};
+use crate::brokers::LEVEL_SECURITY;
 use crate::cluster::seen::PodSeen;
 use crate::conditions::ConditionUpdate;
 use crate::reason::Reason;

@@ -357,6 +357,8 @@ spec:
                   x-kubernetes-validations:
                   - message: credentials need TLS; set allowPlaintextCredentials if a service mesh encrypts the connections
                     rule: self.tls.mode != 'Off' || self.allowPlaintextCredentials || self.authentication.all(m, m == 'anonymous')
+                  - message: certificate needs TLS; remove it from authentication
+                    rule: self.tls.mode != 'Off' || !('certificate' in self.authentication)
                 maxItems: 8
                 type: array
                 x-kubernetes-validations:
@@ -489,6 +491,25 @@ spec:
                 default: false
                 description: Suspends all changes by the operator until this is false again. Brokers continue to serve.
                 type: boolean
+              perAddress:
+                default:
+                  connectionsPerSecond: 64
+                  sharePercent: 25
+                description: Limits of one client address. Raise them if a load balancer gives many clients the same one.
+                properties:
+                  connectionsPerSecond:
+                    default: 64
+                    description: New connections each second; 0 for no limit. Loopback addresses have no limit.
+                    maximum: 1000000.0
+                    minimum: 0.0
+                    type: integer
+                  sharePercent:
+                    default: 25
+                    description: Percentage of the broker's limit of connections.
+                    maximum: 100.0
+                    minimum: 1.0
+                    type: integer
+                type: object
               placement:
                 default: {}
                 description: Nodes on which brokers run, and how brokers are spread over them.

@@ -85,6 +85,9 @@ pub struct StreamClusterSpec {
     #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name || \
         a.port == b.port))").message(listeners::NOT_UNIQUE))]
     pub listeners: Vec<listeners::Listener>,
+    /// Limits of one client address. Raise them if a load balancer gives many clients the same one.
+    #[serde(default)]
+    pub per_address: weir_security::settings::AddressLimits,
     /// Client certificates, and the lifetimes of serving certificates.
     #[serde(default)]
     pub tls: listeners::Tls,

@@ -44,7 +44,8 @@ impl StreamClusterSpec {
             .map_err(at("spec.authorization.sameNamespace"))?;
         let administrators: Result<_, _> =
             administrators.iter().map(|subject| subject.resolve(namespace)).collect();
-        Ok(Settings {
+        let settings = Settings {
+            per_address: self.per_address,
             listeners: listeners.collect::<Result<_, _>>().map_err(at("spec.listeners"))?,
             authorization: settings::Authorization {
                 mode: mode.unwrap_or_default(),
@@ -55,7 +56,14 @@ impl StreamClusterSpec {
             push: settings::Push { allowed: self.push.allowed.clone(), ..Default::default() },
             audit_sessions: self.audit.sessions,
             ..Default::default()
-        })
+        };
+        // brokers that refuse their settings would not load renewed certificates either
+        let mut complete = settings.clone();
+        complete.listeners.iter_mut().for_each(|l| l.certificate = Some(Default::default()));
+        complete.client_certificates.get_or_insert_default().mappings =
+            self.tls.certificate_mappings.clone();
+        complete.check().map_err(at("spec"))?;
+        Ok(settings)
     }
 
     /// Returns `serviceAccountTokens.outageGrace` in ms.
@@ -197,6 +205,7 @@ mod tests {
             ("listeners: [{name: a, tls: {mode: 'Off'}}]", listeners::PLAINTEXT),
             ("listeners: [{name: a, exposure: {hosts: [a.org]}}]", listeners::NO_ORDINAL),
             ("listeners: [{name: a, exposure: {hosts: ['{ordinal}..org']}}]", "not a DNS name"),
+            ("perAddress: {sharePercent: 0}", "use 1 to 100"),
             ("tls: {rotation: {leaf: 1s}}", "spec.tls.rotation.leaf: must be 1h to 365d"),
             ("tls: {certificateMappings: [{match: '(', principal: a}]}", "certificateMappings"),
             ("authorization: {sameNamespace: [Administer]}", access::ADMINISTER),

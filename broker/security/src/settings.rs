@@ -134,6 +134,7 @@ pub struct Listener {
 #[schemars(!deny_unknown_fields)]
 pub struct AddressLimits {
     /// New connections each second; 0 for no limit. Loopback addresses have no limit.
+    #[schemars(range(max = 1_000_000))]
     pub connections_per_second: u32,
     /// Percentage of the broker's limit of connections.
     #[schemars(range(min = 1, max = 100))]

@@ -29,6 +29,8 @@ pub(crate) const NO_ORDINAL: &str =
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(validation = Rule::new("self.tls.mode != 'Off' || self.allowPlaintextCredentials || \
     self.authentication.all(m, m == 'anonymous')").message(PLAINTEXT))]
+#[x_kube(validation = Rule::new("self.tls.mode != 'Off' || !('certificate' in self.authentication)")
+    .message("certificate needs TLS; remove it from authentication"))]
 pub struct Listener {
     /// Name of the listener and of its port in Services.
     #[schemars(length(max = 15), regex(pattern = LABEL_PATTERN))]

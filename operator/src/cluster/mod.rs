@@ -62,6 +62,9 @@ pub enum ClusterError {
     /// A call to the brokers failed.
     #[error("{doing}: {source}")]
     Brokers { doing: &'static str, source: BrokerError },
+    /// An object has changed since it was read; the next reconciliation decides again.
+    #[error("{0}")]
+    Outdated(String),
     /// A certificate cannot be issued.
     #[error("{0}")]
     Certificate(#[from] weir_tls::Error),
@@ -139,7 +142,12 @@ async fn carry_out(
         applied.map_err(kube("applying the PodDisruptionBudget"))?;
     }
     // before the StatefulSet, so that a new broker has its key
-    let waits_for_brokers = security.apply(seen, plan).await?;
+    let waits_for_brokers = security.apply(seen, plan).await.map_err(|error| match error {
+        ClusterError::Kube { source: kube::Error::Api(e), .. } if e.code == 409 => {
+            ClusterError::Outdated(e.message)
+        }
+        other => other,
+    })?;
     if let Some(refusal) = apply_children(context, cluster, names, seen, &children).await? {
         plan.report_blocked(Reason::Refused, &format!("spec.logLevel: {refusal}"));
     }
@@ -199,8 +207,6 @@ async fn finalize_upgrade(
 fn report_error(plan: &mut Plan, error: &ClusterError) {
     let text = error.to_string();
     match error {
-        // the read was outdated, and the next reconciliation decides again
-        ClusterError::Kube { source: kube::Error::Api(e), .. } if e.code == 409 => {}
         ClusterError::Blocked(Blocked { reason, .. }) => {
             plan.set_condition(ConditionUpdate::new("Ready", false, *reason, text.clone()));
             plan.set_condition(ConditionUpdate::new("Progressing", false, *reason, text));
@@ -212,7 +218,7 @@ fn report_error(plan: &mut Plan, error: &ClusterError) {
         ClusterError::Brokers { source: BrokerError::Refused { .. }, .. } => {
             plan.report_blocked(Reason::Refused, &text);
         }
-        ClusterError::Brokers { .. } | ClusterError::TooLong => {}
+        ClusterError::Brokers { .. } | ClusterError::TooLong | ClusterError::Outdated(_) => {}
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_crds::cluster::access::{Audit, Authorization, PushRules, Quotas};
 use weir_crds::cluster::listeners::{Listener, Tls};
 use weir_crds::{Invalid, StreamCluster, StreamClusterSpec};
-use weir_security::settings::{AuthorizationMode, InternalMode, Mechanism, TlsMode};
+use weir_security::settings::{AddressLimits, AuthorizationMode, InternalMode, Mechanism, TlsMode};
 use weir_tls::Identity;
 
 /// Contents of a Secret, by key. They include private keys and must not be logged.
@@ -68,6 +68,7 @@ pub(super) struct Copied {
 #[serde(default)]
 pub(super) struct Accepted {
     pub(super) listeners: Vec<Listener>,
+    per_address: AddressLimits,
     tls: Tls,
     authorization: Authorization,
     quotas: Quotas,
@@ -98,13 +99,21 @@ impl State {
         spec: &StreamClusterSpec,
         namespace: &str,
     ) -> Result<StreamClusterSpec, Invalid> {
-        let StreamClusterSpec { listeners, tls, authorization, quotas, push, audit, .. } =
-            spec.clone();
+        let StreamClusterSpec {
+            listeners,
+            tls,
+            authorization,
+            quotas,
+            push,
+            audit,
+            per_address,
+            ..
+        } = spec.clone();
         let accepted = match spec.settings(namespace) {
-            Ok(_) => Accepted { listeners, tls, authorization, quotas, push, audit },
+            Ok(_) => Accepted { listeners, tls, authorization, quotas, push, audit, per_address },
             Err(invalid) => self.accepted.clone().ok_or(invalid)?,
         };
-        let Accepted { listeners, tls, authorization, quotas, push, audit } =
+        let Accepted { listeners, tls, authorization, quotas, push, audit, per_address } =
             self.accepted.insert(accepted).clone();
         self.is_open &= listeners.is_empty();
         let mut spec = StreamClusterSpec {
@@ -114,10 +123,14 @@ impl State {
             quotas,
             push,
             audit,
+            per_address,
             ..spec.clone()
         };
         spec.listeners = spec.listeners_or_default();
         if self.is_open {
+            if spec.per_address == AddressLimits::default() {
+                spec.per_address = AddressLimits::any_rate();
+            }
             spec.listeners[0].tls.mode = TlsMode::Optional;
             spec.listeners[0].authentication.push(Mechanism::Anonymous);
             spec.authorization.mode.get_or_insert(AuthorizationMode::Audit);

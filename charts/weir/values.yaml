@@ -53,6 +53,8 @@ security:
   quotas: {}
   # spec.push of the StreamCluster: further hosts to which Subscriptions may push.
   push: {}
+  # spec.perAddress of the StreamCluster, such as {connectionsPerSecond: 0, sharePercent: 100} behind source NAT.
+  perAddress: {}
   # spec.audit of the StreamCluster, such as {sessions: true}.
   audit: {}
 # Existing namespaces, besides the release's, in which the operator may use Secrets and run brokers.

@@ -214,7 +214,7 @@ impl<'a> Security<'a> {
         written.map_err(kube("writing a Secret"))
     }
 
-    /// Changes an annotation of pods, so that kubelet refreshes their files at once. After a failure
+    /// Annotates pods, so that kubelet refreshes their files at once. After a failure
     /// it does so within about a minute.
     async fn annotate_pods(&self, seen: &Seen, names: &[String], value: String) {
         let pods: Api<Pod> = Api::namespaced(self.context.client.clone(), &self.names.namespace);

@@ -46,6 +46,14 @@ pub(crate) fn principal(text: &str) -> Result<String, &'static str> {
         .ok_or("use a full name such as system:serviceaccount:shop:checkout or user:shop/erp")
 }
 
+/// Parses the lifetime of a token.
+pub(crate) fn token_lifetime(text: &str) -> Result<Duration, String> {
+    match duration::millis(text)? {
+        ms @ 2_000..=weir_security::jwt::LIFETIME_MS_MAX => Ok(Duration::from_millis(ms)),
+        _ => Err("use a duration from 2s to 24h".to_owned()),
+    }
+}
+
 /// Returns a parser for whole numbers within bounds.
 pub(crate) fn number<T: TryFrom<u64>>(
     bounds: RangeInclusive<u64>,

@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use std::fs::{DirBuilder, File};
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
@@ -18,4 +18,19 @@ pub(crate) fn write(path: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()
         std::fs::rename(new, path)
     };
     write().with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Reads a file, which is created first if it does not exist.
+pub(crate) fn read_or(
+    path: &Path,
+    create: impl FnOnce() -> anyhow::Result<Vec<u8>>,
+) -> anyhow::Result<Vec<u8>> {
+    match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let content = create()?;
+            write(path, &content)?;
+            Ok(content)
+        }
+        read => read.with_context(|| format!("cannot read {}", path.display())),
+    }
 }

@@ -2,12 +2,16 @@
 //! and applies a folder of manifests to them.
 
 mod addresses;
+mod control;
 mod folder;
 mod manifests;
+mod secrets;
+mod settings;
 
-use self::addresses::{Addresses, addresses, local};
+use self::addresses::{Addresses, addresses};
+use self::control::Control;
+use self::secrets::{ClientFiles, Secrets};
 use crate::{Output, args, usage};
-use anyhow::Context as _;
 use clap::{Args, CommandFactory as _, Parser as _};
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -21,16 +25,16 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use weir_broker::config::{self, Config};
 use weir_broker::output::{Unwritten, flush, line, note};
-use weir_client::Client;
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[command(after_help = "Examples:
   weir serve --manifests examples --data /tmp/weir
   weir serve --brokers 3 --data /tmp/weir3 -o json
-  weir serve --listen 0.0.0.0:7420 --advertise-host laptop.example.com
+  weir serve --secure --listen 0.0.0.0:7420 --advertise-host laptop.example.com
 When all brokers are ready, their addresses are printed on standard output.")]
 pub(crate) struct Serve {
-    /// Folder with manifests of topics and subscriptions. They are applied again when they change.
+    /// Folder with manifests of topics, subscriptions, policies and users. They are applied again
+    /// when they change.
     #[arg(long)]
     manifests: Option<PathBuf>,
     /// Folder for the data; it is created if it does not exist. Only one `weir serve` can use it at
@@ -42,9 +46,9 @@ pub(crate) struct Serve {
     #[arg(long, default_value_t = 1)]
     #[arg(value_parser = args::number::<u16>(1..=folder::BROKERS_MAX.into()))]
     brokers: u16,
-    /// Address at which the first broker serves clients. Its peers and administrators use the next
-    /// two ports. The ports of each further broker are higher by ten. With port 0, free ports are
-    /// chosen.
+    /// Address at which the first broker serves clients. Its peer and admin ports are the next two,
+    /// always on loopback. The ports of each further broker are higher by ten. With port 0, free
+    /// ports are chosen. An address other than loopback needs --secure or --insecure.
     #[arg(long, default_value = "127.0.0.1:7420", value_parser = config::listen_address)]
     listen: SocketAddr,
     /// Address at which the first broker serves metrics. Each further broker uses the next port.
@@ -52,7 +56,7 @@ pub(crate) struct Serve {
     /// port 0.
     #[arg(long, value_parser = config::listen_address)]
     metrics_listen: Option<SocketAddr>,
-    /// Host, without a port, at which clients and brokers reach this machine. Required if --listen
+    /// Host, without a port, at which clients reach this machine. Required if --listen
     /// has an unspecified address, such as 0.0.0.0.
     #[arg(long, value_parser = config::host)]
     advertise_host: Option<String>,
@@ -60,6 +64,20 @@ pub(crate) struct Serve {
     /// broker.
     #[arg(long)]
     socket: Option<PathBuf>,
+    /// Require TLS, a credential and a grant. A CA and the tokens of an application and of an
+    /// administrator are written to the folder `security` of --data.
+    #[arg(long)]
+    secure: bool,
+    /// Let everybody who reaches --listen read, write and administer everything.
+    #[arg(long, conflicts_with = "secure")]
+    insecure: bool,
+    /// Lifetime of the tokens of --secure. Their files are replaced after half of it.
+    #[arg(long, default_value = "1h", value_parser = args::token_lifetime)]
+    token_lifetime: Duration,
+    /// File with sections of broker.yaml, such as listeners, authorization and quotas. It is read
+    /// again when it changes.
+    #[arg(long, value_name = "FILE")]
+    settings: Option<PathBuf>,
     /// Do not restart broker processes that have ended.
     #[arg(long)]
     no_restart: bool,
@@ -77,9 +95,6 @@ pub(crate) const BROKER: &str = "__broker";
 const WITH_PARENT: &str = "--with-parent";
 /// Number of connections to each listener of a broker.
 const CONNECTIONS_MAX: usize = 8_192;
-/// Time within which the brokers must form a cluster and answer. Opening a large store takes some
-/// time.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(60);
 /// Number of starts of each broker if none of them has ever answered. Further starts would fail for
 /// the same reason.
 const STARTS_MAX: u32 = 3;
@@ -93,6 +108,12 @@ const ENDS_WITHIN: Duration = Duration::from_secs(15);
 fn check(serve: &Serve) -> anyhow::Result<()> {
     if let Some(folder) = &serve.manifests {
         anyhow::ensure!(folder.is_dir(), "--manifests: {} is not a folder", folder.display());
+    }
+    if !(serve.listen.ip().is_loopback() || serve.secure || serve.insecure) {
+        return Err(usage(
+            "refusing to listen beyond this machine without authentication: add --secure or \
+             --insecure",
+        ));
     }
     if serve.listen.ip().is_unspecified() && serve.advertise_host.is_none() {
         return Err(usage(format!("--listen {}: {}", serve.listen, config::UNREACHABLE)));
@@ -120,9 +141,16 @@ pub(crate) async fn run(serve: Serve, output: Output) -> anyhow::Result<()> {
     let stop = async move {
         tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
     };
-    let server = list.iter().map(|a| local(a.client).to_string()).collect::<Vec<_>>().join(",");
+    settings::write(&serve)?;
+    let secrets =
+        serve.secure.then(|| Secrets::prepare(&folder::of_security(&serve), &serve, &list));
+    let secrets = secrets.transpose()?;
+    let control = Control::new(&list, secrets.as_ref())?;
+    let report = Report { output, files: secrets.as_ref().map(Secrets::client_files) };
+    let followed = serve.clone();
+    std::thread::spawn(move || settings::follow(followed, secrets));
     if serve.brokers == 1 {
-        return run_one(serve, &list, server, stop, output).await;
+        return run_one(serve, &list, control, stop, &report).await;
     }
     let mut brokers = Brokers { serve: &serve, list: &list, running: Vec::new() };
     for at in 0..list.len() {
@@ -130,7 +158,7 @@ pub(crate) async fn run(serve: Serve, output: Output) -> anyhow::Result<()> {
     }
     let served = tokio::select! {
         () = stop => None,
-        ended = brokers.supervise(&server, output) => Some(ended),
+        ended = brokers.supervise(&control, &report) => Some(ended),
     };
     brokers.stop().await;
     served.unwrap_or(Ok(()))
@@ -141,9 +169,9 @@ pub(crate) async fn run(serve: Serve, output: Output) -> anyhow::Result<()> {
 async fn run_one(
     serve: Serve,
     list: &[Addresses],
-    server: String,
+    control: Control,
     stop: impl Future<Output = ()>,
-    output: Output,
+    report: &Report,
 ) -> anyhow::Result<()> {
     tokio::pin!(stop);
     let config = config(&serve, list, 0);
@@ -155,8 +183,9 @@ async fn run_one(
     let ids = [(list[0].name.clone(), running.broker.0)];
     let follow = async {
         running.ready().await;
-        print(output, list, &[client], &[std::process::id()], &ids).await?;
-        manifests::follow(server, serve.manifests, 1).await;
+        control.apply_issuer().await?;
+        print(report, list, &[client], &[std::process::id()], &ids).await?;
+        manifests::follow(control, serve).await;
         std::future::pending().await
     };
     let followed = tokio::select! {
@@ -177,15 +206,14 @@ fn config(serve: &Serve, list: &[Addresses], at: usize) -> Config {
         client_socket: serve.socket.clone().filter(|_| !many),
         inproc: false,
         deadlines: Default::default(),
-        settings: None,
-        reload_every: weir_broker::config::RELOAD_EVERY,
+        reload_every: settings::INTERVAL,
         key_fetch_interval: weir_broker::config::KEY_FETCH_INTERVAL,
         peer_listen: me.peer,
         admin_listen: me.admin,
         metrics_listen: me.metrics,
         advertise_host: serve.advertise_host.clone(),
         peers: if many {
-            list.iter().map(|a| format!("{}={}", a.name, local(a.peer))).collect()
+            list.iter().map(|a| format!("{}={}", a.name, a.peer)).collect()
         } else {
             Vec::new()
         },
@@ -193,6 +221,7 @@ fn config(serve: &Serve, list: &[Addresses], at: usize) -> Config {
         connections_max: CONNECTIONS_MAX,
         accept_loss: serve.accept_loss,
         rack: String::new(),
+        settings: settings::path(serve),
         feature_level_max: config::FEATURE_LEVEL_MAX,
     }
 }
@@ -233,6 +262,9 @@ impl Brokers<'_> {
         command.args(["--peer-listen", &config.peer_listen.to_string()]);
         command.args(["--admin-listen", &config.admin_listen.to_string()]);
         command.args(["--metrics-listen", &config.metrics_listen.to_string()]);
+        if let Some(path) = &config.settings {
+            command.arg("--settings").arg(path);
+        }
         command.args(["--peers", &config.peers.join(",")]);
         command.args(config.advertise_host.iter().flat_map(|host| ["--advertise-host", host]));
         command.args(
@@ -245,7 +277,7 @@ impl Brokers<'_> {
     }
 
     /// Prints the brokers when the cluster answers, and restarts brokers that have ended.
-    async fn supervise(&mut self, server: &str, output: Output) -> anyhow::Result<()> {
+    async fn supervise(&mut self, control: &Control, report: &Report) -> anyhow::Result<()> {
         let client =
             |(at, a): (usize, &Addresses)| config(self.serve, self.list, at).advertised(a.client);
         let clients: Vec<String> = self.list.iter().enumerate().map(client).collect();
@@ -255,21 +287,21 @@ impl Brokers<'_> {
             .zip(&clients)
             .map(|(a, client)| (a.name.as_str(), client.as_str()))
             .collect();
-        let answered = answer(server, &brokers);
+        let answered = async {
+            let joined = control.formed(&brokers).await?;
+            control.apply_issuer().await.map(|()| joined)
+        };
         tokio::pin!(answered);
         let mut answers = false;
         loop {
             tokio::select! {
-                cluster = &mut answered, if !answers => {
+                joined = &mut answered, if !answers => {
                     answers = true;
-                    let cluster = cluster?;
-                    let joined = cluster.metadata.brokers.iter();
-                    let ids: Vec<(String, u64)> = joined.map(|b| (b.name.clone(), b.id)).collect();
+                    let ids: Vec<_> = joined?.into_iter().map(|b| (b.name, b.id)).collect();
                     let pid = |r: &Running| r.child.id().unwrap_or(0);
                     let pids: Vec<u32> = self.running.iter().map(pid).collect();
-                    print(output, self.list, &clients, &pids, &ids).await?;
-                    let Serve { manifests: folder, brokers, .. } = self.serve;
-                    tokio::spawn(manifests::follow(server.to_owned(), folder.clone(), *brokers));
+                    print(report, self.list, &clients, &pids, &ids).await?;
+                    tokio::spawn(manifests::follow(control.clone(), self.serve.clone()));
                 }
                 () = tokio::time::sleep(Duration::from_millis(200)) => self.restart(answers).await?,
             }
@@ -322,45 +354,6 @@ impl Brokers<'_> {
     }
 }
 
-/// Waits until the cluster has a metadata leader and all `brokers`, which are client addresses by
-/// name.
-async fn answer(
-    server: &str,
-    brokers: &HashMap<&str, &str>,
-) -> anyhow::Result<std::sync::Arc<weir_client::Cluster>> {
-    let client = Client::new(server)?;
-    let end = tokio::time::Instant::now() + ANSWERS_WITHIN;
-    let mut cluster =
-        client.connect(ANSWERS_WITHIN).await.context("the brokers could not be started")?;
-    // A broker whose data is rebuilt joins later, while the others already serve clients.
-    let is_named = |b: &&weir_client::proto::Broker| {
-        brokers.get(b.name.as_str()) == Some(&b.client_address.as_str())
-    };
-    let named =
-        |cluster: &weir_client::Cluster| cluster.metadata.brokers.iter().filter(is_named).count();
-    while cluster.metadata.controller == 0 || named(&cluster) < brokers.len() {
-        let old = weir_proto::rolled_back(&cluster.metadata);
-        anyhow::ensure!(
-            cluster.metadata.controller != 0 || 2 * old.len() < brokers.len(),
-            "the volumes of {} were rolled back to older copies, and the other brokers are not a \
-             majority; restore their newest folders, or the folders of all brokers from a time at \
-             which the cluster was stopped",
-            old.join(" and ")
-        );
-        if tokio::time::Instant::now() >= end {
-            let led = cluster.metadata.controller != 0;
-            anyhow::ensure!(
-                led,
-                "the brokers are running, but have no leader; the reasons are printed above"
-            );
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-        cluster = client.refresh().await.unwrap_or(cluster);
-    }
-    Ok(cluster)
-}
-
 /// Runs one broker of `weir serve --brokers N`, in its own process with these arguments.
 pub(crate) fn broker(mut arguments: Vec<OsString>) -> anyhow::Result<()> {
     if arguments.get(1).is_some_and(|first| first == WITH_PARENT) {
@@ -399,9 +392,26 @@ async fn run_broker(config: Config) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Format of the addresses, and the files of `--secure` that are printed with them.
+struct Report {
+    output: Output,
+    files: Option<ClientFiles>,
+}
+
+/// Returns the lines that set up a shell for a cluster of `--secure`.
+fn exports(servers: &str, files: &ClientFiles) -> [String; 4] {
+    let quoted = |path: &PathBuf| format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"));
+    [
+        format!("export WEIR_SERVER='{servers}'"),
+        format!("export WEIR_CA_FILE={}", quoted(&files.ca)),
+        format!("export WEIR_TOKEN_FILE={}", quoted(&files.token)),
+        format!("# to administer: export WEIR_TOKEN_FILE={}", quoted(&files.admin_token)),
+    ]
+}
+
 /// Prints the addresses. A thread of its own writes them, because a write waits for a reader.
 async fn print(
-    output: Output,
+    report: &Report,
     list: &[Addresses],
     clients: &[String],
     pids: &[u32],
@@ -410,14 +420,20 @@ async fn print(
     let pid = |at: usize| pids.get(at).or(pids.first()).copied().unwrap_or(0);
     // The id of a broker that has not joined yet is 0.
     let id = |name: &str| ids.iter().find(|(n, _)| n == name).map_or(0, |(_, id)| *id);
-    let text = if output == Output::Json {
+    let text = if report.output == Output::Json {
         let broker = |(at, a): (usize, &Addresses)| {
             serde_json::json!({"id": id(&a.name), "name": a.name, "pid": pid(at),
                 "client": clients[at], "peer": a.peer.to_string(), "admin": a.admin.to_string(),
                 "metrics": a.metrics.to_string()})
         };
         let brokers: Vec<_> = list.iter().enumerate().map(broker).collect();
-        serde_json::json!({"brokers": brokers}).to_string()
+        let mut json = serde_json::json!({"brokers": brokers});
+        if let Some(ClientFiles { ca, token, admin_token }) = &report.files {
+            json["ca_file"] = ca.to_string_lossy().into();
+            json["token_file"] = token.to_string_lossy().into();
+            json["admin_token_file"] = admin_token.to_string_lossy().into();
+        }
+        json.to_string()
     } else {
         let broker = |(at, a): (usize, &Addresses)| {
             let Addresses { name, admin, metrics, .. } = a;
@@ -427,7 +443,8 @@ async fn print(
                  metrics http://{metrics}/metrics"
             )
         };
-        list.iter().enumerate().map(broker).collect::<Vec<_>>().join("\n")
+        let exports = report.files.iter().flat_map(|files| exports(&clients.join(","), files));
+        list.iter().enumerate().map(broker).chain(exports).collect::<Vec<_>>().join("\n")
     };
     let (done, printed) = oneshot::channel();
     std::thread::spawn(move || done.send(line(text)));

@@ -935,7 +935,7 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
         (&["--server", "127.0.0.1:1", "topic", "list"], 1, "DEADLINE", "no broker was reached"),
         (&["--server", "127.0.0.1:74200", "topic", "list"], 2, "ADDRESS", "from 1 to 65535"),
         (&["bench", "consume", "--topic", "nowhere"], 1, "NO_TOPIC", "nowhere does not exist"),
-        (&["serve", "--listen", "0.0.0.0:1", "--data", "x"], 2, "USAGE", "--advertise-host"),
+        (&["serve", "--listen", "0.0.0.0:1", "--data", "x"], 2, "USAGE", "add --secure"),
     ] {
         let (ended, _, said) = served.run(&[args, &["--output=json"]].concat(), "");
         let error: Value =

@@ -17,6 +17,7 @@ mod records;
 mod replicas;
 mod routes;
 mod scheduled;
+mod security;
 mod serve;
 mod silence;
 mod soak;

@@ -387,8 +387,8 @@ fn addresses_that_cannot_be_right_are_refused_with_what_would_be() {
             "ports end at 65535",
         ),
         (&["--listen", "127.0.0.1:9462"], "overlap"),
-        (&["--listen", "0.0.0.0:0"], "--advertise-host"),
-        (&["--listen", "[::]:0", "--brokers", "3"], "--advertise-host"),
+        (&["--listen", "0.0.0.0:0", "--insecure"], "--advertise-host"),
+        (&["--listen", "[::]:0", "--secure", "--brokers", "3"], "--advertise-host"),
         (&["--listen", "0.0.0.0:0", "--advertise-host", "0.0.0.0"], "names no machine"),
         (&["--listen", "0.0.0.0:0", "--advertise-host", "laptop:7420"], "a host without a port"),
         (&["--listen", "7420"], "use host:port"),
@@ -415,8 +415,14 @@ fn addresses_that_cannot_be_right_are_refused_with_what_would_be() {
 fn brokers_advertise_an_address_that_clients_can_reach() {
     let data = tempfile::tempdir().unwrap();
     for brokers in ["1", "3"] {
-        let arguments =
-            ["--brokers", brokers, "--listen", "0.0.0.0:0", "--advertise-host", "localhost"];
+        let arguments = [
+            "--brokers",
+            brokers,
+            "--listen",
+            "0.0.0.0:0",
+            "--advertise-host=localhost",
+            "--insecure",
+        ];
         let serving = Serving::start(&data.path().join(brokers), &arguments);
         assert!(
             serving.all("client").iter().all(|at| at.starts_with("localhost:")),

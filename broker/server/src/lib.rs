@@ -167,11 +167,14 @@ fn expected_cluster_id(config: &Config) -> String {
 /// Returns the entry of this broker for the metadata, without an id.
 fn own_entry(config: &Config, ports: &Ports) -> Broker {
     let [_, peer, admin, _] = ports.addresses;
+    // A port on loopback cannot be reached at the host that clients use.
+    let internal =
+        |at: SocketAddr| if at.ip().is_loopback() { at.to_string() } else { config.advertised(at) };
     Broker {
         name: config.name.clone(),
         client_address: ports.in_use.borrow().listeners[0].advertised.clone(),
-        peer_address: config.advertised(peer),
-        admin_address: config.advertised(admin),
+        peer_address: internal(peer),
+        admin_address: internal(admin),
         rack: config.rack.clone(),
         rebuilt_because: data_dir::read_renaming_reason(&config.data),
         feature_level_max: config.feature_level_max,

@@ -32,14 +32,14 @@ pub(crate) fn subscription_request(of: &ValidatedSubscription) -> v1::ApplySubsc
 }
 
 /// Applies a validated topic, and returns the version of the metadata that contains it.
-pub(crate) async fn apply_topic(client: &Client, topic: &ValidatedTopic) -> anyhow::Result<u64> {
+async fn apply_topic(client: &Client, topic: &ValidatedTopic) -> anyhow::Result<u64> {
     let request = topic_request(topic);
     let applied = client.admin().await?.apply_topic(request).await.map_err(Error::from)?;
     Ok(applied.into_inner().version)
 }
 
 /// Applies a validated subscription.
-pub(crate) async fn apply_subscription(
+async fn apply_subscription(
     client: &Client,
     subscription: &ValidatedSubscription,
 ) -> anyhow::Result<()> {

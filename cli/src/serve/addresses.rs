@@ -5,7 +5,7 @@ use super::Serve;
 use crate::usage;
 use anyhow::Context as _;
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -107,35 +107,24 @@ impl Ports {
 
 /// Determines the addresses of all brokers. Until `end`, it waits for ports in use.
 pub(super) fn addresses(serve: &Serve, end: Instant) -> anyhow::Result<Vec<Addresses>> {
-    let free = SocketAddr::new(serve.listen.ip(), 0);
+    // Only clients may come from other machines.
+    let ip = Some(serve.listen.ip()).filter(IpAddr::is_loopback).unwrap_or(METRICS.ip());
+    let (free, loopback) = (SocketAddr::new(ip, 0), SocketAddr::new(ip, serve.listen.port()));
     let metrics =
         serve.metrics_listen.unwrap_or(if serve.listen.port() == 0 { free } else { METRICS });
     let mut ports = Ports { taken: Vec::new(), end };
     let broker = |i: u16| {
-        let mut clients = |plus, what: &str| {
-            ports.take("--listen", serve.listen, plus, &format!("{what} of weir-{i}"))
+        let mut take = |base, plus, what: &str| {
+            ports.take("--listen", base, plus, &format!("{what} of weir-{i}"))
         };
         let (client, peer, admin) = (
-            clients(i * 10, "clients")?,
-            clients(i * 10 + 1, "peers")?,
-            clients(i * 10 + 2, "administrators")?,
+            take(serve.listen, i * 10, "clients")?,
+            take(loopback, i * 10 + 1, "peers")?,
+            take(loopback, i * 10 + 2, "administrators")?,
         );
         let metrics =
             ports.take("--metrics-listen", metrics, i, &format!("metrics of weir-{i}"))?;
         Ok(Addresses { name: format!("weir-{i}"), client, peer, admin, metrics })
     };
     (0..serve.brokers).map(broker).collect()
-}
-
-/// Returns the address at which this machine reaches a listener.
-pub(super) fn local(at: SocketAddr) -> SocketAddr {
-    match at.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => {
-            SocketAddr::new(Ipv4Addr::LOCALHOST.into(), at.port())
-        }
-        IpAddr::V6(ip) if ip.is_unspecified() => {
-            SocketAddr::new(Ipv6Addr::LOCALHOST.into(), at.port())
-        }
-        _ => at,
-    }
 }

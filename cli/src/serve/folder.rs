@@ -36,6 +36,11 @@ pub(super) fn take(serve: &Serve, end: Instant) -> anyhow::Result<File> {
     Ok(folder)
 }
 
+/// Returns the folder of the settings, certificates, tokens and passwords.
+pub(super) fn of_security(serve: &Serve) -> PathBuf {
+    std::path::absolute(&serve.data).unwrap_or_else(|_| serve.data.clone()).join("security")
+}
+
 fn folder_of(data: &Path, broker: u16) -> PathBuf {
     data.join(format!("weir-{broker}"))
 }

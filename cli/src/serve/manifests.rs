@@ -1,33 +1,52 @@
 //! Applies a folder of manifests to the cluster, and applies them again whenever they change.
+//! Policies and users are deleted with their manifests. Topics and subscriptions have data, and stay.
 
-use crate::admin::{apply_subscription, apply_topic, replicas_on};
+use super::control::Control;
+use super::{Serve, folder};
+use crate::admin::{replicas_on, subscription_request, topic_request};
+use base64::Engine as _;
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::time::Duration;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
 use weir_broker::output::note;
-use weir_client::Client;
 use weir_crds::manifest::{self, Declared, ManifestError};
+use weir_proto::v1;
+use weir_proto::v1::admin_client::AdminClient;
+use weir_proto::v1::security_client::SecurityClient;
+use weir_security::scram;
 
 /// Interval at which the folder is read.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Owner of the policies and users of the folder.
+const OWNER: &str = "weir-serve";
 
 /// Applies the manifests of a folder until the process ends.
-pub(super) async fn follow(server: String, folder: Option<PathBuf>, brokers: u16) {
-    let Some(folder) = folder else { return };
-    let (applied, reported) = (HashMap::new(), BTreeSet::new());
-    let mut manifests = Manifests { folder, brokers, applied, reported };
+pub(super) async fn follow(control: Control, serve: Serve) {
+    let (passwords, brokers) = (folder::of_security(&serve).join("users"), serve.brokers);
+    let Some(folder) = serve.manifests else { return };
+    let mut manifests = Manifests { control, folder, passwords, brokers, ..Default::default() };
     loop {
-        manifests.apply_changes(&server).await;
+        manifests.apply_changes().await;
         tokio::time::sleep(INTERVAL).await;
     }
 }
 
 /// State of a folder of manifests.
+#[derive(Default)]
 struct Manifests {
+    control: Control,
     folder: PathBuf,
+    /// Folder with the password of each user, in the file `NAMESPACE/NAME.password`.
+    passwords: PathBuf,
     brokers: u16,
     /// Last applied version of each resource, by kind and name.
-    applied: HashMap<String, String>,
+    applied: HashMap<String, Change>,
+    /// File of each policy and user that brokers may have, by kind and name; empty if unknown.
+    owned: HashMap<String, PathBuf>,
+    /// Whether `owned` includes those of earlier processes.
+    has_listed: bool,
     /// Errors of the last iteration, which have been reported.
     reported: BTreeSet<Fault>,
 }
@@ -35,19 +54,89 @@ struct Manifests {
 /// File and line of an error, by which errors are sorted, and its text.
 type Fault = (PathBuf, usize, String);
 
+#[derive(Clone, PartialEq)]
+enum Change {
+    Topic(v1::ApplyTopicRequest),
+    Subscription(Box<v1::ApplySubscriptionRequest>),
+    Policy(v1::ApplyPolicyRequest),
+    User {
+        name: String,
+        mechanisms: Vec<scram::Hash>,
+        password: Vec<u8>,
+    },
+    /// Deletes the policy or the user with this kind and name.
+    Delete(String),
+}
+
+impl Change {
+    /// Returns the kind and the name, as in [`Declared::origins`].
+    fn subject(&self) -> String {
+        match self {
+            Self::Topic(topic) => format!("topic {}", topic.name),
+            Self::Subscription(subscription) => format!("subscription {}", subscription.name),
+            Self::Policy(policy) => format!("policy {}", policy.name),
+            Self::User { name, .. } => format!("user {name}"),
+            Self::Delete(subject) => subject.clone(),
+        }
+    }
+
+    async fn send(self, broker: Channel) -> Result<Response<v1::ApplyResponse>, Status> {
+        let (mut admin, mut security) =
+            (AdminClient::new(broker.clone()), SecurityClient::new(broker));
+        let owner_uid = OWNER.to_owned();
+        match self {
+            Self::Topic(topic) => admin.apply_topic(topic).await,
+            Self::Subscription(subscription) => admin.apply_subscription(*subscription).await,
+            Self::Policy(policy) => {
+                let request = v1::ApplyPolicyRequest { owner_uid, generation: 0, ..policy };
+                security.apply_policy(request).await
+            }
+            Self::User { name, mechanisms, password } => {
+                let verifiers = mechanisms.iter().map(|hash| verifier(*hash, &password)).collect();
+                let request = v1::ApplyUserRequest { name, verifiers, owner_uid, generation: 0 };
+                security.apply_user(request).await
+            }
+            Self::Delete(subject) => {
+                let (kind, name) = subject.split_once(' ').expect("a kind and a name");
+                let request = v1::DeleteRequest { name: name.into(), owner_uid, release: false };
+                let deleted = match kind {
+                    "user" => security.delete_user(request).await,
+                    _ => security.delete_policy(request).await,
+                };
+                match deleted {
+                    Err(status) if status.code() == Code::NotFound => {
+                        Ok(Response::new(Default::default()))
+                    }
+                    deleted => deleted,
+                }
+            }
+        }
+    }
+}
+
+fn verifier(hash: scram::Hash, password: &[u8]) -> v1::ScramVerifier {
+    let derived = scram::Verifier::derive(hash, password, &scram::salt(), scram::ITERATIONS);
+    v1::ScramVerifier {
+        mechanism: hash.name().to_owned(),
+        salt: derived.salt.into(),
+        iterations: derived.iterations,
+        stored_key: derived.stored_key.into(),
+        server_key: derived.server_key.into(),
+        until_ms: None,
+    }
+}
+
 impl Manifests {
     /// Applies the resources that have changed. An invalid resource does not affect the others, and
     /// each error is reported once.
-    async fn apply_changes(&mut self, server: &str) {
+    async fn apply_changes(&mut self) {
+        self.has_listed = self.has_listed || self.list_owned().await.is_ok();
         let (mut declared, mut errors) = Default::default();
         let found = match manifest::read_folder(&self.folder, &mut declared, &mut errors) {
             Ok(()) => {
                 let fault = |e: ManifestError| (e.file.clone(), e.line, e.to_string());
                 let mut found: BTreeSet<Fault> = errors.into_iter().map(fault).collect();
-                match Client::new(server) {
-                    Ok(client) => self.apply(&client, declared, &mut found).await,
-                    Err(error) => drop(found.insert((PathBuf::new(), 0, error.to_string()))),
-                }
+                self.apply(declared, &mut found).await;
                 found
             }
             Err(error) => {
@@ -60,44 +149,89 @@ impl Manifests {
         self.reported = found;
     }
 
-    async fn apply(&mut self, client: &Client, declared: Declared, found: &mut BTreeSet<Fault>) {
-        let Declared { topics, subscriptions, origins, .. } = declared;
-        let mut refused = |what: &str, error: anyhow::Error| {
-            // Brokers that have just started have no leader for a moment. The next iteration tries
-            // again.
-            if !is_temporary(&error) {
-                let (file, line) = origins.get(what).cloned().unwrap_or_default();
-                let text = format!("{}:{line}: {what}: {error:#}", file.display());
-                found.insert((file, line, text));
+    async fn list_owned(&mut self) -> Result<(), Status> {
+        let mut request = v1::ListObjectsRequest::default();
+        loop {
+            let list =
+                |broker| async { SecurityClient::new(broker).list_objects(request.clone()).await };
+            let page = self.control.call(list).await?;
+            for (kind, objects) in [("policy", page.policies), ("user", page.users)] {
+                for object in objects.into_iter().filter(|object| object.owner_uid == OWNER) {
+                    self.owned.entry(format!("{kind} {}", object.name)).or_default();
+                }
             }
+            if page.next_page_token.is_empty() {
+                return Ok(());
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
+
+    /// Returns the password of a user. There are no Secrets here, so it is always in a file.
+    fn password(&self, user: &str) -> anyhow::Result<Vec<u8>> {
+        let path = self.passwords.join(format!("{user}.password"));
+        let mut password = crate::private::read_or(&path, || {
+            note(format_args!("weir: the password of user {user} is in {}", path.display()));
+            let random = [scram::salt(), scram::salt()].concat();
+            Ok(base64::prelude::BASE64_URL_SAFE_NO_PAD.encode(random).into())
+        })?;
+        while password.pop_if(|last| matches!(last, b'\r' | b'\n')).is_some() {}
+        anyhow::ensure!(!password.is_empty(), "{} is empty", path.display());
+        Ok(password)
+    }
+
+    async fn apply(&mut self, declared: Declared, found: &mut BTreeSet<Fault>) {
+        let Declared { topics, subscriptions, policies, users, origins } = declared;
+        // A mistake in a file does not delete its resources.
+        let is_valid = |file: &PathBuf| found.iter().all(|(faulty, ..)| faulty != file);
+        let gone =
+            self.owned.iter().filter(|(s, file)| !origins.contains_key(*s) && is_valid(file));
+        let deletions: Vec<_> = gone.map(|(subject, _)| Change::Delete(subject.clone())).collect();
+        let folder = self.folder.clone();
+        let origin = |subject: &str| origins.get(subject).cloned().unwrap_or((folder.clone(), 0));
+        let mut refused = |subject: &str, error: &str| {
+            let (file, line) = origin(subject);
+            let text = format!("{}:{line}: {subject}: {error}", file.display());
+            found.insert((file, line, text));
         };
+        // Policies are first: subscriptions need grants, and a renamed policy leaves no gap.
+        let mut changes: Vec<_> =
+            policies.into_iter().map(Change::Policy).chain(deletions).collect();
+        for user in users {
+            let (name, mechanisms) = (user.name, user.mechanisms);
+            match self.password(&name) {
+                Ok(password) => changes.push(Change::User { name, mechanisms, password }),
+                Err(error) => refused(&format!("user {name}"), &format!("{error:#}")),
+            }
+        }
         for mut topic in topics {
             // With fewer brokers than replicas, the topic gets fewer replicas, even if the manifest
             // specifies them, so that manifests for a cluster also work on a laptop.
             topic.spec.replicas = replicas_on(self.brokers.into(), topic.spec.replicas);
-            let (what, text) = (format!("topic {}", topic.name), format!("{topic:?}"));
-            if self.applied.get(&what) != Some(&text) {
-                match apply_topic(client, &topic).await {
-                    Ok(_) => drop(self.applied.insert(what, text)),
-                    Err(error) => refused(&what, error),
-                }
-            }
+            changes.push(Change::Topic(topic_request(&topic)));
         }
-        for subscription in subscriptions {
-            let (what, text) =
-                (format!("subscription {}", subscription.name), format!("{subscription:?}"));
-            if self.applied.get(&what) != Some(&text) {
-                match apply_subscription(client, &subscription).await {
-                    Ok(()) => drop(self.applied.insert(what, text)),
-                    Err(error) => refused(&what, error),
-                }
+        changes.extend(
+            subscriptions.iter().map(|s| Change::Subscription(subscription_request(s).into())),
+        );
+        for change in changes {
+            let subject = change.subject();
+            if matches!(change, Change::Policy(_) | Change::User { .. }) {
+                self.owned.insert(subject.clone(), origin(&subject).0);
+            }
+            if self.applied.get(&subject) == Some(&change) {
+                continue;
+            }
+            self.applied.remove(&subject); // a call without an answer may take effect
+            match self.control.call(|broker| change.clone().send(broker)).await {
+                Ok(_) if matches!(change, Change::Delete(_)) => drop(self.owned.remove(&subject)),
+                Ok(_) => drop(self.applied.insert(subject, change)),
+                // Brokers that have just started have no leader for a moment. The next iteration
+                // tries again.
+                Err(status) if status.code() == Code::Unavailable => {}
+                Err(status) => refused(&subject, status.message()),
             }
         }
     }
-}
-
-fn is_temporary(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<weir_client::Error>().is_some_and(weir_client::Error::is_unavailable)
 }
 
 #[cfg(test)]
@@ -108,9 +242,8 @@ mod tests {
     async fn errors_are_reported_in_the_order_of_their_lines() {
         let data = tempfile::tempdir().unwrap();
         std::fs::write(data.path().join("a.yaml"), "kind: Topic\n---\n".repeat(12)).unwrap();
-        let (folder, applied, reported) = (data.path().to_owned(), HashMap::new(), BTreeSet::new());
-        let mut manifests = Manifests { folder, brokers: 1, applied, reported };
-        manifests.apply_changes("127.0.0.1:1").await;
+        let mut manifests = Manifests { folder: data.path().to_owned(), ..Default::default() };
+        manifests.apply_changes().await;
         let lines: Vec<usize> = manifests.reported.iter().map(|(_, line, _)| *line).collect();
         assert_eq!(lines, (0..12).map(|document| 2 * document + 1).collect::<Vec<_>>());
     }

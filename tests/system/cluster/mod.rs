@@ -38,6 +38,8 @@ pub(crate) struct Cluster {
     _turn: std::sync::MutexGuard<'static, ()>,
     serve: Child,
     pub(crate) servers: String,
+    /// Output of `weir serve`.
+    pub(crate) printed: serde_json::Value,
     metrics: Vec<String>,
     brokers: u32,
     pub(crate) data: tempfile::TempDir,
@@ -55,7 +57,11 @@ impl Cluster {
     }
 
     /// Starts a cluster with additional arguments and variables for `weir serve`.
-    fn start_with(data: tempfile::TempDir, brokers: u32, more: impl FnOnce(&mut Command)) -> Self {
+    pub(crate) fn start_with(
+        data: tempfile::TempDir,
+        brokers: u32,
+        more: impl FnOnce(&mut Command),
+    ) -> Self {
         let turn = TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let mut serve = serve(data.path(), brokers);
         more(&mut serve);
@@ -67,7 +73,15 @@ impl Cluster {
         let list = said["brokers"].as_array().unwrap().clone();
         let servers: Vec<&str> = list.iter().map(|b| b["client"].as_str().unwrap()).collect();
         let metrics = list.iter().map(|b| b["metrics"].as_str().unwrap().to_owned()).collect();
-        Self { _turn: turn, serve, servers: servers.join(","), metrics, brokers, data }
+        Self {
+            _turn: turn,
+            serve,
+            servers: servers.join(","),
+            printed: said,
+            metrics,
+            brokers,
+            data,
+        }
     }
 
     /// Returns the metrics of a broker in the format of Prometheus.

@@ -14,7 +14,7 @@ use weir_proto::v1::{self, Action};
 
 #[derive(Subcommand)]
 pub(crate) enum Access {
-    /// Answers whether a principal may take an action, and by which rule. The exit code for no is 1.
+    /// Answers whether a principal may take an action, and by which rule. Exits with 1 if not.
     #[command(after_help = "Examples:
   weir access can i Consume mail
   weir access can system:serviceaccount:shop:checkout Publish shop/orders

@@ -404,7 +404,10 @@ mod tests {
                     assert_eq!(error.exit_code(), 2, "{line:?}");
                     let text = error.to_string();
                     let named = text.contains(&name)
-                        || text.to_lowercase().contains(&format!("<{}", name.replace('-', "_")));
+                        || text
+                            .to_lowercase()
+                            .replace('[', "<")
+                            .contains(&format!("<{}", name.replace('-', "_")));
                     for jargon in ["digit found", "parse", "too large to fit"] {
                         assert!(!text.contains(jargon), "{line:?}: {text}");
                     }

@@ -194,7 +194,7 @@ async fn each_wrong_setup_is_answered_with_what_to_set() {
         ("--user default/erp", "set both --user and --password-file"),
         ("WEIR_USER=default/erp WEIR_PASSWORD_FILE=garbage", "check WEIR_USER"),
         ("--cert-file erp.pem --key-file own/ca.key", "key belongs to another certificate"),
-        ("--cert-file own/serving.crt --key-file own/serving.key", "the cluster's clientCAs"),
+        ("--cert-file own/serving.crt --key-file own/serving.key", "UnknownCA); check the port"),
         ("--context other WEIR_CONFIG=nowhere", "has no context 'other'"),
     ] {
         let text = secure.expect(&format!("whoami {setup}"), 1, remedy);

@@ -44,7 +44,8 @@ impl Exec {
 
     fn run(&self) -> anyhow::Result<(String, Option<SystemTime>)> {
         let version = self.api_version.as_deref().unwrap_or("client.authentication.k8s.io/v1");
-        let info = json!({"apiVersion": version, "kind": "ExecCredential", "spec": {"interactive": false}});
+        let info = json!({"apiVersion": version, "kind": "ExecCredential",
+            "spec": {"interactive": false}});
         let output = Command::new(&self.command)
             .args(&self.args)
             .envs(self.env.iter().map(|variable| (&variable.name, &variable.value)))

@@ -114,8 +114,8 @@ impl Control {
             tokio::time::sleep(PAUSE).await;
         };
         let applied = applied.context(
-            "cannot store the issuer of tokens; if the data is from an older version, start without \
-             --secure and run `weir cluster finalize-upgrade`",
+            "cannot store the issuer of tokens; if the data is from an older version, start \
+             without --secure and run `weir cluster finalize-upgrade`",
         )?;
         for broker in &self.brokers {
             while Instant::now() < end

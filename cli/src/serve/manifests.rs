@@ -1,5 +1,5 @@
 //! Applies a folder of manifests to the cluster, and applies them again whenever they change.
-//! Policies and users are deleted with their manifests. Topics and subscriptions have data, and stay.
+//! Policies and users are deleted with their manifests. Topics and subscriptions are kept.
 
 use super::control::Control;
 use super::{Serve, folder};

@@ -49,12 +49,13 @@ pub(super) fn of_handshake(status: Status) -> Status {
     use CertificateError::{BadSignature, NotValidForName, NotValidForNameContext, UnknownIssuer};
     use rustls::Error::{InvalidCertificate, InvalidMessage};
     // TLS 1.3 refuses a client certificate after the handshake, and HTTP/2 keeps only the text.
-    let alert = causes(&status).map(ToString::to_string).find(|text| text.contains("fatal alert"));
+    let alert =
+        causes(&status).last().map(ToString::to_string).filter(|text| text.contains("fatal alert"));
     let error = causes(&status).find_map(|cause| cause.downcast_ref());
     let message = match (error, alert) {
         (Some(InvalidCertificate(UnknownIssuer | BadSignature)), _) => {
-            "the certificate of the broker is from an unknown CA; set WEIR_CA_FILE to the ca.crt of \
-             this cluster"
+            "the certificate of the broker is from an unknown CA; set WEIR_CA_FILE to the ca.crt \
+             of this cluster"
                 .to_owned()
         }
         (Some(InvalidCertificate(e @ (NotValidForName | NotValidForNameContext { .. }))), _) => {

@@ -193,7 +193,7 @@ impl Link {
     /// Renews the sessions of earlier credentials, and forgets those that have ended.
     async fn renew(self: Arc<Self>) -> Result<(), Status> {
         let generation = self.keyring.keys().generation;
-        // They are removed first, so that a call that is answered meanwhile enters its session anew.
+        // They are removed first, so that a call answered meanwhile enters its session anew.
         let mut due: Vec<(String, u64)> = {
             let sessions = &mut self.state().sessions;
             let is_full = sessions.len() > SESSIONS_MAX;

@@ -10,6 +10,7 @@ use weir_crds::access::{AccessPolicy, AccessPolicyStatus};
 use weir_crds::{ClusterRef, DeletionPolicy, StreamCluster};
 use weir_proto::v1;
 use weir_proto::v1::security_client::SecurityClient;
+use weir_security::pattern::matches;
 
 /// Warnings that a status lists.
 const WARNINGS_MAX: usize = 5;
@@ -116,36 +117,9 @@ fn warnings(policy: &Named<Vec<v1::AccessRule>>, snapshot: &Snapshot) -> Vec<Str
     all
 }
 
-/// Returns true if a name matches a pattern. Brokers decide this in the core, which the operator
-/// does not import; here it only causes a warning.
-fn matches(pattern: &str, name: &str) -> bool {
-    if !weir_proto::is_pattern(pattern) {
-        return pattern == name;
-    }
-    let words: Vec<&str> = name.split('.').collect();
-    // the numbers of words that the parts so far can match, in ascending order
-    let ends = pattern.split('.').fold(vec![0], |ends: Vec<usize>, part| {
-        let fits = |end: &&usize| words.get(**end).is_some_and(|w| part == "*" || part == *w);
-        match ends.first() {
-            Some(first) if part == "#" => (*first..=words.len()).collect(),
-            _ => ends.iter().filter(fits).map(|end| end + 1).collect(),
-        }
-    });
-    ends.last() == Some(&words.len())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_star_matches_one_word_and_a_hash_any_number() {
-        let matched = |pattern| ["a", "a.b", "a.b.c"].map(|name| matches(pattern, name));
-        assert_eq!(matched("a.*"), [false, true, false]);
-        assert_eq!(matched("a.#"), [true; 3]);
-        assert_eq!(matched("#.c"), [false, false, true]);
-        assert_eq!(matched("b.#"), [false; 3]);
-    }
 
     #[test]
     fn a_policy_is_ready_once_all_responding_brokers_have_its_version_and_stays_so_in_a_restart() {

@@ -1,5 +1,6 @@
 //! Fetches the keys with which this Kubernetes signs the tokens of ServiceAccounts.
 
+use crate::reason::{Blocked, Reason};
 use http_body_util::{BodyExt as _, Limited};
 use hyper_util::rt::TokioExecutor;
 use k8s_openapi::jiff::Timestamp;
@@ -39,7 +40,7 @@ pub struct Published {
 /// The result of the last fetch, which all clusters share.
 pub struct SigningKeys {
     token_file: PathBuf,
-    last: Mutex<Option<(Instant, Result<Published, String>)>>,
+    last: Mutex<Option<(Instant, Result<Published, Blocked>)>>,
 }
 
 #[derive(Deserialize)]
@@ -67,8 +68,9 @@ impl SigningKeys {
         jwt::peek(std::fs::read_to_string(&self.token_file).ok()?.trim()).ok()
     }
 
-    /// Returns the keys, which are fetched again if that is due.
-    pub async fn get(&self, client: &Client, lacks_key: bool) -> Result<Published, String> {
+    /// Returns the keys, which are fetched again if that is due. The reason of a failure is
+    /// `Outdated` if the API server did not respond.
+    pub async fn get(&self, client: &Client, lacks_key: bool) -> Result<Published, Blocked> {
         let mut last = self.last.lock().await;
         if let Some((at, result)) = &*last
             && !is_due(at.elapsed(), lacks_key || result.is_err())
@@ -76,7 +78,14 @@ impl SigningKeys {
             return result.clone();
         }
         let result = fetch(client).await;
-        let result = result.map_err(|e| format!("cannot read the API server's keys: {e}"));
+        let result = result.map_err(|error| {
+            let is_temporary = match error.downcast_ref() {
+                Some(kube::Error::Api(status)) => status.code >= 429,
+                other => other.is_some() || error.is::<tokio::time::error::Elapsed>(),
+            };
+            let reason = if is_temporary { Reason::Outdated } else { Reason::TokenKeysIncomplete };
+            Blocked { reason, message: format!("cannot read the API server's keys: {error}") }
+        });
         last.insert((Instant::now(), result)).1.clone()
     }
 }

@@ -10,6 +10,7 @@ use kube::ResourceExt as _;
 use weir_crds::StreamCluster;
 use weir_crds::cluster::access::TokenIssuer;
 use weir_proto::v1;
+use weir_security::jwt::Unverified;
 
 /// While a StreamCluster has this annotation, keys that are no longer published end at once.
 const FORGET_KEYS: &str = "weir.dev/forget-keys";
@@ -30,7 +31,13 @@ pub async fn reconcile(
     let Some(snapshot) = snapshot.filter(|s| s.metadata.feature_level >= LEVEL_SECURITY) else {
         return conditions.extend(known);
     };
-    match apply(context, cluster, address, snapshot).await {
+    let applied = apply(context, cluster, address, snapshot).await.map_err(|e| e.to_string());
+    let applied =
+        applied.and_then(|defects| match defects.iter().find(|d| d.reason == Reason::Outdated) {
+            Some(temporary) => Err(temporary.message.clone()),
+            None => Ok(defects),
+        });
+    match applied {
         Ok(defects) => {
             let reason = defects.first().map_or(Reason::Serving, |defect| defect.reason);
             let texts: Vec<_> = defects.into_iter().map(|defect| defect.message).collect();
@@ -42,7 +49,7 @@ pub async fn reconcile(
             ));
         }
         Err(error) if known.is_some() => {
-            tracing::info!(%error, "cannot apply the token issuers; retrying");
+            tracing::warn!(%error, "cannot apply the token issuers; retrying");
             conditions.extend(known);
         }
         Err(error) => {
@@ -137,10 +144,11 @@ async fn own(
     };
     let issuers = plan::own(&declared, published.as_ref().ok(), stored, now_ms);
     let refused = context.signing_keys.canary().filter(|token| !plan::has_key(&issuers, token));
-    let why = published.err().or(refused.map(|token| {
-        format!("the operator's own token has the unknown key {} of {}", token.key_id, token.issuer)
+    let why = published.err().or(refused.map(|Unverified { issuer, key_id }| Blocked {
+        reason: Reason::TokenKeysIncomplete,
+        message: format!("the operator's own token has the unknown key {key_id} of {issuer}"),
     }));
-    defects.extend(why.map(|why| defect(Reason::TokenKeysIncomplete, OWN, why)));
+    defects.extend(why.map(|why| defect(why.reason, OWN, why.message)));
     (issuers, defects)
 }
 

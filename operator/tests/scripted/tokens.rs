@@ -76,6 +76,18 @@ async fn a_new_cluster_is_not_ready_before_it_has_its_issuer() {
 }
 
 #[tokio::test]
+async fn a_new_cluster_waits_for_an_api_server_that_fails_but_not_for_one_without_keys() {
+    let new = StreamCluster { status: None, ..ready_cluster() };
+    let without = apply(&Shop::new().await, &new).await;
+    assert_eq!((without[0].holds, without[1].reason), (true, Reason::TokenKeysIncomplete));
+    let shop = Shop::new().await;
+    shop.server.end_at(1);
+    shop.server.changes_elsewhere(); // from now on, it responds with the status 500
+    let ready = apply(&shop, &new).await.remove(0);
+    assert!(!ready.holds && ready.message.contains("API server's keys"), "{ready:?}");
+}
+
+#[tokio::test]
 async fn a_missing_key_of_the_operators_own_token_is_reported_and_can_be_declared() {
     let (mut shop, unlisted) = (Shop::new().await, Signer::generate());
     publish_key(&shop.server);

@@ -1,6 +1,6 @@
 //! Deletes policies and users whose resources no longer exist. A finalizer normally does this, but
 //! it can be removed by hand, by `weir.dev/force-delete`, or with the operator. Objects without an
-//! owner, which an administrator applied with the command line, are kept.
+//! owner, which an administrator applied through the API, are kept.
 
 use crate::brokers::BrokerError;
 use crate::context::Context;

@@ -18,7 +18,7 @@ pub struct Verifiers(Mutex<HashMap<Vec<u8>, Verifier>>);
 
 impl Verifiers {
     /// Returns the verifiers of a password, and those of `applied` that are still valid. The salt
-    /// depends only on the `uid` of the resource, because a broker sends one salt for all passwords.
+    /// depends only on the `uid` of the resource, since a broker sends one salt for all passwords.
     pub fn plan(
         &self,
         user: &ValidatedUser,

@@ -2384,7 +2384,8 @@ spec:
             description: "The certificate {{ $labels.listener }} of {{ $labels.pod }} has expired, or expires within three days."
             runbook_url: https://runbook.example/weir#weircertificateexpiressoon
         - alert: WeirTlsReloadFails
-          expr: sum by (namespace, pod) (increase(weir_tls_reload_failures_total[30m])) > 0
+          expr: sum by (namespace, pod) (increase(weir_tls_reload_failures_total[2m])) > 0
+          for: 5m
           labels:
             severity: warning
           annotations:

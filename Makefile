@@ -89,9 +89,9 @@ bench-share: build ## compare a shared subscription with RabbitMQ (needs Debian'
 	./bench/share.sh
 
 # SCALE=0.2 uses a fifth of the records. Installs a JDK, Maven and rabbitmq-server; Go 1.21 or newer must be installed.
-bench-peers: PACKAGES += default-jdk-headless maven rabbitmq-server
-bench-peers: build ## compare with Kafka, NATS, RabbitMQ, RocketMQ and ActiveMQ in ROUNDS rounds (5); write docs/benchmarks.md
-	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --out docs --costs --rounds $(or $(ROUNDS),5) --scale $(or $(SCALE),1)
+bench-peers: PACKAGES += $(if $(TLS),,default-jdk-headless maven rabbitmq-server)
+bench-peers: build ## compare with Kafka, NATS, RabbitMQ, RocketMQ and ActiveMQ in ROUNDS rounds (5), or with TLS=1 secured with open; write docs/benchmarks.md
+	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --out docs $(if $(TLS),--tls,--costs) --rounds $(or $(ROUNDS),5) --scale $(or $(SCALE),1)
 
 # Version of mdBook, which `make docs` installs from crates.io into the user's cache.
 MDBOOK_VERSION := 0.5.4

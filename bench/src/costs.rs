@@ -55,7 +55,11 @@ impl Costs {
         work: impl FnOnce() -> anyhow::Result<Value>,
     ) -> anyhow::Result<()> {
         let now = || -> anyhow::Result<_> {
-            Ok((weir.stage.cpu_seconds(), weir.stage.handed(), weir.syncs()?))
+            Ok((
+                weir.stage.cpu_seconds(),
+                weir.stage.handed(),
+                weir.metric("weir_sync_seconds_count")?,
+            ))
         };
         let (cpu, (bytes, calls), syncs) = now()?;
         let done = work()?;

@@ -11,6 +11,7 @@ mod rabbit;
 mod report;
 mod rocket;
 mod run;
+mod tls;
 mod weir;
 mod whole;
 
@@ -45,6 +46,9 @@ struct Args {
     /// clusters.
     #[arg(long)]
     costs: bool,
+    /// Compare a secured cluster with an open one, instead of Weir with other systems.
+    #[arg(long)]
+    tls: bool,
     /// Factor for the usual number of records.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
@@ -166,6 +170,9 @@ fn main() -> anyhow::Result<()> {
         format!(", {} of the usual records", args.scale)
     };
     let machine = machine() + &part;
+    if args.tls {
+        return tls::run(&args, &load, &machine);
+    }
     let begun = Instant::now();
     let mut runs: BTreeMap<&'static str, Vec<Figures>> = BTreeMap::new();
     let write = |runs: &_, costs: Option<&costs::Costs>| match &args.out {

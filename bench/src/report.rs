@@ -19,13 +19,16 @@ const LEGEND: &str = "\
     its disk is rebuilt. *leader killed*: the longest wait for an acknowledgement. *memory*: the \
     largest resident memory of any server process.\n\n## Settings\n";
 
+/// Begins the last section of the page, which another run writes.
+pub(crate) const TLS_HEADING: &str = "\n## Cost of security\n";
+
 /// Median, smallest and largest of a figure's runs.
 pub(crate) fn spread(mut values: Vec<f64>) -> Option<(f64, f64, f64)> {
     values.sort_by(f64::total_cmp);
     Some((*values.get(values.len() / 2)?, *values.first()?, *values.last()?))
 }
 
-fn written(value: f64) -> String {
+pub(crate) fn written(value: f64) -> String {
     let digits = format!("{value:.0}");
     let mut out = String::new();
     for (at, digit) in digits.chars().enumerate() {
@@ -115,10 +118,15 @@ pub(crate) fn write(
         _ = writeln!(page, "\nPayloads are written twice: {}.", WRITTEN_TWICE);
         page += "\nFlame graphs: [profile.md](profile.md).\n";
     }
-    std::fs::write(folder.join("benchmarks.md"), page)?;
+    replace_before_tls(&folder.join("benchmarks.md"), page)?;
     let drawn =
         names.iter().copied().filter(|n| ["three", "one", "read"].iter().any(|p| n.starts_with(p)));
     draw(&folder.join("benchmarks.svg"), systems, runs, &drawn.collect::<Vec<_>>())
+}
+
+fn replace_before_tls(path: &Path, page: String) -> std::io::Result<()> {
+    let old = std::fs::read_to_string(path).unwrap_or_default();
+    std::fs::write(path, page + old.find(TLS_HEADING).map_or("", |at| &old[at..]))
 }
 
 /// Explanation of the table of costs.

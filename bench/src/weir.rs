@@ -24,7 +24,9 @@ pub(crate) const SETTINGS: &str = "this commit, three brokers, 6 partitions, thr
 pub(crate) struct Weir<'a> {
     program: &'a Path,
     pub(crate) stage: Stage,
-    servers: String,
+    pub(crate) servers: String,
+    /// With `--secure`, the files of the CA and of the administrator's token.
+    pub(crate) credentials: Option<(String, String)>,
     /// Names and process ids of the brokers.
     pids: Vec<(String, u32)>,
     /// Addresses of their metrics.
@@ -171,11 +173,13 @@ pub(crate) fn start_in<'a>(
     }
     serve.args(["--metrics-listen", "127.0.0.1:0"]).arg("--manifests").arg(manifests).args(more);
     serve.arg("--data").arg(data.map_or_else(|| stage.folder("data"), |data| Ok(data.to_owned()))?);
+    serve.env("WEIR_CONNECTIONS_MAX", "65536"); // all clients have one address
     stage.start("weir", &mut serve)?;
     let mut weir = Weir {
         program,
         stage,
         servers: String::new(),
+        credentials: None,
         pids: Vec::new(),
         metrics: Vec::new(),
         came_up: Duration::ZERO,
@@ -186,9 +190,11 @@ pub(crate) fn start_in<'a>(
 
 impl Weir<'_> {
     fn json(&self, args: &[&str]) -> anyhow::Result<Value> {
-        let text = run(Command::new(self.program)
-            .args(["--server", &self.servers, "-o", "json"])
-            .args(args))?;
+        let mut weir = Command::new(self.program);
+        if let Some((ca, token)) = &self.credentials {
+            weir.env("WEIR_CA_FILE", ca).env("WEIR_TOKEN_FILE", token);
+        }
+        let text = run(weir.args(["--server", &self.servers, "-o", "json"]).args(args))?;
         let line = text
             .lines()
             .find(|l| l.starts_with(['{', '[']))
@@ -201,13 +207,17 @@ impl Weir<'_> {
         let begun = Instant::now();
         let described = loop {
             let log = self.stage.log("weir");
-            if let Some(line) = log.lines().find(|l| l.starts_with("{\"brokers\"")) {
+            if let Some(line) =
+                log.lines().find(|l| l.starts_with('{') && l.contains("\"brokers\":"))
+            {
                 break serde_json::from_str::<Value>(line)?;
             }
             ensure!(begun.elapsed() < START_MAX, "weir serve does not come up:\n{log}");
             std::thread::sleep(Duration::from_millis(5));
         };
         self.came_up = begun.elapsed();
+        let file = |name: &str| described[name].as_str().map(str::to_owned);
+        self.credentials = file("ca_file").zip(file("admin_token_file"));
         let brokers = described["brokers"].as_array().context("brokers")?;
         self.servers =
             brokers.iter().filter_map(|b| b["client"].as_str()).collect::<Vec<_>>().join(",");
@@ -271,7 +281,7 @@ impl Weir<'_> {
     }
 
     /// Like [`Self::consume_all`], and returns records per second.
-    fn consume(&self, topic: &str, records: u64) -> anyhow::Result<f64> {
+    pub(crate) fn consume(&self, topic: &str, records: u64) -> anyhow::Result<f64> {
         self.consume_all(topic, records)?["records_per_second"].as_f64().context("a rate")
     }
 
@@ -280,19 +290,24 @@ impl Weir<'_> {
         self.pids.iter().map(|(_, pid)| *pid)
     }
 
-    /// Syncs of all brokers' logs so far.
-    pub(crate) fn syncs(&self) -> anyhow::Result<f64> {
+    /// Sum of a metric over all brokers.
+    pub(crate) fn metric(&self, name: &str) -> anyhow::Result<f64> {
         let mut sum = 0.0;
         for at in &self.metrics {
             let page = page(at, "/metrics")?;
-            sum +=
-                number_after(&page, "weir_sync_seconds_count").context("syncs in the metrics")?;
+            sum += number_after(&page, &format!("\n{name} "))
+                .with_context(|| format!("no metric {name}"))?;
         }
         Ok(sum)
     }
 
     /// Median latency of a single record in flight, µs.
-    fn latency(&self, topic: &str, records: u64, until: &str) -> anyhow::Result<Option<f64>> {
+    pub(crate) fn latency(
+        &self,
+        topic: &str,
+        records: u64,
+        until: &str,
+    ) -> anyhow::Result<Option<f64>> {
         let done = self.json(&[
             "bench",
             "latency",
@@ -306,7 +321,7 @@ impl Weir<'_> {
         Ok(done["latency_us"]["p50"].as_f64())
     }
 
-    fn kill(&self, pid: u32) -> anyhow::Result<()> {
+    pub(crate) fn kill(&self, pid: u32) -> anyhow::Result<()> {
         run(Command::new("kill").args(["-9", &pid.to_string()])).map(drop)
     }
 
@@ -335,9 +350,13 @@ impl Weir<'_> {
     }
 
     /// Waits until every partition and the metadata group have all their replicas, in sync.
-    fn until_whole(&self) -> anyhow::Result<Whole> {
+    pub(crate) fn until_whole(&self) -> anyhow::Result<Whole> {
         let runtime = tokio::runtime::Runtime::new()?;
-        let client = Client::new(&self.servers)?;
+        let client = match &self.credentials {
+            Some((ca, token)) => Client::builder().ca_file(ca).token_file(token),
+            None => Client::builder(),
+        };
+        let client = client.build(&self.servers)?;
         Whole::wait(START_MAX, || {
             let statuses = runtime.block_on(client.describe(&[]))?;
             Ok(lacking(&client.cluster().metadata, &statuses))
@@ -346,7 +365,7 @@ impl Weir<'_> {
 
     /// Kills the leader of a topic's partition during publishing, and returns the longest wait for
     /// an acknowledgement, ms. Compares the records read afterwards with the acknowledged ones.
-    fn failover(&self, topic: &str, _: Whole) -> anyhow::Result<f64> {
+    pub(crate) fn failover(&self, topic: &str, _: Whole) -> anyhow::Result<f64> {
         let (_, leader) = self
             .leaders()?
             .into_iter()

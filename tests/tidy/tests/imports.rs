@@ -41,7 +41,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("e2e", "crds"),
     ("sim", "checker core store"),
     ("fuzz", "core crds engine proto records rpc security sim store webhook"),
-    ("bench", "broker client core engine proto records security store"),
+    ("bench", "broker client core engine proto records security store tls"),
 ];
 
 /// Prefixes of libraries on which a crate does not depend, not even through others.

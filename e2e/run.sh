@@ -15,8 +15,8 @@ else
   [ "$(id -u)" = 0 ] || { echo "bringing up a Kubernetes needs root; or set KUBECONFIG and WEIR_IMAGE"; exit 1; }
   cache=${WEIR_CACHE:-$HOME/.cache/weir}/e2e
   home=$(mktemp -d); mkdir "$home/images"
-  "$root/image/oci.sh" weir:next "$home/images/next.tar"
-  "$root/e2e/previous.sh" "$home/images/next.tar" weir:e2e "$home/images/weir.tar"
+  "$root/image/oci.sh" weir:e2e "$home/images/weir.tar"
+  "$root/e2e/previous.sh" "$home/images/weir.tar" weir:previous "$home/images/previous.tar"
   "$root/e2e/cluster/install.sh" "$cache"
   "$root/e2e/cluster/up.sh" "$cache" "$home" > "$home/up.log" 2>&1 &
   up=$!
@@ -28,6 +28,6 @@ else
   for _ in $(seq 600); do grep -q '^up$' "$home/up.log" && break; kill -0 $up 2>/dev/null || break; sleep 0.2; done
   grep -q '^up$' "$home/up.log" || { cat "$home/up.log"; exit 1; }
   echo "Kubernetes is up after $((SECONDS - begun)) s"
-  KUBECONFIG=$home/kubeconfig WEIR_E2E_HOME=$home WEIR_IMAGE=weir:e2e WEIR_IMAGE_NEXT=weir:next "$home/ns" "${cargo[@]}" --test kubernetes "${options[@]}"
+  KUBECONFIG=$home/kubeconfig WEIR_E2E_HOME=$home WEIR_IMAGE=weir:e2e WEIR_IMAGE_PREVIOUS=weir:previous "$home/ns" "${cargo[@]}" --test kubernetes "${options[@]}"
 fi
 echo "end-to-end tests: $((SECONDS - begun)) s"

@@ -1,29 +1,33 @@
 //! Library of the end-to-end tests: a Kubernetes cluster (a local one, or that of $KUBECONFIG),
 //! Helm, and Jobs that publish and check. The tests are black-box tests: they use only resources,
-//! `kubectl`'s verbs, and the program `weir` of the image.
+//! `kubectl`'s verbs, the brokers' API, and the program `weir` of the image.
 
 pub mod alone;
 pub mod faults;
 pub mod invalid;
+mod jobs;
 pub mod load;
+pub mod security;
 pub mod upgrade;
 pub mod volumes;
 
-use anyhow::{Context as _, bail, ensure};
-use k8s_openapi::api::batch::v1::Job;
+use anyhow::{Context as _, bail};
 use k8s_openapi::api::core::v1::{ContainerStatus, Namespace, Pod};
-use kube::api::{
-    ApiResource, DeleteParams, DynamicObject, ListParams, LogParams, Patch, PatchParams, PostParams,
-};
-use kube::{Api, Client, ResourceExt as _};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams};
+use kube::core::TypeMeta;
+use kube::{Api, Client, Resource, ResourceExt as _};
 use serde_json::{Value, json};
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use weir_crds::{StreamCluster, Subscription, Topic};
+use weir_crds::{StreamCluster, Topic};
 
 /// Namespace in which Weir is installed.
 pub const NAMESPACE: &str = "weir";
+
+/// Audience of tokens for the default cluster.
+const AUDIENCE: &str = "weir.dev/weir/default";
 
 /// Time limit of one step of a test.
 pub const LONG: Duration = Duration::from_secs(180);
@@ -44,7 +48,7 @@ pub fn chart() -> PathBuf {
     repository().join("charts/weir")
 }
 
-/// Applies a manifest with Weir's resources in a namespace. Unknown fields are refused.
+/// Applies a manifest in a namespace. Unknown fields are refused.
 pub async fn apply(client: &Client, namespace: &str, yaml: &str) -> Result<(), kube::Error> {
     let parameters = PatchParams::apply("weir-e2e").force().validation_strict();
     for document in
@@ -53,14 +57,8 @@ pub async fn apply(client: &Client, namespace: &str, yaml: &str) -> Result<(), k
         let value: Value =
             serde_yaml_ng::from_str(document).expect("a manifest of this test's own");
         let name = value["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        let resource = match value["kind"].as_str() {
-            Some("Topic") => ApiResource::erase::<Topic>(&()),
-            Some("Subscription") => ApiResource::erase::<Subscription>(&()),
-            Some("StreamCluster") => ApiResource::erase::<StreamCluster>(&()),
-            Some("AccessPolicy") => ApiResource::erase::<weir_crds::access::AccessPolicy>(&()),
-            Some("StreamUser") => ApiResource::erase::<weir_crds::access::StreamUser>(&()),
-            other => panic!("kind {other:?}"),
-        };
+        let types: TypeMeta = serde_json::from_value(value.clone()).expect("a kind");
+        let resource = ApiResource::from_gvk(&types.try_into().expect("a version"));
         let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
         api.patch(&name, &parameters, &Patch::Apply(&value)).await?;
     }
@@ -73,10 +71,11 @@ pub struct Kubernetes {
     pub client: Client,
     /// Folder of the cluster that `make e2e` started; `None` for the cluster of $KUBECONFIG.
     pub home: Option<PathBuf>,
-    /// Image whose brokers support the next feature level, from $WEIR_IMAGE_NEXT.
-    pub next_image: Option<String>,
+    /// Image whose brokers support one feature level less, from $WEIR_IMAGE_PREVIOUS.
+    pub previous_image: Option<String>,
     helm: PathBuf,
     image: String,
+    credentials: RefCell<jobs::Credentials>,
 }
 
 impl Kubernetes {
@@ -87,8 +86,10 @@ impl Kubernetes {
         let home = std::env::var_os("WEIR_E2E_HOME").map(PathBuf::from);
         let helm = std::env::var_os("HELM").map_or_else(|| PathBuf::from("helm"), PathBuf::from);
         let image = std::env::var("WEIR_IMAGE").unwrap_or_else(|_| "weir:e2e".to_owned());
-        let next_image = std::env::var("WEIR_IMAGE_NEXT").ok();
-        let this = Self { client, home, next_image, helm, image };
+        let previous_image = std::env::var("WEIR_IMAGE_PREVIOUS").ok();
+        let this =
+            Self { client, home, previous_image, helm, image, credentials: RefCell::default() };
+        this.mount_token();
         if let Some(home) = &this.home {
             volumes::make_class(&this.client).await?;
             tokio::spawn(volumes::look_after(this.client.clone(), home.clone()));
@@ -113,8 +114,8 @@ impl Kubernetes {
         Ok(String::from_utf8_lossy(&said.stdout).into_owned())
     }
 
-    /// Installs or upgrades the chart, with this image or else $WEIR_IMAGE.
-    pub fn install(&self, image: Option<&str>) -> anyhow::Result<()> {
+    /// Installs or upgrades the chart, with this image or else $WEIR_IMAGE, and further values.
+    pub fn install(&self, image: Option<&str>, more: &[&str]) -> anyhow::Result<()> {
         let image = image.unwrap_or(&self.image);
         let chart = chart();
         let (repository, tag) = image.rsplit_once(':').context("an image is NAME:TAG")?;
@@ -127,7 +128,7 @@ impl Kubernetes {
         let chart = chart.to_string_lossy();
         let mut arguments =
             vec!["upgrade", "--install", "weir", &chart, "-n", NAMESPACE, "--create-namespace"];
-        for value in &values {
+        for value in values.iter().map(String::as_str).chain(more.iter().copied()) {
             arguments.extend(["--set", value]);
         }
         self.helm(&arguments).map(drop)
@@ -202,12 +203,44 @@ impl Kubernetes {
 
     /// Waits until a topic in the namespace of Weir accepts records.
     pub async fn topic_ready(&self, name: &str) -> anyhow::Result<Duration> {
-        self.until(&format!("topic {name} ready"), Duration::from_secs(60), async || {
-            let topic = self.api::<Topic>().get(name).await.ok()?;
-            let conditions = topic.status?.conditions;
-            conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True").then_some(())
-        })
-        .await
+        self.ready::<Topic>(name).await
+    }
+
+    /// Waits until a resource in the namespace of Weir is ready.
+    pub async fn ready<K: Resource<DynamicType = ()>>(
+        &self,
+        name: &str,
+    ) -> anyhow::Result<Duration> {
+        self.until_ready_has::<K>(NAMESPACE, name, ("status", "True")).await
+    }
+
+    /// Waits until the condition `Ready` of a resource has this reason.
+    pub async fn reason_is<K: Resource<DynamicType = ()>>(
+        &self,
+        namespace: &str,
+        name: &str,
+        reason: &str,
+    ) -> anyhow::Result<Duration> {
+        self.until_ready_has::<K>(namespace, name, ("reason", reason)).await
+    }
+
+    async fn until_ready_has<K: Resource<DynamicType = ()>>(
+        &self,
+        namespace: &str,
+        name: &str,
+        (field, value): (&str, &str),
+    ) -> anyhow::Result<Duration> {
+        let kind = ApiResource::erase::<K>(&());
+        let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &kind);
+        let ready = async || {
+            let status = &api.get(name).await.ok()?.data["status"];
+            status["conditions"].as_array()?.iter().find(|c| c["type"] == "Ready").cloned()
+        };
+        let what = format!("{} {name} has the {field} {value}", kind.kind);
+        match self.until(&what, LONG, async || ready().await.filter(|c| c[field] == value)).await {
+            Err(error) => Err(error.context(format!("Ready is {:?}", ready().await))),
+            took => took,
+        }
     }
 
     /// Returns the pods of the brokers.
@@ -226,76 +259,6 @@ impl Kubernetes {
             (now.ready && now.container_id != container(before)?.container_id).then_some(())
         };
         self.until(&format!("{name} is ready again"), LONG, is_back).await.map(drop)
-    }
-
-    /// Starts `weir ARGUMENTS` as a Job. In the local cluster it runs on node 0, which no test
-    /// stops.
-    pub async fn start(&self, name: &str, arguments: &[&str]) -> anyhow::Result<()> {
-        let node = self.home.as_ref().map(|_| json!({"kubernetes.io/hostname": "node-0"}));
-        let job: Job = serde_json::from_value(json!({
-            "apiVersion": "batch/v1", "kind": "Job",
-            "metadata": {"name": name, "namespace": NAMESPACE},
-            "spec": {"backoffLimit": 0, "template": {"spec": {
-                "restartPolicy": "Never",
-                "terminationGracePeriodSeconds": LONG.as_secs(),
-                "nodeSelector": node,
-                "automountServiceAccountToken": false,
-                "securityContext": {"runAsNonRoot": true, "runAsUser": 65532,
-                    "seccompProfile": {"type": "RuntimeDefault"}},
-                "containers": [{
-                    "name": "weir", "image": self.image, "imagePullPolicy": "IfNotPresent",
-                    "command": ["/usr/local/bin/weir"], "args": arguments,
-                    "env": [{"name": "WEIR_SERVER",
-                        "value": format!("default.{NAMESPACE}.svc:7420")}],
-                    "securityContext": {"allowPrivilegeEscalation": false,
-                        "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}},
-                }],
-            }}},
-        }))?;
-        self.api::<Job>().create(&PostParams::default(), &job).await?;
-        // After an outage of the API server, its clients reconnect one after the other, with pauses
-        // of up to a minute.
-        self.until(&format!("job {name} started"), Duration::from_secs(240), async || {
-            let phase = self.pod_of(name).await?.status?.phase?;
-            (phase != "Pending").then_some(())
-        })
-        .await?;
-        Ok(())
-    }
-
-    async fn pod_of(&self, job: &str) -> Option<Pod> {
-        let selector = ListParams::default().labels(&format!("job-name={job}"));
-        self.api::<Pod>().list(&selector).await.ok()?.items.pop()
-    }
-
-    /// Returns the output of a Job so far.
-    pub async fn output(&self, job: &str) -> anyhow::Result<String> {
-        let pod = self.pod_of(job).await.with_context(|| format!("job {job} has no pod"))?;
-        Ok(self.api::<Pod>().logs(&pod.name_any(), &LogParams::default()).await?)
-    }
-
-    /// Waits until a Job ends, and returns whether it succeeded, with its output.
-    pub async fn finish(&self, name: &str, within: Duration) -> anyhow::Result<(bool, String)> {
-        let exit_code = async || {
-            let pod = self.pod_of(name).await?;
-            Some(container(&pod)?.state.as_ref()?.terminated.as_ref()?.exit_code)
-        };
-        self.until(&format!("job {name} done"), within, exit_code).await?;
-        let (code, log) = (exit_code().await, self.output(name).await?);
-        self.api::<Job>().delete(name, &DeleteParams::background()).await?;
-        Ok((code == Some(0), log))
-    }
-
-    /// Sends SIGTERM to a Job, and returns its output. Fails unless its exit code is 0.
-    pub async fn stop(&self, job: &str) -> anyhow::Result<String> {
-        let pod = self.pod_of(job).await.with_context(|| format!("job {job} has no pod"))?;
-        // unlike a deleted pod, one whose deadline has passed keeps its log
-        let expired = Patch::Merge(json!({"spec": {"activeDeadlineSeconds": 1}}));
-        self.api::<Pod>().patch(&pod.name_any(), &PatchParams::default(), &expired).await?;
-        let (succeeded, log) = self.finish(job, LONG).await?;
-        let lines: Vec<&str> = log.lines().collect();
-        ensure!(succeeded, "job {job}: {}", lines[lines.len().saturating_sub(20)..].join("\n"));
-        Ok(log)
     }
 
     /// Deletes the operator's pods without a grace period, one after the other, until the returned

@@ -24,6 +24,11 @@ impl Load {
         Ok(Self { job })
     }
 
+    /// Returns true if a line of a consumer is a record of a load: it begins with the id of a run.
+    pub fn is_record(line: &str) -> bool {
+        line.get(..32).is_some_and(|id| u128::from_str_radix(id, 16).is_ok())
+    }
+
     /// Stops publishing, prints the result and returns the number of acknowledged records. Fails if
     /// a guarantee was violated or a publish failed.
     pub async fn verify(self, k: &Kubernetes, what: &str) -> anyhow::Result<u64> {

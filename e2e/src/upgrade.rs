@@ -42,9 +42,9 @@ enum Kill {
 
 /// Runs the test. Without a second image, it only replaces the brokers once.
 pub async fn run(k: &Kubernetes) -> anyhow::Result<()> {
-    let Some(image) = &k.next_image else { return roll_resources(k).await };
+    let Some(image) = &k.previous_image else { return roll_resources(k).await };
     let level = status(k).await?.feature_level.context("a feature level")?;
-    let (old, new) = (Version { image: &k.image, level }, Version { image, level: level + 1 });
+    let (old, new) = (Version { image, level }, Version { image: &k.image, level: level + 1 });
     let load = start_clients(k).await?;
     let mut scheduled = 0;
     under_load(k, "upgrade", async || {
@@ -65,7 +65,7 @@ pub async fn run(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn roll_resources(k: &Kubernetes) -> anyhow::Result<()> {
-    under_load(k, "a roll without an upgrade, since WEIR_IMAGE_NEXT is not set", async || {
+    under_load(k, "a roll without an upgrade, since there is no previous image", async || {
         let _killed = k.kill_operators(KILL_EVERY);
         let before = k.brokers().await?;
         let resources = json!({"requests": {"cpu": "101m"}, "limits": {"memory": "1Gi"}});
@@ -186,11 +186,7 @@ async fn start_clients(k: &Kubernetes) -> anyhow::Result<Load> {
     k.topic_ready("upgrade").await?;
     let spec = "topic: upgrade, mode: shared, start: earliest";
     k.apply(&invalid::subscription("upgrade", spec)).await?;
-    k.until("the subscription is ready", LONG, async || {
-        let conditions = k.api::<Subscription>().get("upgrade").await.ok()?.status?.conditions;
-        conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True").then_some(())
-    })
-    .await?;
+    k.ready::<Subscription>("upgrade").await?;
     let consume = |job| k.start(job, &["consume", "--subscription=weir/upgrade", "-o", "raw"]);
     let consumers = futures::future::try_join_all(CONSUMERS.map(consume));
     let load = Load::start(k, &["--topic=weir/upgrade", "--rate=100", "--size=1"]);
@@ -217,8 +213,7 @@ async fn all_are_consumed(
     published: usize,
     scheduled: usize,
 ) -> anyhow::Result<()> {
-    // a record of `bench verify` begins with the id of its run
-    let is_record = |l: &&str| l.get(..32).is_some_and(|id| u128::from_str_radix(id, 16).is_ok());
+    let is_record = |line: &&str| Load::is_record(line);
     let count = |output: &str| {
         let records: BTreeSet<&str> = output.lines().filter(is_record).collect();
         let due: BTreeSet<&str> = output.lines().filter(|l| l.starts_with(SCHEDULED)).collect();

@@ -1,7 +1,7 @@
 //! Weir on a real Kubernetes. `make e2e` runs these, in order, one at a time.
 
 use anyhow::Context as _;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, ListParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use weir_crds::{StreamCluster, Subscription, Topic};
 use weir_e2e::load::under_load;
+use weir_e2e::security::{access, certificates, direct, migration};
 use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, invalid, upgrade};
 
 #[tokio::test]
@@ -20,11 +21,18 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
     declare(&k).await?;
     invalid_resources_are_refused(&k).await?;
     publish_and_consume(&k).await?;
+    if k.home.is_some() {
+        strangers_can_do_nothing(&k).await?;
+        access::permissions(&k).await?;
+        access::grant_and_withdraw(&k).await?;
+        access::revoke(&k).await?;
+        certificates::change_under_load(&k).await?;
+        access::audit(&k).await?;
+    }
     by_pattern_key_and_time(&k).await?;
     kill_and_delete(&k).await?;
     drift(&k).await?;
     scale(&k).await?;
-    upgrade::run(&k).await?;
     if let Some(home) = k.home.clone() {
         grow(&k).await?; // elsewhere volumes may not be able to
         lose_volume(&k).await?;
@@ -40,10 +48,27 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
     remove(&k).await
 }
 
+#[tokio::test]
+#[ignore = "needs a Kubernetes: make e2e"]
+async fn an_open_cluster_is_secured_and_upgraded() -> anyhow::Result<()> {
+    let k = Kubernetes::connect().await?;
+    let namespaces: Api<Namespace> = Api::all(k.client.clone());
+    anyhow::ensure!(namespaces.get_opt(NAMESPACE).await?.is_none(), "the first test has failed");
+    k.namespace(NAMESPACE).await?;
+    k.install(k.previous_image.as_deref(), &["security.mode=Off"])?;
+    k.settled(3, LONG).await?;
+    declare(&k).await?;
+    migration::run(&k).await?;
+    upgrade::run(&k).await?;
+    k.mount_token();
+    k.run("with-token", &["publish", "orders", "--file=/etc/hostname"]).await?;
+    remove(&k).await
+}
+
 async fn install(k: &Kubernetes) -> anyhow::Result<()> {
     k.namespace(NAMESPACE).await?;
     let begun = Instant::now();
-    k.install(None)?;
+    k.install(None, &[])?;
     k.settled(3, LONG).await?;
     println!("installed, three brokers serve: {:.1} s", begun.elapsed().as_secs_f64());
     k.helm(&["test", "weir", "-n", NAMESPACE])?;
@@ -168,12 +193,7 @@ async fn publish_and_consume(k: &Kubernetes) -> anyhow::Result<()> {
     k.start("consumer", &consume).await?;
     let (consumed, log) = k.finish("consumer", LONG).await?;
     assert!(consumed && log.lines().count() == 10_000, "{} lines", log.lines().count());
-    let subscriptions = k.api::<Subscription>();
-    k.until("the subscription is ready", LONG, async || {
-        let conditions = subscriptions.get("mail").await.ok()?.status?.conditions;
-        conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True").then_some(())
-    })
-    .await?;
+    k.ready::<Subscription>("mail").await?;
     subscribed(k, "subscriber").await?;
     println!(
         "a Job published 10000 records over the Service's name, another read them, \
@@ -310,7 +330,7 @@ async fn scale(k: &Kubernetes) -> anyhow::Result<()> {
         .await?;
         k.settled(5, LONG).await?;
         let up = begun.elapsed();
-        k.install(None)?; // an upgrade of the release keeps the number that kubectl set
+        k.install(None, &[])?; // an upgrade of the release keeps the number that kubectl set
         assert_eq!(k.cluster().await?.spec.brokers, 5);
         k.scale(3).await?;
         k.settled(3, LONG).await?;
@@ -621,7 +641,7 @@ async fn reinstall(k: &Kubernetes) -> anyhow::Result<()> {
         k.brokers().await.is_ok_and(|p| p.is_empty()).then_some(())
     })
     .await?;
-    k.install(k.next_image.as_deref())?; // the data has the feature level of that image
+    k.install(None, &[])?;
     k.settled(3, LONG).await?;
     let consume =
         ["consume", "--topic", "weir/orders", "--from", "earliest", "--max", "10000", "-o", "raw"];

@@ -38,7 +38,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("client", "proto records security tls"),
     ("stories", "client"),
     ("cli", "broker checker client crds proto records security tls"),
-    ("e2e", "crds"),
+    ("e2e", "crds proto tls"),
     ("sim", "checker core store"),
     ("fuzz", "core crds engine proto records rpc security sim store webhook"),
     ("bench", "broker client core engine proto records security store tls"),

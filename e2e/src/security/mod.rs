@@ -1,0 +1,7 @@
+//! Identities, grants and certificates. These tests also call the brokers themselves, so they need
+//! the network of the local cluster.
+
+pub mod access;
+pub mod certificates;
+pub mod direct;
+pub mod migration;

@@ -17,7 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 use weir_proto::v1;
 use weir_proto::v1::session_client::SessionClient;
 
-/// Number of clients that reconnect after their broker is killed.
+/// Number of clients that reconnect after their brokers are killed.
 const CLIENTS: usize = 10_000;
 
 /// Largest accepted cost.
@@ -112,37 +112,41 @@ fn table(pairs: &[[Figures; 2]]) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Connects many clients to one broker, kills it, and describes how soon all are served again.
+/// Connects many clients to three brokers, kills these, and describes how soon all are served again.
 fn reconnect(program: &Path) -> anyhow::Result<String> {
     weir_broker::files::raise();
-    let weir = start(program, 3, &["--secure".as_ref()], topic("idle", 1, 3, ""))?;
+    let settings = tempfile::NamedTempFile::new()?;
+    std::fs::write(&settings, "perAddress: {sharePercent: 100}")?;
+    let flags = ["--secure".as_ref(), "--settings".as_ref(), settings.path().as_os_str()];
+    let weir = start(program, 3, &flags, topic("idle", 1, 3, ""))?;
     let (ca, token) = weir.credentials.as_ref().context("a secured cluster")?;
     let roots = weir_tls::config::roots(&std::fs::read_to_string(ca)?)?;
     let config = Arc::new(weir_tls::config::client(roots, None)?);
     let connector = weir_tls::dial::connector(None, move || Ok(Some(config.clone())));
     let token: AsciiMetadataValue =
         format!("Bearer {}", std::fs::read_to_string(token)?.trim()).parse()?;
-    let (address, pid) = weir.servers.split(',').zip(weir.pids()).next().context("a broker")?;
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
+    let endpoint = |address| Endpoint::from_shared(format!("http://{address}"));
+    let endpoints = weir.servers.split(',').map(endpoint).collect::<Result<Vec<_>, _>>()?;
+    let memory_mib = || weir.pids().map(resident_mib).sum::<f64>();
     tokio::runtime::Runtime::new()?.block_on(async {
-        let channel = |_| endpoint.connect_with_connector_lazy(connector.clone());
+        let channel = |at: usize| endpoints[at % 3].connect_with_connector_lazy(connector.clone());
         let channels: Vec<Channel> = (0..CLIENTS).map(channel).collect();
         let all_are_served = || {
             let calls = channels.iter().map(|c| tokio::spawn(served(c.clone(), token.clone())));
             tokio::time::timeout(Duration::from_secs(120), try_join_all(calls))
         };
-        let before_mib = resident_mib(pid);
+        let before_mib = memory_mib();
         all_are_served().await??;
         let open = weir.metric("weir_connections")?;
         anyhow::ensure!(open >= CLIENTS as f64, "only {open} are connected; raise `ulimit -Hn`");
-        let each_kib = (resident_mib(pid) - before_mib) * 1_024.0 / CLIENTS as f64;
+        let each_kib = (memory_mib() - before_mib) * 1_024.0 / CLIENTS as f64;
         let begun = Instant::now();
-        weir.kill(pid)?;
+        weir.pids().try_for_each(|pid| weir.kill(pid))?;
         all_are_served().await??;
         Ok(format!(
-            "{} clients of one broker, each with its own TLS connection and all with one token, \
-             were served again {:.1} s after it was killed, including its restart (goal: 15 s). An \
-             idle connection took {each_kib:.0} KiB of its memory (goal: 48 KiB). Measured once.",
+            "{} clients, each with its own TLS connection and all with one token, were served \
+             again {:.1} s after their three brokers were killed (goal: 15 s). An idle connection \
+             took {each_kib:.0} KiB in a broker (goal: 48 KiB). Measured once.",
             written(CLIENTS as f64),
             begun.elapsed().as_secs_f64()
         ))

@@ -173,7 +173,6 @@ pub(crate) fn start_in<'a>(
     }
     serve.args(["--metrics-listen", "127.0.0.1:0"]).arg("--manifests").arg(manifests).args(more);
     serve.arg("--data").arg(data.map_or_else(|| stage.folder("data"), |data| Ok(data.to_owned()))?);
-    serve.env("WEIR_CONNECTIONS_MAX", "65536"); // all clients have one address
     stage.start("weir", &mut serve)?;
     let mut weir = Weir {
         program,

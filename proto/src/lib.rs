@@ -1,6 +1,6 @@
 //! The API of Weir: the protobuf package `weir.v1`, and limits that clients and
-//! brokers share. `make generate` generates `v1` from the files in `proto/weir/v1`, and the result is
-//! committed.
+//! brokers share. `make generate` generates `v1` from the files in `proto/weir/v1`, and the result
+//! is committed.
 
 #[allow(clippy::all, missing_docs, unreachable_pub)]
 #[rustfmt::skip]

@@ -23,11 +23,13 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// The argument of tonic's `Endpoint::connect_with_connector`. The endpoint has an `http` URI.
 pub type Connector = BoxCloneSyncService<Uri, TokioIo<Box<dyn Stream>>, BoxError>;
 
+type Lookup = Result<Option<Arc<ClientConfig>>, BoxError>;
+
 /// Creates a connector that calls `config` for each connection; `None` connects without TLS. The
 /// server's certificate must have `server_name`, by default the host of the URI.
 pub fn connector(
     server_name: Option<String>,
-    config: impl Fn() -> Result<Option<Arc<ClientConfig>>, BoxError> + Clone + Send + Sync + 'static,
+    config: impl Fn() -> Lookup + Clone + Send + Sync + 'static,
 ) -> Connector {
     Connector::new(tower::service_fn(move |uri: Uri| {
         let host = || uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();

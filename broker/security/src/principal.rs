@@ -147,7 +147,7 @@ impl TryFrom<String> for Subject {
             Some(("namespace", name)) => Ok(Self::Namespace(name.to_owned())),
             _ if Principal::parse(&text).is_some() => Ok(Self::Principal(text)),
             _ => Err(format!(
-                "'{text}' is not a subject; use a form such as system:serviceaccount:shop:checkout, \
+                "'{text}' is not a subject; examples are system:serviceaccount:shop:checkout, \
                  user:shop/erp, group:oidc:corp:sre or namespace:shop"
             )),
         }

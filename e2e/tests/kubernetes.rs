@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use weir_crds::{StreamCluster, Subscription, Topic};
 use weir_e2e::load::under_load;
-use weir_e2e::security::{access, certificates, direct, migration};
+use weir_e2e::security::{access, certificates, migration, strangers};
 use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, invalid, upgrade};
 
 #[tokio::test]
@@ -22,7 +22,7 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
     invalid_resources_are_refused(&k).await?;
     publish_and_consume(&k).await?;
     if k.home.is_some() {
-        strangers_can_do_nothing(&k).await?;
+        strangers::can_do_nothing(&k).await?;
         access::permissions(&k).await?;
         access::grant_and_withdraw(&k).await?;
         access::revoke(&k).await?;

@@ -5,3 +5,4 @@ pub mod access;
 pub mod certificates;
 pub mod direct;
 pub mod migration;
+pub mod strangers;

@@ -11,6 +11,7 @@ mod line_protocol;
 mod listeners;
 mod node;
 mod options;
+mod peers;
 mod process;
 mod push;
 mod quotas;

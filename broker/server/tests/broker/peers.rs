@@ -1,0 +1,104 @@
+//! Three brokers with mutual TLS.
+
+use crate::process::free;
+use crate::secured::{self, DAY, Files, now_ms, until};
+use futures::future::join_all;
+use tonic::transport::Channel;
+use tonic_types::StatusExt as _;
+use weir_broker::Running;
+use weir_broker::config::Config;
+use weir_proto::v1;
+use weir_proto::v1::metadata_client::MetadataClient;
+use weir_security::settings::Mechanism;
+use weir_tls::Identity;
+use weir_tls::dial::Dialer;
+use weir_tls::internal::Role;
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+async fn start() -> (Files, Vec<Running>) {
+    let files = Files::new(&secured::settings(&[Mechanism::Certificate]));
+    let members = NAMES.map(|name| (name, free()));
+    let peers = format!("--peers={}", members.map(|(name, at)| format!("{name}={at}")).join(","));
+    let start = async |(name, peer_listen)| {
+        let config = Config { peer_listen, ..files.config(name, &[&peers]) };
+        let running = weir_broker::start(config).await.unwrap();
+        running.ready().await;
+        running
+    };
+    let brokers = join_all(members.map(start)).await;
+    (files, brokers)
+}
+
+fn channel_of_b(files: &Files, to: std::net::SocketAddr) -> Channel {
+    let dialer = Dialer::default();
+    dialer.set(Some(files.member(&Role::Broker("b".into()))));
+    secured::channel(to, dialer.connector(None))
+}
+
+/// Returns the term of the metadata group.
+async fn term(files: &Files, brokers: &[Running]) -> u64 {
+    let mut term = 0;
+    until("the metadata group has a leader", async || {
+        for broker in brokers {
+            let mut client = MetadataClient::new(channel_of_b(files, broker.admin));
+            let led = client.describe(v1::DescribeRequest::default()).await.unwrap().into_inner();
+            term = led.partitions.iter().map(|group| group.term).fold(term, u64::max);
+        }
+        term > 0
+    })
+    .await;
+    term
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_certificate_of_one_broker_cannot_speak_or_join_for_another() {
+    let (files, brokers) = start().await;
+    let [a, b, c] = &brokers[..] else { unreachable!() };
+    let cluster_id = c.view.metadata().cluster_id.clone();
+    let hello = |from: &Running| {
+        let (cluster_id, broker_id) = (cluster_id.clone(), from.broker.0);
+        Some(v1::PeerHello { cluster_id, broker_id, to_broker_id: c.broker.0, incarnation: 0 })
+    };
+    let mut peer = v1::peer_client::PeerClient::new(channel_of_b(&files, c.peer));
+    peer.committed(v1::CommittedRequest { hello: hello(b) }).await.unwrap();
+    let (from, to) = (a.broker.0, c.broker.0);
+    let heartbeat = v1::RaftMessage { kind: 8, from, to, term: 1_000, ..Default::default() };
+    let frames = [
+        v1::PeerFrame { hello: hello(a), ..Default::default() },
+        v1::PeerFrame { raft: vec![heartbeat], ..Default::default() },
+    ];
+    let join =
+        v1::JoinRequest { name: "a".into(), cluster_id: cluster_id.clone(), ..Default::default() };
+    for refusal in [
+        peer.committed(v1::CommittedRequest { hello: hello(a) }).await.unwrap_err(),
+        peer.exchange(futures::stream::iter(frames)).await.unwrap_err(),
+        peer.join(join).await.unwrap_err(),
+    ] {
+        assert_eq!(refusal.get_details_error_info().unwrap().reason, "NOT_A_PEER");
+        assert_eq!(refusal.message(), "broker:b cannot act as broker a");
+    }
+    assert!(term(&files, &brokers).await < 1_000);
+    join_all(brokers.into_iter().map(Running::stop)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_move_all_their_connections_to_certificates_of_a_new_ca() {
+    let (mut files, brokers) = start().await;
+    let next = Identity::authority("next", now_ms(), DAY).unwrap();
+    let fingerprint = next.certificate().unwrap().fingerprint;
+    files.write("bundle.crt", &format!("{}{}", files.internal_ca.chain, next.chain));
+    let trusts = |broker: &Running| broker.report().internal_bundle.contains(&fingerprint);
+    until("all trust the new CA", async || brokers.iter().all(trusts)).await;
+    files.internal_ca = next;
+    for name in NAMES {
+        files.install(name, &files.member(&Role::Broker(name.into())).identity);
+    }
+    let has_moved = |broker: &Running| {
+        let open = broker.report().internal_connections;
+        let all: u32 = open.values().sum();
+        all >= 2 && open.get(&fingerprint) == Some(&all)
+    };
+    until("no connection has the old CA", async || brokers.iter().all(has_moved)).await;
+    join_all(brokers.into_iter().map(Running::stop)).await;
+}

@@ -112,7 +112,7 @@ fn table(pairs: &[[Figures; 2]]) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Connects many clients to three brokers, kills these, and describes how soon all are served again.
+/// Connects many clients to three brokers, kills these, and describes how soon all are back.
 fn reconnect(program: &Path) -> anyhow::Result<String> {
     weir_broker::files::raise();
     let settings = tempfile::NamedTempFile::new()?;

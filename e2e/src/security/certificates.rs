@@ -67,7 +67,7 @@ async fn renew(k: &Kubernetes) -> anyhow::Result<()> {
 async fn rotate(k: &Kubernetes) -> anyhow::Result<()> {
     let (old_ca, old_leaf) = (k.published_ca().await?, broker_certificate(k).await?);
     // longer than the kubelets of the local cluster take to update the CAs of clients
-    k.change_cluster(json!({"tls": {"rotation": {"overlap": "15s"}}})).await?;
+    k.change_cluster(json!({"tls": {"rotation": {"overlap": "20s"}}})).await?;
     let begun = Instant::now();
     annotate(k, "weir.dev/rotate-ca", "internal,serving").await?;
     let expected = [

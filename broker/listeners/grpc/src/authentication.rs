@@ -13,10 +13,12 @@ use axum::response::Response;
 use axum::routing::Route;
 use base64::prelude::*;
 use http_body::Frame;
+use http_body_util::BodyExt as _;
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use tokio::sync::Semaphore;
 use tonic::Status;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
@@ -30,6 +32,19 @@ use weir_rpc::status;
 
 /// Metadata of responses with the id of the session.
 const SESSION: HeaderName = HeaderName::from_static("weir-session");
+
+/// Limit of open calls without a session on one connection. They are outside of all budgets.
+const WITHOUT_SESSION_MAX: usize = 4;
+
+/// Free places of a connection for calls that need no session.
+#[derive(Clone)]
+pub(crate) struct CallsWithoutSession(Arc<Semaphore>);
+
+impl Default for CallsWithoutSession {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(WITHOUT_SESSION_MAX)))
+    }
+}
 
 impl GrpcContext {
     /// Makes all callers of these services the principal `local`. Only for calls in this process.
@@ -68,8 +83,14 @@ async fn call(broker: &Arc<Broker>, route: Route, request: Request) -> Result<Re
     let connection = (parts.extensions.get::<Arc<Connection>>())
         .ok_or_else(|| Error::new(ErrorKind::Unauthenticated, "the call has no connection"))?;
     if needs == Needs::Nothing {
-        let Ok(response) = route.oneshot(Request::from_parts(parts, body)).await;
-        return Ok(response);
+        let CallsWithoutSession(places) = parts.extensions.remove().unwrap_or_default();
+        let text = "the connection has too many open calls without a credential; retry";
+        let place = places.try_acquire_owned().map_err(|_| Error::new(ErrorKind::Overloaded, text));
+        // the request holds it too, because a task may go on after the client has cancelled
+        let place = Arc::new(place?);
+        let request = Request::from_parts(parts, holding(body, place.clone()));
+        let Ok(response) = route.oneshot(request).await;
+        return Ok(response.map(|body| holding(body, place)));
     }
     // removed, so that no service can log it
     let header = parts.headers.remove(AUTHORIZATION);
@@ -96,6 +117,14 @@ async fn call(broker: &Arc<Broker>, route: Route, request: Request) -> Result<Re
         response.headers_mut().insert(SESSION, id);
     }
     Ok(crate::redirect::apply(broker, &login.session.origin, response))
+}
+
+/// Returns a body that keeps a value until it is dropped.
+fn holding(body: Body, held: impl Send + 'static) -> Body {
+    Body::new(body.map_frame(move |frame| {
+        let _ = &held;
+        frame
+    }))
 }
 
 /// Counts a call for the quotas of connections and streams. A renewal is exempt, because a new

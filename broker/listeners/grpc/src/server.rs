@@ -1,6 +1,8 @@
 //! Serves gRPC services on one connection. tonic's own server cannot end a single connection
 //! gracefully, or give each its own windows.
 
+use crate::authentication::CallsWithoutSession;
+use crate::methods::{self, Needs};
 use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
 use hyper::{Request, Response};
@@ -16,6 +18,9 @@ use tonic::{Status, TimeoutExpired};
 use weir_net::{Accepted, Deadlines, Lifetime, Listener};
 use weir_security::Channel;
 
+/// Malformed streams after which a client must reconnect. Each is kept until the client reads its
+/// reset (RUSTSEC-2024-0003).
+const STREAM_ERRORS_MAX: usize = 1_024;
 /// Limit of the open calls of a connection. The Rust client has a stream for each partition.
 const STREAMS_MAX: u32 = 1_024;
 /// Limit of the headers of a call, in bytes.
@@ -53,9 +58,12 @@ impl Listener for GrpcServer {
         let counted = self.open.clone();
         let is_member = matches!(connection.origin.channel, Channel::Internal(Some(_)));
         let window = window_bytes(if is_member { 1 } else { Arc::strong_count(&counted) - 1 });
-        let routes = self.routes.clone();
+        let (routes, strangers) = (self.routes.clone(), CallsWithoutSession::default());
         let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(connection.clone());
+            if methods::needs(request.uri().path()) == Some(Needs::Nothing) {
+                request.extensions_mut().insert(strangers.clone());
+            }
             let limit = request.headers().get("grpc-timeout");
             let limit = limit.and_then(|value| parse_timeout(value.to_str().ok()?));
             within(limit, routes.clone().call(request))
@@ -68,8 +76,7 @@ impl Listener for GrpcServer {
             .max_frame_size(weir_proto::FRAME_BYTES.min(window / STREAM_SHARE))
             .max_concurrent_streams(STREAMS_MAX)
             .max_header_list_size(HEADERS_BYTES_MAX)
-            // that limit counts over the whole life of a connection, which can be months
-            .max_local_error_reset_streams(None)
+            .max_local_error_reset_streams((!is_member).then_some(STREAM_ERRORS_MAX))
             .keep_alive_interval(self.deadlines.ping_after)
             .keep_alive_timeout(self.deadlines.answer_within)
             .serve_connection(TokioIo::new(stream), service);

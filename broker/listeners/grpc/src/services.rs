@@ -85,7 +85,8 @@ impl GrpcContext {
     /// Builds the services of the admin listener.
     pub fn admin_services(&self) -> Result<Routes, Error> {
         let (_, health) = tonic_health::server::health_reporter();
-        let (metrics, requests) = (self.metrics(), &self.budget().requests);
+        // a budget of its own, so that clients cannot keep the operator from revoking them
+        let (metrics, requests) = (self.metrics(), &Default::default());
         let admin = v1::admin_server::AdminServer::new(self.clone());
         let access = v1::access_server::AccessServer::new(self.clone());
         let security = v1::security_server::SecurityServer::new(self.clone());

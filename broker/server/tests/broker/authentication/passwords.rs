@@ -159,3 +159,13 @@ async fn credentials_without_tls_are_refused_unverified_unless_the_listener_allo
     assert_eq!(reason(Exchange::open(&plain, Hash::Sha256).await.err().unwrap()), "MECHANISM");
     broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_has_few_open_calls_without_a_credential() {
+    let (broker, channel) = start(&[Mechanism::Scram]).await;
+    let begin =
+        async |channel| SessionClient::new(channel).authenticate(futures::stream::pending()).await;
+    let calls = futures::future::join_all((0..20).map(|_| begin(channel.clone()))).await;
+    assert_eq!(calls.iter().flatten().count(), 4);
+    assert!(begin(broker.channel().await).await.is_ok(), "other connections are not affected");
+}

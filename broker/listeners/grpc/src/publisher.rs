@@ -97,14 +97,18 @@ impl Publisher for GrpcContext {
         let notices = request.metadata().get(weir_proto::REPORT_THROTTLING);
         producer.reports_throttling = notices.is_some();
         let ends_with_notice = notices.is_some_and(|value| value == "end");
+        let state = Box::new((outcomes, self.broker.clone(), session.origin.clone()));
         tokio::spawn(submit(session, producer, request.into_inner()));
-        let next = move |outcomes: Option<Outcomes>| async move {
-            let mut outcomes = outcomes?;
-            let ack = acknowledgement(outcomes.next().await?);
+        let acks = futures::stream::unfold(Some(state), move |state| async move {
+            let mut state = state?;
+            let (outcomes, broker, origin) = &mut *state;
+            let (id, outcome) = Outcomes::next(outcomes).await?;
+            let ack =
+                acknowledgement((id, outcome.map_err(|error| broker.redirect(origin, error))));
             let continues = ack.outcome.is_some() || !ends_with_notice;
-            Some((Ok(ack), continues.then_some(outcomes)))
-        };
-        Ok(Response::new(Box::pin(futures::stream::unfold(Some(outcomes), next))))
+            Some((Ok(ack), continues.then_some(state)))
+        });
+        Ok(Response::new(Box::pin(acks)))
     }
 
     async fn cancel_scheduled(

@@ -200,7 +200,8 @@ async fn forged_calls_to_the_peer_port_change_nothing() {
     requester.reply(reply).await.unwrap();
     assert_eq!(answers.message().await.unwrap().unwrap().message, Some(genuine));
     let after = read(&mut metadata).await;
-    assert_eq!((after.version, after.brokers), (before.version, before.brokers));
+    // not the version, which the broker's own records may raise meanwhile
+    assert_eq!((running.view.metadata().next_producer_id, after.brokers), (1, before.brokers));
     assert_eq!(status(&mut metadata).await.high_watermark, log.high_watermark);
     running.stop().await;
 }

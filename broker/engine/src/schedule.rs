@@ -499,7 +499,8 @@ mod tests {
         let list = ["a", "bad", "b", "c"].map(message).to_vec();
         let first = schedules.add(&Session::default(), &topic, topic_id, 0, list, None).await;
         let first = first.map(|added| added.base_offset);
-        let other = Broker { name: "b".to_owned(), ..Default::default() };
+        let feature_level_max = weir_core::features::LEVEL_MAX.number();
+        let other = Broker { name: "b".to_owned(), feature_level_max, ..Default::default() };
         engine.propose(CommandKind::Expect(other.clone())).await.unwrap();
         engine.propose(CommandKind::Register(other)).await.unwrap();
         let other = engine.view.metadata().brokers.values().find(|b| b.name == "b").unwrap().id;

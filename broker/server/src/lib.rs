@@ -90,6 +90,10 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
     let shares =
         files::shares(files::raise(), config.connections_max).map_err(anyhow::Error::msg)?;
     let metrics = Arc::new(Metrics::default());
+    if config.settings.is_none() {
+        // no caller has an identity, so the lines would only clutter a terminal
+        metrics.audit.redirect(Box::new(|line| tracing::debug!("{line}")));
+    }
     let ports = Ports::open(&config, shares, &metrics).await?;
     let reserve = disk_space::DiskReserve::open(&config.data);
     let (name, data, dialer) = (config.name.clone(), config.data.clone(), ports.dialer.clone());

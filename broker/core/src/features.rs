@@ -26,8 +26,12 @@ pub const LEVEL_KAFKA_NAMES: FeatureLevel = FeatureLevel(2);
 /// limits of topics and headers for push requests.
 pub const LEVEL_SECURITY: FeatureLevel = FeatureLevel(3);
 
+/// Names may be any text, subscriptions have selectors and limits of their backlog, and partitions
+/// remember message ids.
+pub const LEVEL_REACH: FeatureLevel = FeatureLevel(4);
+
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = FeatureLevel(3);
+pub const LEVEL_MAX: FeatureLevel = FeatureLevel(4);
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

@@ -17,7 +17,7 @@ CRATE_TESTS = $(filter-out system,$(sort $(shell cargo metadata --no-deps --form
 # Folder in which scripts find the programs.
 export WEIR_BIN_DIR ?= $(abspath $(or $(CARGO_TARGET_DIR),target))/release
 
-.PHONY: help run test fast unit system examples e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
+.PHONY: help run test fast unit system examples e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-reach bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
 
 help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
@@ -84,6 +84,9 @@ away: build ## stop a broker for AWAY seconds (90) under full load; measure the 
 
 bench: deps rocksdb ## measure duration and allocations of the hot paths (criterion)
 	cargo bench --locked --workspace --bench paths
+
+bench-reach: build ## measure forwarding, HTTP readers, many subscriptions and foreign clients; ONLY=name selects one
+	$(TEST) --test system -- --ignored --nocapture --test-threads 1 reach::$(ONLY)
 
 bench-share: build ## compare a shared subscription with RabbitMQ (needs Debian's rabbitmq-server, a JVM and Maven)
 	./bench/share.sh

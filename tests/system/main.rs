@@ -13,6 +13,7 @@ mod prefetch;
 mod processes;
 mod queues;
 mod quotas;
+mod reach;
 mod records;
 mod replicas;
 mod routes;

@@ -117,6 +117,8 @@ mutate "outdated metadata deletes the position of a new subscription" $core/node
 mutate "a former retention is applied while the metadata is rebuilt" $core/node/replicas.rs 'held.0 > self.meta.last_id' 'held.0 == 0'
 mutate "an election starts while a checkpoint is written" $core/replica/election.rs 'index <= self.raft.raft.raft_log.applied' 'index > 0'
 mutate "a broker that returns applies former settings" $core/node/replicas.rs '|| self.meta.version < self.guard.version_at_start' ''
+mutate "a checkpoint forgets the message ids" $core/machine/partition/mod.rs 'self.producers.message_ids.to_records()' 'Vec::new()'
+mutate "a message id is written before its feature level" $core/node/requests.rs 'stamp.is_message_id()' 'false'
 mutate "outdated metadata removes a new member" $core/node/maintenance.rs '|id: &u64| *id <= self.meta.last_id' '|_| true'
 mutate "a restarted broker decides by its former policies" $core/node/replicas.rs 'self.has_caught_up && !self.is_outdated' 'self.takes_part() && !self.is_outdated'
 mutate "a delayed change restores a former policy" $core/machine/metadata/access.rs 'generation < stored' 'false'

@@ -47,6 +47,21 @@ mod tests {
     ];
 
     #[test]
+    fn the_vectors_for_other_clients_are_those_of_this_partitioner() {
+        for line in include_str!("../partitioner.csv").lines().skip(1) {
+            let fields: Vec<_> = line.split(',').collect();
+            let byte = |at| u8::from_str_radix(&fields[0][at..at + 2], 16).unwrap();
+            let key: Vec<_> = (0..fields[0].len()).step_by(2).map(byte).collect();
+            let [hash, partitions, partition] = [1, 2, 3].map(|at| fields[at].parse().unwrap());
+            assert_eq!(
+                (murmur2(&key), partition_of(&key, partitions)),
+                (hash, partition),
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
     fn a_key_has_the_partition_that_kafka_clients_choose() {
         for (key, hash) in KAFKA {
             assert_eq!(murmur2(key.as_bytes()) as i32, *hash, "{key}");

@@ -60,6 +60,9 @@ pub struct Event {
     pub listener: String,
     /// Address of the caller; for combined events, that of the first.
     pub remote: Option<IpAddr>,
+    /// Name of the broker that has forwarded the call.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub via: Option<String>,
     /// What the caller requested.
     pub action: String,
     /// Object of the action.
@@ -73,9 +76,21 @@ pub struct Event {
 impl Event {
     /// Creates an event without a caller.
     pub fn new(kind: Kind, decision: Outcome) -> Self {
-        let (principal, method, listener, remote, action, resource, rule, reason) =
+        let (principal, method, listener, remote, via, action, resource, rule, reason) =
             Default::default();
-        Self { kind, decision, principal, method, listener, remote, action, resource, rule, reason }
+        Self {
+            kind,
+            decision,
+            principal,
+            method,
+            listener,
+            remote,
+            via,
+            action,
+            resource,
+            rule,
+            reason,
+        }
     }
 
     /// Adds the connection of a caller.
@@ -86,7 +101,8 @@ impl Event {
     /// Adds an authenticated caller.
     pub fn by(self, session: &Session) -> Self {
         let (principal, method) = (session.principal.to_string(), session.method);
-        Self { principal, method, ..self.at(&session.origin) }
+        let via = session.via.as_deref().map(str::to_owned);
+        Self { principal, method, via, ..self.at(&session.origin) }
     }
 }
 

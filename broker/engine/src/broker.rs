@@ -78,6 +78,7 @@ mod tests {
     use super::*;
     use crate::error::ErrorKind;
     use crate::fetch::Position;
+    use crate::messages::Messages;
     use crate::publish::Batch;
     use crate::subscribe::SubscriptionPartition;
     use crate::testing;
@@ -98,13 +99,14 @@ mod tests {
             let batch = Batch { topic, topic_id, partition, data: Default::default() };
             let limits = (1 << 20, Duration::ZERO);
             let place = SubscriptionPartition { subscription: name.into(), ..Default::default() };
+            let later = Messages { topic: name.into(), due_ms: vec![1], ..Default::default() };
             let refusals = [
                 broker.publish(client, batch).await.err(),
                 broker.choose_partition(client, name, None).err(),
                 broker.fetch(client, &at, limits, &answers).await.err(),
                 broker.check_position(client, &at).await.err(),
                 broker.offsets(client, &at, None).await.err(),
-                schedules.add(client, name, topic_id, partition, Vec::new(), None).await.err(),
+                broker.publish_messages(client, later).await.err(),
                 schedules.cancel(client, name, topic_id, partition, 0).await.err(),
                 subscriptions.permit(client, place).err(),
             ];

@@ -272,6 +272,20 @@ impl Connection {
         Self { origin: Arc::new(origin), ..Self::default() }
     }
 
+    /// Creates the state of a client's call that another broker forwards on this connection. It has
+    /// its own share of the memory, so that one slow reader does not stop the others. Its unread
+    /// answers make this connection stalled.
+    pub fn forwarding(&self, origin: Arc<Origin>) -> Self {
+        let within = |part: &Arc<Unwritten>| {
+            part.is_shared.store(true, Ordering::Relaxed);
+            Arc::new(Unwritten { reservations: part.reservations.clone(), ..Default::default() })
+        };
+        let (outcomes, messages) = (within(&self.outcomes), within(&self.messages));
+        let (metadata, status) = (self.metadata.clone(), self.status.clone());
+        let (calls, (last_login, counted)) = (self.calls.clone(), Default::default());
+        Self { origin, calls, last_login, counted, outcomes, messages, metadata, status }
+    }
+
     /// Returns true if the connection has held the memory of an answer for `so_long`, and this
     /// memory is scarce. A client that reads only a little of its answers is stalled, too.
     pub fn is_stalled(&self, so_long: Duration) -> bool {
@@ -285,7 +299,9 @@ impl Connection {
 #[derive(Debug, Default)]
 struct Unwritten {
     bytes: AtomicUsize,
-    reservations: Mutex<Reservations>,
+    reservations: Arc<Mutex<Reservations>>,
+    /// whether the reservations include those of forwarded calls, which `bytes` does not count
+    is_shared: AtomicBool,
 }
 
 /// Reservations that were not returned yet.
@@ -320,11 +336,11 @@ impl Unwritten {
     }
 
     fn is_stalled(&self, now: Instant, so_long: Duration) -> bool {
-        if self.bytes.load(Ordering::Relaxed) == 0 {
+        if self.bytes.load(Ordering::Relaxed) == 0 && !self.is_shared.load(Ordering::Relaxed) {
             return false;
         }
         let all = self.reservations();
-        let since = all.since.front().copied().max(all.progressed);
+        let since = all.since.front().and_then(|oldest| Some(*oldest).max(all.progressed));
         all.memory.as_ref().is_some_and(Memory::is_scarce)
             && since.is_some_and(|since| now.saturating_duration_since(since) >= so_long)
     }

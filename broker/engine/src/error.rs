@@ -357,6 +357,7 @@ impl From<Refusal> for Error {
             Refusal::Sequence(SequenceError::OutOfOrder { .. }) => ErrorKind::OutOfOrder,
             Refusal::Sequence(SequenceError::Fenced { .. }) => ErrorKind::Fenced,
             Refusal::Sequence(SequenceError::Unknown { .. }) => ErrorKind::UnknownProducer,
+            Refusal::Sequence(SequenceError::ReusedId { .. }) => ErrorKind::Conflict,
             Refusal::FeatureNotEnabled { .. } => ErrorKind::FeatureNotEnabled,
         };
         Self::new(kind, refusal.to_string())

@@ -143,7 +143,9 @@ impl Broker {
         let _ = tokio::time::timeout(wait, is_over).await;
         let (quotas, principal) = (&self.engine.quotas, &session.principal);
         let bytes_max = bytes_max.min(quotas.answer_bytes_max(principal));
-        let charge = if is_call { Charge::call } else { Charge::bytes };
+        let charge = |usage| {
+            if is_call { Charge::call(session, usage) } else { Charge::bytes(principal, usage) }
+        };
         let mut prepaid = None;
         let mut held = answers.take(bytes_max.min(answers.answer_bytes_max())).await;
         loop {
@@ -151,7 +153,7 @@ impl Broker {
                 read(&partition, &found, from.offset, held.bytes().min(bytes_max)).await?;
             let bytes = fetched.bytes_max();
             let read_bytes = fetched.batches.iter().map(|batch| batch.data.len()).sum();
-            let charge = charge(principal, Usage::Read(read_bytes));
+            let charge = charge(Usage::Read(read_bytes));
             if bytes <= held.bytes() && (prepaid.is_some() || quotas.try_admit(charge)) {
                 if let Some(prepaid) = prepaid {
                     quotas.settle(principal, read_bytes, prepaid);

@@ -68,7 +68,7 @@ impl Inboxes {
     ) -> Result<(), Error> {
         let place = self.resolve(session, &address)?;
         let usage = Usage::Publish(weir_records::encoded_bytes_max(&reply), None);
-        self.engine.quotas.admit(Charge::call(&session.principal, usage)).await?;
+        self.engine.quotas.admit(Charge::call(session, usage)).await?;
         if place.broker == self.engine.view.broker {
             return self.put(&place, reply);
         }

@@ -60,7 +60,20 @@ impl Broker {
         check_not_internal(&batch.topic)?;
         self.engine.authorize(session, Action::Publish, Resource::Topic(&batch.topic))?;
         let accepted = self.engine.accept(session, batch, &mut None).await?;
-        self.engine.quotas.admit(Charge::call(&session.principal, accepted.usage())).await?;
+        self.commit(session, accepted).await
+    }
+
+    /// As [`Self::publish`], for an uncompressed batch whose topic and stamp the session may use.
+    pub(crate) async fn publish_authorized(
+        &self,
+        session: &Session,
+        batch: Batch,
+    ) -> Result<Appended, Error> {
+        self.commit(session, self.engine.check_batch(batch)?).await
+    }
+
+    async fn commit(&self, session: &Session, accepted: Accepted) -> Result<Appended, Error> {
+        self.engine.quotas.admit(Charge::call(session, accepted.usage())).await?;
         let started = Instant::now();
         let Accepted { topic, topic_id, group, data, header, .. } = accepted;
         let bytes = data.len();

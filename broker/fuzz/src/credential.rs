@@ -7,9 +7,12 @@ use weir_security::{Principal, PrincipalKind};
 
 static SIGNER: LazyLock<Signer> = LazyLock::new(Signer::generate);
 
-/// Reads the input as a token, as the claims of a correctly signed token, as a key set, and as two
-/// lines of a SCRAM client. In these, `$` is replaced by the nonce of the server.
+/// Reads the input as a forwarded session, as a token, as the claims of a correctly signed token,
+/// as a key set, and as two lines of a SCRAM client. In these, `$` is replaced by the server's nonce.
 pub fn credential(data: &[u8]) {
+    if let Ok(session) = weir_rpc::forwarded::decode(data, |_| Ok("a".into())) {
+        assert!(!matches!(session.principal.kind, PrincipalKind::Broker | PrincipalKind::Operator));
+    }
     let text = String::from_utf8_lossy(data);
     let signed = text.parse().ok().map(|claims| SIGNER.sign(&claims));
     for kind in [IssuerKind::Kubernetes, IssuerKind::OtherKubernetes, IssuerKind::Oidc] {

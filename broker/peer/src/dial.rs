@@ -7,7 +7,7 @@ use weir_proto::v1::peer_client::PeerClient;
 use weir_tls::dial::Dialer;
 
 /// Client endpoint for the gRPC address of a broker.
-fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Error> {
+pub(crate) fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(Duration::from_secs(1))
         .initial_stream_window_size(weir_proto::STREAM_WINDOW_BYTES)

@@ -3,6 +3,7 @@
 
 pub mod dial;
 pub mod formation;
+pub mod forwarding;
 pub mod introductions;
 pub mod peers;
 pub mod remote;

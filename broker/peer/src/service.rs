@@ -98,6 +98,20 @@ impl PeerService {
         Ok(BrokerId(hello.broker_id))
     }
 
+    /// Returns the name of the member that forwards a client's call on a connection. Fails with
+    /// `NotAPeer` for an impostor, and with `NotReady` while the two disagree about the members.
+    pub fn forwarder(&self, on: &Arc<Origin>, hello: v1::PeerHello) -> Result<Arc<str>, Error> {
+        let outdated = || Error::new(ErrorKind::NotReady, "the brokers have changed; retry");
+        let context = self.running()?;
+        let from = self.named(Some(hello)).map_err(|error| {
+            if error.kind == ErrorKind::OtherBroker { outdated() } else { error }
+        })?;
+        let meta = context.view.metadata();
+        let member = meta.broker(from).filter(|b| b.phase() != Phase::Lost).ok_or_else(outdated)?;
+        Caller(on.clone()).check_name(context, &member.name)?;
+        Ok(member.name.as_str().into())
+    }
+
     /// Returns the running broker if the sender of a call is a member.
     async fn called_by(
         &self,

@@ -5,6 +5,7 @@ pub mod answer;
 pub mod bounds;
 pub mod call_layer;
 pub mod declare;
+pub mod forwarded;
 pub mod names;
 mod request_body;
 mod request_size;

@@ -65,6 +65,10 @@ pub struct Session {
     pub namespace: Arc<str>,
     /// How the caller has proved its identity, for the audit log.
     pub method: &'static str,
+    /// Name of the broker that has forwarded the call; `None` if the caller is connected here.
+    pub via: Option<Arc<str>>,
+    /// True within a request that was counted for the quotas, so that its parts are not counted.
+    pub is_counted: bool,
 }
 
 impl Default for Session {
@@ -83,7 +87,7 @@ impl Session {
             Channel::Internal(Some(_)) => Mechanism::Certificate.name(),
             _ => Mechanism::Anonymous.name(),
         };
-        Self { principal, origin, namespace, method }
+        Self { principal, origin, namespace, method, via: None, is_counted: false }
     }
 
     /// Session of a broker that acts for itself or for another broker.

@@ -12,7 +12,7 @@ use tokio::sync::{SetOnce, watch};
 use tonic::service::Routes;
 use weir_engine::metrics::Metrics;
 use weir_engine::{Broker, vital};
-use weir_grpc::{GrpcContext, GrpcServer, Report};
+use weir_grpc::{ForwardedServices, GrpcContext, GrpcServer, Report};
 use weir_http::HttpServer;
 use weir_net::{Callers, Limits, Listener, Port, Socket, Transport};
 use weir_peer::service::PeerService;
@@ -29,6 +29,7 @@ type Later<L> = Arc<SetOnce<Arc<L>>>;
 struct Servers {
     clients: Later<GrpcServer>,
     peers: Later<GrpcServer>,
+    forwarded: ForwardedServices,
     admins: Later<GrpcServer>,
     http: Later<HttpServer>,
 }
@@ -109,11 +110,16 @@ impl Ports {
         service: PeerService,
         metrics: &Arc<Metrics>,
     ) {
+        let peers = service.clone();
         let service = PeerServer::new(service)
             .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
         let service = CallLayer::new(service, metrics, &Default::default());
-        let _ = self.servers.peers.set(GrpcServer::new(Routes::new(service), config.deadlines));
+        let routes = self
+            .servers
+            .forwarded
+            .beside(Routes::new(service), Arc::new(move |on, hello| peers.forwarder(on, hello)));
+        let _ = self.servers.peers.set(GrpcServer::new(routes, config.deadlines));
     }
 
     /// Serves clients and administrators, also clients in this process if that is configured.
@@ -127,6 +133,7 @@ impl Ports {
         let local = || GrpcContext::in_process(clients.clone());
         let register = || inproc::register(&config.name, local()).with_context(taken);
         let registration = config.inproc.then(register).transpose()?;
+        self.servers.forwarded.start(context);
         let _ = self.running.set(Broker::clone(context));
         let _ = self.servers.clients.set(GrpcServer::new(clients, config.deadlines));
         let _ = self.servers.admins.set(GrpcServer::new(admins, config.deadlines));

@@ -15,6 +15,9 @@ use weir_core::node::status::GroupStatus;
 use weir_core::replica::tail::LogBatch;
 use weir_core::storage::Store as _;
 
+/// The producer that uses message ids instead of sequences, in clusters of one version.
+const WITH_MESSAGE_IDS: u64 = 4;
+
 /// A producer with one batch at a time.
 pub(crate) struct Producer {
     id: u64,
@@ -129,7 +132,11 @@ impl World {
             let wait = 300 + self.dice.roll(500);
             let producer = &mut self.producers[at];
             producer.offer = Some((value, self.now + wait));
-            let stamp = ProducerStamp { id: producer.id, epoch: 0, sequence: producer.sequence };
+            let stamp = if producer.id == WITH_MESSAGE_IDS && !self.mixed {
+                ProducerStamp::of_message_id(value.into())
+            } else {
+                ProducerStamp { id: producer.id, epoch: 0, sequence: producer.sequence }
+            };
             let data = synthetic(1, Some(stamp), &value.to_be_bytes());
             if let Some(Some(limit)) = self.paces.get(&(to, group)) {
                 let wait = (data.len() as u64 * 1_000).div_ceil(*limit);

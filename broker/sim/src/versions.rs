@@ -3,6 +3,7 @@
 
 use crate::World;
 use crate::clients::Asked;
+use weir_core::batch::{BatchHeader, ProducerStamp, synthetic};
 use weir_core::entry::Control;
 use weir_core::features::{LEVEL_BASE, LEVEL_MAX, Unsupported};
 use weir_core::ids::{BrokerId, METADATA_GROUP};
@@ -55,6 +56,19 @@ impl World {
         let ticket = self.ticket(leader, Asked::Newer);
         if let Some(node) = self.node(leader) {
             node.control(ticket, group, &Control { level: NEWER, ..Default::default() });
+        }
+        self.pump(leader);
+    }
+
+    /// Publishes a batch with a message id to the first partition.
+    pub fn write_message_id(&mut self) {
+        let group = self.group();
+        let Some(leader) = self.leader_of(group) else { return };
+        let data = synthetic(1, Some(ProducerStamp::of_message_id(0)), &[0; 8]);
+        let header = BatchHeader::validate(&data).expect("a valid batch");
+        let ticket = self.ticket(leader, Asked::Newer);
+        if let Some(node) = self.node(leader) {
+            node.publish(ticket, group, data.into(), &header);
         }
         self.pump(leader);
     }

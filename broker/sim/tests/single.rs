@@ -1796,6 +1796,9 @@ fn a_record_of_a_newer_version_waits_for_all_brokers_and_stops_an_older_one() {
     let refused = Reply::Refused(Refusal::FeatureNotEnabled { level: 1 });
     world.write_newer_command();
     assert_eq!(newest(&world).as_ref(), Some(&refused));
+    world.newer.clear();
+    world.write_message_id();
+    assert_eq!(newest(&world).as_ref(), Some(&refused));
     world.write_newer_control();
     assert_eq!(newest(&world).as_ref(), Some(&refused));
     world.raise_level();

@@ -78,6 +78,7 @@ pub async fn schedule(
             messages,
             producer,
             topic_id,
+            ..Default::default()
         };
         // Any broker accepts the request and forwards it.
         let answer = client

@@ -36,10 +36,10 @@ pub struct Header {
 pub struct PublishRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// Default: the partition of the first message's key, or a random one if it has no key.
+    /// Default: each message is published to the partition of its key, and those without a key to any.
     #[prost(uint32, optional, tag = "2")]
     pub partition: ::core::option::Option<u32>,
-    /// At least one message. All of them are published to one partition in this order, or none is.
+    /// At least one message. A partition stores its messages in this order, all of them or none.
     #[prost(message, repeated, tag = "3")]
     pub messages: ::prost::alloc::vec::Vec<Message>,
     /// Makes the call idempotent: it may be repeated at any broker, and the messages are stored once.
@@ -49,6 +49,12 @@ pub struct PublishRequest {
     /// The request is refused if the topic has another id; 0 accepts any id.
     #[prost(uint64, tag = "5")]
     pub topic_id: u64,
+    /// Makes the call idempotent without a producer: up to 1024 bytes that the caller chooses. A
+    /// repetition by the same principal stores nothing and returns the first positions. Each partition
+    /// remembers its last 20000 ids. A single message also gets the id as its header `message-id`,
+    /// unless it has that header. Excludes `producer`. Requires feature level 4.
+    #[prost(string, tag = "50")]
+    pub message_id: ::prost::alloc::string::String,
 }
 /// Identifies the messages of an idempotent producer. A repeated call carries the same stamp.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -60,11 +66,12 @@ pub struct ProducerStamp {
     #[prost(int32, tag = "2")]
     pub sequence: i32,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishResponse {
+    /// Partition of the first message.
     #[prost(uint32, tag = "1")]
     pub partition: u32,
-    /// Offset of the first message; the others have the following offsets.
+    /// Offset of the first message. If `positions` is empty, the others have the following offsets.
     #[prost(uint64, tag = "2")]
     pub base_offset: u64,
     /// True if the messages were scheduled. Partition and offset are then those that CancelScheduled
@@ -74,6 +81,20 @@ pub struct PublishResponse {
     /// Id of the topic.
     #[prost(uint64, tag = "4")]
     pub topic_id: u64,
+    /// Position of each message, unless they follow each other in one partition.
+    #[prost(message, repeated, tag = "50")]
+    pub positions: ::prost::alloc::vec::Vec<MessagePosition>,
+    /// Address of the leader of `partition`, if that is another broker. Calling it saves one hop.
+    #[prost(string, tag = "51")]
+    pub leader_hint: ::prost::alloc::string::String,
+}
+/// The place of a published message.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessagePosition {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelScheduledRequest {
@@ -246,7 +267,7 @@ pub struct ListOffsetsResponse {
 pub struct PullMessagesRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    /// Partition to read. Default: any that the called broker leads.
+    /// Partition to read. Default: any.
     #[prost(uint32, optional, tag = "2")]
     pub partition: ::core::option::Option<u32>,
     /// Name of the consumer, at most 255 characters. Calls with the same name belong to the same
@@ -293,6 +314,81 @@ pub struct ReceivedMessage {
     /// Id of the subscription, for later requests about this message.
     #[prost(uint64, tag = "8")]
     pub subscription_id: u64,
+    /// Identifies this delivery for AcknowledgeIds, NackIds and ExtendIds at any broker. Pull and
+    /// Receive set it.
+    #[prost(string, tag = "50")]
+    pub ack_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReceiveRequest {
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+    /// Name of the consumer, at most 255 characters. Default: a new name.
+    #[prost(string, tag = "2")]
+    pub consumer: ::prost::alloc::string::String,
+    /// Limit of the delivered messages that are not settled, 1 to 100000. Default: 1000.
+    #[prost(uint32, optional, tag = "3")]
+    pub max_outstanding_messages: ::core::option::Option<u32>,
+    /// No further message is delivered while those have this size, at least 1. Default: 16 MiB.
+    #[prost(uint64, optional, tag = "4")]
+    pub max_outstanding_bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReceiveResponse {
+    /// Empty in the response that is sent after 15 s without messages.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<ReceivedMessage>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcknowledgeIdsRequest {
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+    /// 1 to 1000 ack ids. The same applies to the requests below.
+    #[prost(string, repeated, tag = "2")]
+    pub ack_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// At most one of `delay_ms`, `uncounted` and `reject` may be set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NackIdsRequest {
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub ack_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Delay of the redelivery, at most one day. Default: the subscription's backoff.
+    #[prost(uint64, optional, tag = "3")]
+    pub delay_ms: ::core::option::Option<u64>,
+    /// Releases the messages immediately, without counting a failed delivery.
+    #[prost(bool, tag = "4")]
+    pub uncounted: bool,
+    /// Moves the messages to the dead-letter topic now, with this reason of at most 255 bytes.
+    #[prost(string, optional, tag = "5")]
+    pub reject: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendIdsRequest {
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub ack_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// New deadline, counted from now: 1 ms to one day.
+    #[prost(uint64, tag = "3")]
+    pub deadline_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleIdsResponse {
+    /// The ack ids that were not settled. All others were.
+    #[prost(message, repeated, tag = "1")]
+    pub failures: ::prost::alloc::vec::Vec<FailedAckId>,
+}
+/// An ack id that was not settled.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailedAckId {
+    /// Its position in the request, from 0.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// The reason is ACK_ID_EXPIRED if the lease has ended. Repeat the id if the code is UNAVAILABLE.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AcknowledgeRequest {
@@ -1078,6 +1174,32 @@ pub struct ApplyResponse {
     #[prost(uint64, tag = "1")]
     pub version: u64,
 }
+/// The caller of a call to Publisher, Subscriber or Log on the peer port. The broker to which the
+/// caller is connected sends it as the metadata `weir-forwarded-session-bin`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForwardedSession {
+    #[prost(message, optional, tag = "1")]
+    pub hello: ::core::option::Option<PeerHello>,
+    /// Full name of the principal, which determines its kind and its namespace.
+    #[prost(string, tag = "2")]
+    pub principal: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Namespace of the names that the caller writes without one.
+    #[prost(string, tag = "4")]
+    pub namespace: ::prost::alloc::string::String,
+    /// Kind of the caller's credential.
+    #[prost(string, tag = "5")]
+    pub method: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub listener: ::prost::alloc::string::String,
+    /// IP address of the caller; empty on a Unix socket.
+    #[prost(string, tag = "7")]
+    pub address: ::prost::alloc::string::String,
+    /// True if the sender has counted the call for the quota of requests.
+    #[prost(bool, tag = "8")]
+    pub counted: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PassReplyRequest {
     #[prost(message, optional, tag = "1")]
@@ -1611,8 +1733,8 @@ pub mod publisher_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Publishes messages, which the broker encodes as one batch. Intended for small clients and for
-        /// grpcurl.
+        /// Publishes messages, at any broker. Returns once all are committed. If the call fails, some of its
+        /// partitions may have stored their messages; `message_id` makes a repetition safe.
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
@@ -1729,8 +1851,8 @@ pub mod publisher_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PublisherServer.
     #[async_trait]
     pub trait Publisher: std::marker::Send + std::marker::Sync + 'static {
-        /// Publishes messages, which the broker encodes as one batch. Intended for small clients and for
-        /// grpcurl.
+        /// Publishes messages, at any broker. Returns once all are committed. If the call fails, some of its
+        /// partitions may have stored their messages; `message_id` makes a repetition safe.
         async fn publish(
             &self,
             request: tonic::Request<super::PublishRequest>,
@@ -2657,6 +2779,107 @@ pub mod subscriber_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Pull"));
             self.inner.unary(req, path, codec).await
         }
+        /// Delivers all partitions of a subscription on one stream. The messages are settled by their ack
+        /// ids. The stream ends with its session.
+        pub async fn receive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReceiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReceiveResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/Receive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "Receive"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Acknowledges messages by their ack ids. They are never redelivered after the response.
+        pub async fn acknowledge_ids(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcknowledgeIdsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/AcknowledgeIds",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "AcknowledgeIds"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns or rejects messages by their ack ids.
+        pub async fn nack_ids(
+            &mut self,
+            request: impl tonic::IntoRequest<super::NackIdsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/NackIds",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "NackIds"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Extends the acknowledgement deadline of messages by their ack ids.
+        pub async fn extend_ids(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExtendIdsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/ExtendIds",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "ExtendIds"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Acknowledges messages. They are never redelivered after the response.
         pub async fn acknowledge(
             &mut self,
@@ -2809,6 +3032,42 @@ pub mod subscriber_server {
             request: tonic::Request<super::PullMessagesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::PullMessagesResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the Receive method.
+        type ReceiveStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReceiveResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Delivers all partitions of a subscription on one stream. The messages are settled by their ack
+        /// ids. The stream ends with its session.
+        async fn receive(
+            &self,
+            request: tonic::Request<super::ReceiveRequest>,
+        ) -> std::result::Result<tonic::Response<Self::ReceiveStream>, tonic::Status>;
+        /// Acknowledges messages by their ack ids. They are never redelivered after the response.
+        async fn acknowledge_ids(
+            &self,
+            request: tonic::Request<super::AcknowledgeIdsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        >;
+        /// Returns or rejects messages by their ack ids.
+        async fn nack_ids(
+            &self,
+            request: tonic::Request<super::NackIdsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        >;
+        /// Extends the acknowledgement deadline of messages by their ack ids.
+        async fn extend_ids(
+            &self,
+            request: tonic::Request<super::ExtendIdsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
             tonic::Status,
         >;
         /// Acknowledges messages. They are never redelivered after the response.
@@ -3000,6 +3259,187 @@ pub mod subscriber_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PullSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Subscriber/Receive" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReceiveSvc<T: Subscriber>(pub Arc<T>);
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::ServerStreamingService<super::ReceiveRequest>
+                    for ReceiveSvc<T> {
+                        type Response = super::ReceiveResponse;
+                        type ResponseStream = T::ReceiveStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReceiveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Subscriber>::receive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReceiveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Subscriber/AcknowledgeIds" => {
+                    #[allow(non_camel_case_types)]
+                    struct AcknowledgeIdsSvc<T: Subscriber>(pub Arc<T>);
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::AcknowledgeIdsRequest>
+                    for AcknowledgeIdsSvc<T> {
+                        type Response = super::SettleIdsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AcknowledgeIdsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Subscriber>::acknowledge_ids(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AcknowledgeIdsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Subscriber/NackIds" => {
+                    #[allow(non_camel_case_types)]
+                    struct NackIdsSvc<T: Subscriber>(pub Arc<T>);
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::NackIdsRequest>
+                    for NackIdsSvc<T> {
+                        type Response = super::SettleIdsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::NackIdsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Subscriber>::nack_ids(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = NackIdsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Subscriber/ExtendIds" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExtendIdsSvc<T: Subscriber>(pub Arc<T>);
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::ExtendIdsRequest>
+                    for ExtendIdsSvc<T> {
+                        type Response = super::SettleIdsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExtendIdsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Subscriber>::extend_ids(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExtendIdsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

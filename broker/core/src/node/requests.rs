@@ -3,6 +3,7 @@
 use crate::batch::BatchHeader;
 use crate::effects::{DiskSpace, Refusal, Reply};
 use crate::entry::{Control, ENTRY_BYTES_MORE};
+use crate::features::LEVEL_REACH;
 use crate::ids::{METADATA_GROUP, RaftGroupId, ReplicaId, Ticket};
 use crate::machine::metadata::command::Command;
 use crate::node::Node;
@@ -48,6 +49,12 @@ impl Node {
 
     /// Publishes a batch whose header was validated. The reply has the same ticket.
     pub fn publish(&mut self, ticket: Ticket, id: RaftGroupId, data: Bytes, header: &BatchHeader) {
+        if header.producer.is_some_and(|stamp| stamp.is_message_id())
+            && self.meta.feature_level() < LEVEL_REACH
+        {
+            let level = self.meta.feature_level().number();
+            return self.with_group(ticket, id, |_| Err(Refusal::FeatureNotEnabled { level }));
+        }
         let log_ms = self.clocks.stamp_ms(self.now.log_ms);
         let (bytes, mut appended) = (data.len() as u64, false);
         self.disk.expect_batch(bytes + ENTRY_BYTES_MORE);

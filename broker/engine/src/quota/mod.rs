@@ -131,7 +131,14 @@ impl Quotas {
     /// Counts a call that pulls messages, however many partitions it tries. Waits up to 5 s until
     /// the session may read, and then fails with [`ErrorKind::Throttled`].
     pub async fn admit_pull(&self, session: &Session) -> Result<(), Error> {
-        self.admit(Charge::call(&session.principal, Usage::Read(0))).await
+        self.admit(Charge::call(session, Usage::Read(0))).await
+    }
+
+    /// Counts a request that consists of several calls, at this broker or at others. Returns the
+    /// session for these calls. Waits up to 5 s, and then fails with [`ErrorKind::Throttled`].
+    pub async fn admit_request(&self, session: &Session) -> Result<Session, Error> {
+        self.admit(Charge::call(session, Usage::Request)).await?;
+        Ok(Session { is_counted: true, ..session.clone() })
     }
 
     /// Replaces the demand of another broker.

@@ -2,8 +2,8 @@
 
 use super::division::Rate;
 use std::hash::Hasher as _;
-use weir_security::Principal;
 use weir_security::settings::{Quota, Quotas};
+use weir_security::{Principal, Session};
 
 /// Tokens of one call. A broker's share of a few calls per second is a fraction of a call.
 const CALL_TOKENS: u64 = 1_000;
@@ -30,6 +30,8 @@ pub(crate) enum Usage<'a> {
     Publish(usize, Option<&'a str>),
     /// Read or delivered bytes.
     Read(usize),
+    /// Nothing but the request itself.
+    Request,
 }
 
 /// The part of one quota that a request needs.
@@ -85,31 +87,41 @@ pub(crate) struct Charge<'a> {
     pub(super) principal: &'a Principal,
     pub(super) usage: Usage<'a>,
     pub(super) is_call: bool,
+    is_request: bool,
 }
 
 impl<'a> Charge<'a> {
-    /// A call, which also counts as one request.
-    pub(crate) fn call(principal: &'a Principal, usage: Usage<'a>) -> Self {
-        Self { principal, usage, is_call: true }
+    /// A call, which also counts as one request unless it is part of a counted one.
+    pub(crate) fn call(session: &'a Session, usage: Usage<'a>) -> Self {
+        Self {
+            principal: &session.principal,
+            usage,
+            is_call: true,
+            is_request: !session.is_counted,
+        }
     }
 
     /// Bytes on a stream, or of a call that was counted before.
     pub(crate) fn bytes(principal: &'a Principal, usage: Usage<'a>) -> Self {
-        Self { principal, usage, is_call: false }
+        Self { principal, usage, is_call: false, is_request: false }
     }
 
     /// Returns its claims. `topic` is a topic with a limit, and that limit.
     pub(super) fn claims(&self, quotas: &Quotas, topic: Option<(&'a str, u64)>) -> Claims<'a> {
-        let (Usage::Publish(bytes, _) | Usage::Read(bytes)) = self.usage;
+        let bytes = match self.usage {
+            Usage::Publish(bytes, _) | Usage::Read(bytes) => bytes,
+            Usage::Request => 0,
+        };
         let (of, bytes) = (self.principal, bytes as u64);
         let [own, shared] = match self.usage {
             Usage::Publish(..) => {
                 of_field(quotas, of, (PUBLISH, |q| q.publish_bytes_per_second), bytes)
             }
             Usage::Read(_) => of_field(quotas, of, (READ, |q| q.read_bytes_per_second), bytes),
+            Usage::Request => [None; 2],
         };
         let calls = |quota: &Quota| Some(quota.requests_per_second?.saturating_mul(CALL_TOKENS));
-        let calls = self.is_call.then(|| of_field(quotas, of, (REQUESTS, calls), CALL_TOKENS));
+        let calls = self.is_request.then(|| of_field(quotas, of, (REQUESTS, calls), CALL_TOKENS));
         let [own_calls, shared_calls] = calls.unwrap_or_default();
         let topic = topic.map(|(name, limit)| Claim::new(TOPIC, name, limit, bytes));
         [own_calls, own, shared_calls, shared, topic]
@@ -119,7 +131,7 @@ impl<'a> Charge<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use weir_security::{Session, Subject};
+    use weir_security::Subject;
 
     #[test]
     fn an_override_replaces_single_fields_and_the_namespace_applies_in_addition() {
@@ -133,7 +145,8 @@ mod tests {
             ],
         };
         let limits = |principal: Principal| {
-            let claims = Charge::call(&principal, Usage::Publish(1, None)).claims(&quotas, None);
+            let session = Session::new(principal, Default::default());
+            let claims = Charge::call(&session, Usage::Publish(1, None)).claims(&quotas, None);
             claims.iter().flatten().map(|claim| claim.rate.limit).collect::<Vec<_>>()
         };
         assert_eq!(limits(Principal::user("shop", "a")), [2 * CALL_TOKENS, 20, 30]);

@@ -79,8 +79,8 @@ impl Schedules {
 
     /// Stores messages with their delivery times. With a stamp, a repetition does not store them
     /// again. `topic_id` is the expected id, or 0 for any. The returned offset identifies the first
-    /// message among the scheduled ones.
-    pub async fn add(
+    /// message among the scheduled ones. The caller has authorized the topic and the stamp.
+    pub(crate) async fn add(
         &self,
         session: &Session,
         topic: &str,
@@ -90,17 +90,14 @@ impl Schedules {
         stamp: Option<Stamp>,
     ) -> Result<Appended, Error> {
         // checks the topic's limit now: later the messages are published whatever the limit is then
-        let found = self.engine.resolve_partition(session, Action::Publish, topic, partition)?;
+        let found = self.engine.find_partition(topic, partition)?;
         let Found { topic_id, batch_bytes_max, .. } = found.of_topic(topic_id)?;
-        if let Some(stamp) = stamp {
-            self.engine.check_producer(session, topic, stamp.id as u64).await?;
-        }
         let records: usize =
             list.iter().map(|(record, _)| records::encoded_bytes_max(record)).sum();
         let bytes = weir_core::batch::HEADER_BYTES + records;
         check_bytes(topic, bytes, batch_bytes_max as usize)?;
         let usage = Usage::Publish(bytes, Some(topic));
-        self.engine.quotas.admit(Charge::call(&session.principal, usage)).await?;
+        self.engine.quotas.admit(Charge::call(session, usage)).await?;
         let name = self.prepare_schedule(topic, topic_id).await?;
         let encode = move || message::encode(list, stamp);
         let batch = self.engine.unpacker.run_encoding(bytes, encode).await;

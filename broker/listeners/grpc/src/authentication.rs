@@ -23,12 +23,14 @@ use tonic::Status;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
 use weir_engine::Broker;
+use weir_engine::audit::{Event, Kind, Outcome};
 use weir_engine::authenticate::Credential;
 use weir_engine::budget::Connection;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::login::{End, Login};
 use weir_engine::quota::Counted;
 use weir_rpc::status;
+use weir_security::Origin;
 
 /// Metadata of responses with the id of the session.
 const SESSION: HeaderName = HeaderName::from_static("weir-session");
@@ -76,12 +78,24 @@ pub(crate) fn refuse(broker: &Broker, error: Error) -> Status {
     status::of(error)
 }
 
+/// Writes the refusal of a forwarded session to the audit log.
+pub(crate) fn refuse_forwarded(broker: &Broker, from: &Origin, error: Error) -> Error {
+    let (action, reason) = ("forward".to_owned(), error.message.clone());
+    let event = Event::new(Kind::Peer, Outcome::Deny).at(from);
+    broker.metrics().audit.record(Event { action, reason, ..event });
+    error
+}
+
 async fn call(broker: &Arc<Broker>, route: Route, request: Request) -> Result<Response, Error> {
     let (mut parts, body) = request.into_parts();
     let needs = methods::needs(parts.uri.path())
         .ok_or_else(|| Error::new(ErrorKind::Denied, "this port does not have the method"))?;
     let connection = (parts.extensions.get::<Arc<Connection>>())
         .ok_or_else(|| Error::new(ErrorKind::Unauthenticated, "the call has no connection"))?;
+    if parts.headers.contains_key(weir_rpc::forwarded::HEADER) {
+        let error = Error::new(ErrorKind::NotAPeer, "only brokers forward sessions");
+        return Err(refuse_forwarded(broker, &connection.origin, error));
+    }
     if needs == Needs::Nothing {
         let CallsWithoutSession(places) = parts.extensions.remove().unwrap_or_default();
         let text = "the connection has too many open calls without a credential; retry";

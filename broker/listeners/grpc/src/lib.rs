@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod authentication;
+mod forwarded;
 mod log;
 mod metadata;
 mod methods;
@@ -16,6 +17,7 @@ mod services;
 mod session;
 mod subscriber;
 
+pub use forwarded::ForwardedServices;
 pub use server::GrpcServer;
 
 use std::ops::Deref;

@@ -16,7 +16,7 @@ pub(crate) enum Needs {
 /// Returns true if the calls of a method count for the quota of streams.
 pub(crate) fn is_stream(path: &str) -> bool {
     let method = path.rsplit('/').next();
-    matches!(method, Some("PublishStream" | "FetchStream" | "StreamingPull" | "Inbox"))
+    matches!(method, Some("PublishStream" | "FetchStream" | "StreamingPull" | "Receive" | "Inbox"))
 }
 
 /// Returns what the method at a path needs; `None` if it is unknown.
@@ -28,7 +28,7 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
 
         ("weir.v1.Publisher", "PublishStream")
         | ("weir.v1.Log", "Fetch" | "FetchStream")
-        | ("weir.v1.Subscriber", "StreamingPull" | "Pull")
+        | ("weir.v1.Subscriber", "StreamingPull" | "Pull" | "Receive")
         | ("weir.v1.Requester", "Inbox")
         | ("grpc.reflection.v1.ServerReflection", "ServerReflectionInfo")
         // not served; tools try the other version only after UNIMPLEMENTED
@@ -38,7 +38,7 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         ("weir.v1.Publisher", "Publish" | "CancelScheduled" | "AllocateProducerIds")
         | ("weir.v1.Log", "ListOffsets")
         | ("weir.v1.Subscriber", "Acknowledge" | "Nack" | "AcknowledgeWithPublish"
-            | "ExtendDeadline" | "Seek")
+            | "ExtendDeadline" | "Seek" | "AcknowledgeIds" | "NackIds" | "ExtendIds")
         | ("weir.v1.Requester", "Reply")
         | ("weir.v1.Metadata", "Get" | "Describe")
         | ("weir.v1.Admin", "ApplyTopic" | "DeleteTopic" | "ApplySubscription"

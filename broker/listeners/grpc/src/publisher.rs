@@ -5,10 +5,11 @@ use futures::Stream;
 use std::pin::Pin;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::messages::{Identity, Messages};
 use weir_engine::publish::{Appended, Batch, Outcomes, Producer};
 use weir_proto::v1;
 use weir_proto::v1::publisher_server::Publisher;
-use weir_records::{self as records, Compression, Record, Stamp};
+use weir_records::{Record, Stamp};
 use weir_rpc::bounds;
 use weir_rpc::names::Names;
 use weir_rpc::status::{self, OrStatus as _};
@@ -47,42 +48,21 @@ impl Publisher for GrpcContext {
                 self.choose_partition(session, &topic, key).or_status()?
             }
         };
-        let stamp = stamp(&request).or_status()?;
-        let times: Vec<u64> = request.messages.iter().filter_map(|m| m.deliver_at_ms).collect();
-        if !times.is_empty() {
-            let now_ms = now_ms();
-            times
-                .iter()
-                .try_for_each(|at| bounds::deliver_at(*at, now_ms).map(drop))
-                .or_status()?;
-            if times.len() < request.messages.len() {
-                let text = "deliver_at_ms must be set for all messages of a call or for none";
-                return Err(status::of(Error::new(ErrorKind::InvalidDeliverAt, text)));
-            }
-            let list = request.messages.into_iter().map(record).zip(times).collect();
-            let added =
-                self.schedules.add(session, &topic, request.topic_id, partition, list, stamp);
-            let Appended { topic_id, base_offset } = added.await.or_status()?;
-            return Ok(Response::new(v1::PublishResponse {
-                partition,
-                base_offset,
-                scheduled: true,
-                topic_id,
-            }));
-        }
-        let list: Vec<Record> = request.messages.into_iter().map(record).collect();
-        let batch = records::encode(&list, Compression::None, stamp)
-            .map_err(|e| Error::new(ErrorKind::InvalidRecords, e))
-            .or_status()?;
-        drop(list); // the call may wait below
-        let batch = Batch { topic, topic_id: request.topic_id, partition, data: batch };
-        let appended = self.broker.publish(session, batch).await.or_status()?;
-        let Appended { topic_id, base_offset } = appended;
+        let identity = identity(&request).or_status()?;
+        let times = request.messages.iter().filter_map(|m| m.deliver_at_ms);
+        let due_ms: Result<Vec<_>, _> = times.map(|at| bounds::deliver_at(at, now_ms())).collect();
+        let (due_ms, topic_id) = (due_ms.or_status()?, request.topic_id);
+        let (scheduled, records) =
+            (!due_ms.is_empty(), request.messages.into_iter().map(record).collect());
+        let messages = Messages { topic, topic_id, partition, records, due_ms, identity };
+        let Appended { topic_id, base_offset } =
+            self.publish_messages(session, messages).await.or_status()?;
         Ok(Response::new(v1::PublishResponse {
             partition,
             base_offset,
-            scheduled: false,
+            scheduled,
             topic_id,
+            ..Default::default()
         }))
     }
 
@@ -170,9 +150,17 @@ fn acknowledgement((id, outcome): (u64, Result<u64, Error>)) -> v1::PublishAck {
     v1::PublishAck { id, outcome: Some(outcome) }
 }
 
-/// Returns the producer stamp that makes a call idempotent.
-fn stamp(request: &v1::PublishRequest) -> Result<Option<Stamp>, Error> {
-    let Some(v1::ProducerStamp { id, sequence }) = request.producer else { return Ok(None) };
+/// Returns the producer stamp or the message id that makes a call idempotent.
+fn identity(request: &v1::PublishRequest) -> Result<Identity, Error> {
+    let v1::ProducerStamp { id, sequence } = match (request.producer, &*request.message_id) {
+        (None, "") => return Ok(Identity::None),
+        (None, id) => return Ok(Identity::MessageId(id.to_owned())),
+        (Some(producer), "") => producer,
+        (Some(_), _) => {
+            let text = "producer and message_id exclude each other; set one of them";
+            return Err(Error::new(ErrorKind::InvalidProducer, text));
+        }
+    };
     if request.partition.is_none() {
         return Err(Error::new(
             ErrorKind::PartitionNotSet,
@@ -188,5 +176,5 @@ fn stamp(request: &v1::PublishRequest) -> Result<Option<Stamp>, Error> {
             ),
         ));
     }
-    Ok(Some(Stamp { id: id as i64, epoch: 0, sequence }))
+    Ok(Identity::Producer(Stamp { id: id as i64, epoch: 0, sequence }))
 }

@@ -34,6 +34,24 @@ const WINDOW_BUDGET_BYTES: usize = 96 << 20;
 /// One stream has 1/4 of the window, so that a stream that is not read does not block the others.
 const STREAM_SHARE: u32 = 4;
 
+/// Limits of one connection.
+struct Sizes {
+    window_bytes: u32,
+    stream_window_bytes: u32,
+    streams: u32,
+    headers_bytes: u32,
+}
+
+/// A broker forwards the calls of all its clients on one connection. Its budget for publishes is
+/// below this window, so streams that wait for a quota do not block the others. A forwarded session
+/// lists the full names of its groups.
+const OF_PEER: Sizes = Sizes {
+    window_bytes: 512 << 20,
+    stream_window_bytes: WINDOW_BYTES_MAX as u32 / STREAM_SHARE,
+    streams: 1 << 17,
+    headers_bytes: 256 << 10,
+};
+
 /// The gRPC server of one or several ports.
 pub struct GrpcServer {
     routes: Routes,
@@ -58,6 +76,15 @@ impl Listener for GrpcServer {
         let counted = self.open.clone();
         let is_member = matches!(connection.origin.channel, Channel::Internal(Some(_)));
         let window = window_bytes(if is_member { 1 } else { Arc::strong_count(&counted) - 1 });
+        let sizes = match connection.origin.channel {
+            Channel::Internal(_) if *connection.origin.listener == *"peer" => OF_PEER,
+            _ => Sizes {
+                window_bytes: window,
+                stream_window_bytes: window / STREAM_SHARE,
+                streams: STREAMS_MAX,
+                headers_bytes: HEADERS_BYTES_MAX,
+            },
+        };
         let (routes, strangers) = (self.routes.clone(), CallsWithoutSession::default());
         let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(connection.clone());
@@ -70,13 +97,17 @@ impl Listener for GrpcServer {
         });
         let serving = Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
-            .initial_connection_window_size(window)
-            .initial_stream_window_size(window / STREAM_SHARE)
+            .initial_connection_window_size(sizes.window_bytes)
+            .initial_stream_window_size(sizes.stream_window_bytes)
             // a frame is buffered as a whole before its window is checked
-            .max_frame_size(weir_proto::FRAME_BYTES.min(window / STREAM_SHARE))
-            .max_concurrent_streams(STREAMS_MAX)
-            .max_header_list_size(HEADERS_BYTES_MAX)
+            .max_frame_size(weir_proto::FRAME_BYTES.min(sizes.stream_window_bytes))
+            .max_concurrent_streams(sizes.streams)
+            .max_header_list_size(sizes.headers_bytes)
             .max_local_error_reset_streams((!is_member).then_some(STREAM_ERRORS_MAX))
+            // many clients of a peer may cancel their calls at once
+            .max_pending_accept_reset_streams(
+                (sizes.streams > STREAMS_MAX).then_some(sizes.streams as usize),
+            )
             .keep_alive_interval(self.deadlines.ping_after)
             .keep_alive_timeout(self.deadlines.answer_within)
             .serve_connection(TokioIo::new(stream), service);

@@ -70,6 +70,7 @@ fn message(message: Message, topic_id: u64) -> v1::ReceivedMessage {
         topic: message.topic,
         topic_id,
         subscription_id: message.subscription_id,
+        ack_id: String::new(),
     }
 }
 
@@ -263,6 +264,36 @@ impl Subscriber for GrpcContext {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+    }
+
+    type ReceiveStream = futures::stream::Empty<Result<v1::ReceiveResponse, Status>>;
+
+    async fn receive(
+        &self,
+        _: Request<v1::ReceiveRequest>,
+    ) -> Result<Response<Self::ReceiveStream>, Status> {
+        Err(Status::unimplemented("the broker has no gateway"))
+    }
+
+    async fn acknowledge_ids(
+        &self,
+        _: Request<v1::AcknowledgeIdsRequest>,
+    ) -> Result<Response<v1::SettleIdsResponse>, Status> {
+        Err(Status::unimplemented("the broker has no gateway"))
+    }
+
+    async fn nack_ids(
+        &self,
+        _: Request<v1::NackIdsRequest>,
+    ) -> Result<Response<v1::SettleIdsResponse>, Status> {
+        Err(Status::unimplemented("the broker has no gateway"))
+    }
+
+    async fn extend_ids(
+        &self,
+        _: Request<v1::ExtendIdsRequest>,
+    ) -> Result<Response<v1::SettleIdsResponse>, Status> {
+        Err(Status::unimplemented("the broker has no gateway"))
     }
 
     async fn acknowledge(

@@ -1,7 +1,7 @@
 //! Keys of token issuers that brokers fetch from an HTTPS server.
 
-use crate::process::free;
-use crate::secured::{self, DAY, Files, Secured, leaf, now_ms, until};
+use crate::secured::{self, DAY, Secured, leaf, now_ms, until};
+use crate::trio::Trio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -120,18 +120,9 @@ async fn keys_are_fetched_periodically_and_a_bad_response_leaves_the_former_in_u
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_key_ids_at_any_broker_cause_one_fetch_per_interval_in_the_cluster() {
     let key_fetch_interval = Duration::from_millis(400);
-    let files = Files::new(&secured::settings(&[Mechanism::Oidc]));
-    let members = ["a", "b", "c"].map(|name| (name, free()));
-    let peers = format!("--peers={}", members.map(|(name, at)| format!("{name}={at}")).join(","));
-    let starts = members.map(|(name, peer_listen)| {
-        weir_broker::start(Config {
-            peer_listen,
-            key_fetch_interval,
-            ..files.config(name, &[&peers])
-        })
-    });
-    let mut brokers = futures::future::try_join_all(starts).await.unwrap();
-    futures::future::join_all(brokers.iter().map(Running::ready)).await;
+    let adjust = |config: &mut Config| config.key_fetch_interval = key_fetch_interval;
+    let Trio { files, mut brokers, .. } =
+        Trio::start_with(secured::settings(&[Mechanism::Oidc]), adjust).await;
     brokers.sort_by_key(|broker| broker.view.controller() == Some(broker.broker));
     let channels: Vec<_> = brokers.iter().map(|b| files.channel(b.client, None)).collect();
     let (old, new) = (Signer::generate(), Signer::generate());

@@ -17,6 +17,7 @@ mod push;
 mod quotas;
 mod secured;
 mod strangers;
+mod trio;
 mod upgrade;
 mod users;
 mod verify;

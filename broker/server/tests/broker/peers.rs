@@ -1,12 +1,11 @@
 //! Three brokers with mutual TLS.
 
-use crate::process::free;
 use crate::secured::{self, DAY, Files, now_ms, until};
+use crate::trio::{NAMES, Trio};
 use futures::future::join_all;
 use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
 use weir_broker::Running;
-use weir_broker::config::Config;
 use weir_proto::v1;
 use weir_proto::v1::metadata_client::MetadataClient;
 use weir_security::settings::Mechanism;
@@ -14,20 +13,9 @@ use weir_tls::Identity;
 use weir_tls::dial::Dialer;
 use weir_tls::internal::Role;
 
-const NAMES: [&str; 3] = ["a", "b", "c"];
-
 async fn start() -> (Files, Vec<Running>) {
-    let files = Files::new(&secured::settings(&[Mechanism::Certificate]));
-    let members = NAMES.map(|name| (name, free()));
-    let peers = format!("--peers={}", members.map(|(name, at)| format!("{name}={at}")).join(","));
-    let start = async |(name, peer_listen)| {
-        let config = Config { peer_listen, ..files.config(name, &[&peers]) };
-        let running = weir_broker::start(config).await.unwrap();
-        running.ready().await;
-        running
-    };
-    let brokers = join_all(members.map(start)).await;
-    (files, brokers)
+    let trio = Trio::start(secured::settings(&[Mechanism::Certificate])).await;
+    (trio.files, trio.brokers)
 }
 
 fn channel_of_b(files: &Files, to: std::net::SocketAddr) -> Channel {

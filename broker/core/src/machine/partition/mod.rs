@@ -2,11 +2,12 @@
 //! its log.
 
 pub mod cursor;
+pub mod message_ids;
 pub mod producer;
 
 use crate::batch::BatchHeader;
 use crate::entry::{Control, Cut, EntryContext, EntryKind, entry_bytes};
-use crate::features::{FeatureLevel, UnknownRecord};
+use crate::features::{FeatureLevel, LEVEL_REACH, UnknownRecord};
 use crate::machine::StateMachine;
 use crate::machine::partition::cursor::{CursorRecord, Cursors};
 use crate::machine::partition::producer::{ProducerRecord, ProducerTable};
@@ -25,7 +26,7 @@ pub struct PartitionState {
     pub cursors: Cursors,
     /// Start of the log.
     pub cut: Cut,
-    /// Highest feature level of the control records applied; 0 for the first level.
+    /// Highest feature level of the records applied; 0 for the first level.
     pub level: u32,
 }
 
@@ -37,6 +38,8 @@ struct Encoded {
     cursors: Vec<CursorRecord>,
     #[prost(message, optional, tag = "3")]
     cut: Option<Cut>,
+    #[prost(message, repeated, tag = "50")]
+    message_ids: Vec<message_ids::Remembered>,
     #[prost(uint32, tag = "15")]
     level: u32,
 }
@@ -52,7 +55,7 @@ impl StateMachine for PartitionState {
                     format!("offset {} instead of {}", context.base_offset, self.next_offset);
                 return Err(UnknownRecord::Malformed(what));
             }
-            EntryKind::Batch => self.record_batch(&context, &entry.data),
+            EntryKind::Batch => self.record_batch(&context, &entry.data, supported)?,
             EntryKind::Control => {
                 let control = Control::read(&entry.data, supported)?;
                 self.level = self.level.max(control.required_level().stored());
@@ -70,15 +73,19 @@ impl StateMachine for PartitionState {
 
     fn encode(&self) -> Bytes {
         let (producers, cursors) = (self.producers.to_records(), self.cursors.to_records());
-        let encoded = Encoded { producers, cursors, cut: Some(self.cut), level: self.level };
+        let message_ids = self.producers.message_ids.to_records();
+        let encoded =
+            Encoded { producers, message_ids, cursors, cut: Some(self.cut), level: self.level };
         encoded.encode_to_vec().into()
     }
 
     fn decode(state: &Bytes, next_offset: u64) -> Result<Self, prost::DecodeError> {
         let encoded = Encoded::decode(state.clone())?;
+        let mut producers = ProducerTable::from_records(&encoded.producers);
+        encoded.message_ids.into_iter().for_each(|id| producers.message_ids.add(id));
         Ok(Self {
             next_offset,
-            producers: ProducerTable::from_records(&encoded.producers),
+            producers,
             cursors: Cursors::from_records(&encoded.cursors),
             cut: encoded.cut.unwrap_or_default(),
             level: encoded.level,
@@ -94,12 +101,22 @@ impl PartitionState {
         self.cut.offset = self.cut.offset.max(cut.offset.min(self.next_offset));
     }
 
-    fn record_batch(&mut self, context: &EntryContext, data: &[u8]) {
-        self.next_offset = context.end_offset();
+    fn record_batch(
+        &mut self,
+        context: &EntryContext,
+        data: &[u8],
+        supported: FeatureLevel,
+    ) -> Result<(), UnknownRecord> {
         if let Ok(BatchHeader { producer: Some(stamp), count, .. }) = BatchHeader::check_shape(data)
         {
+            if stamp.is_message_id() {
+                LEVEL_REACH.check(supported)?;
+                self.level = self.level.max(LEVEL_REACH.stored());
+            }
             self.producers.record(&stamp, count, context.base_offset);
         }
+        self.next_offset = context.end_offset();
+        Ok(())
     }
 }
 
@@ -125,8 +142,58 @@ impl LogTotals {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::batch::{ProducerStamp, synthetic};
+    use crate::features::LEVEL_SECURITY;
     use crate::features::{LEVEL_BASE, LEVEL_MAX};
+    use message_ids::MESSAGE_IDS_MAX;
+    use producer::{SequenceError, Verdict};
     use proptest::prelude::*;
+
+    fn batch(stamp: ProducerStamp, base_offset: u64) -> Entry {
+        let context =
+            EntryContext { kind: EntryKind::Batch, base_offset, count: 1, append_time_ms: 0 };
+        let data = synthetic(1, Some(stamp), &[]).into();
+        Entry { context: context.encode(), data, ..Default::default() }
+    }
+
+    /// The model forgets nothing, and compares the age of an id with the window.
+    #[test]
+    fn exactly_the_last_message_ids_are_remembered_through_checkpoints_and_displace_no_producer() {
+        let (mut state, window) = (PartitionState::default(), MESSAGE_IDS_MAX as u64);
+        for id in [1, producer::OWN_PRODUCERS] {
+            let stamp = ProducerStamp { id, epoch: 0, sequence: 0 };
+            state.apply(&batch(stamp, state.next_offset), LEVEL_BASE).unwrap();
+        }
+        let (producers, mut model) =
+            (state.producers.to_records(), std::collections::BTreeMap::new());
+        for step in 0..4 * window {
+            let id = u128::from(crate::hash::mix(step) % (2 * window));
+            let (stamp, end) =
+                (ProducerStamp::of_message_id((id % 7) << 64 | (id / 7)), state.next_offset);
+            let verdict = state.producers.check(&stamp, 1);
+            if let Some(&base_offset) = model.get(&id).filter(|first| end - **first <= window) {
+                assert_eq!(verdict, Ok(Verdict::Duplicate { base_offset }));
+                let reused = SequenceError::ReusedId { first: 1, found: 2 };
+                assert_eq!(state.producers.check(&stamp, 2), Err(reused));
+            } else {
+                assert_eq!(verdict, Ok(Verdict::Fresh));
+                state.apply(&batch(stamp, end), LEVEL_MAX).unwrap();
+                model.insert(id, end);
+            }
+            if step % window == 0 {
+                state = PartitionState::decode(&state.encode(), state.next_offset).unwrap();
+            }
+        }
+        assert_eq!((state.producers.to_records(), state.level()), (producers, LEVEL_REACH));
+    }
+
+    #[test]
+    fn a_broker_of_an_earlier_level_refuses_a_message_id() {
+        let mut state = PartitionState::default();
+        let refusal = state.apply(&batch(ProducerStamp::of_message_id(1), 0), LEVEL_SECURITY);
+        assert_eq!(refusal, Err(UnknownRecord::Level { needed: 4, supported: 3 }));
+        assert_eq!(state, PartitionState::default());
+    }
 
     proptest! {
         /// Cuts may be arbitrary and in any order.

@@ -3,6 +3,7 @@
 //! indexes.
 
 use crate::batch::ProducerStamp;
+use crate::machine::partition::message_ids::MessageIds;
 use std::collections::{BTreeMap, VecDeque};
 use thiserror::Error;
 
@@ -31,6 +32,9 @@ pub enum SequenceError {
     /// The partition has forgotten the producer or the batch.
     #[error("producer {id} sequence {sequence} is not remembered; take a new producer id")]
     Unknown { id: u64, sequence: i32 },
+    /// A message id was used for another number of messages.
+    #[error("the message id was used for {first} messages, not {found}; use a new id")]
+    ReusedId { first: u32, found: u32 },
 }
 
 /// Result of the check of a batch.
@@ -76,6 +80,8 @@ pub struct ProducerTable {
     producers: BTreeMap<u64, Producer>,
     /// Offset of the last batch of each producer → its id, for clients and for brokers.
     by_age: [BTreeMap<u64, u64>; 2],
+    /// They have a limit of their own, and displace no producer.
+    pub(super) message_ids: MessageIds,
 }
 
 /// Index in `by_age` for a producer, and the limit of that class.
@@ -91,6 +97,15 @@ pub fn sequence_add(sequence: i32, n: u32) -> i32 {
 impl ProducerTable {
     /// Checks a batch before it is appended.
     pub fn check(&self, stamp: &ProducerStamp, count: u32) -> Result<Verdict, SequenceError> {
+        if stamp.is_message_id() {
+            return match self.message_ids.find(stamp) {
+                None => Ok(Verdict::Fresh),
+                Some((first, _)) if first != count => {
+                    Err(SequenceError::ReusedId { first, found: count })
+                }
+                Some((_, base_offset)) => Ok(Verdict::Duplicate { base_offset }),
+            };
+        }
         let ProducerStamp { id, epoch, sequence } = *stamp;
         let Some(producer) = self.producers.get(&id) else {
             return if sequence == 0 {
@@ -128,6 +143,9 @@ impl ProducerTable {
 
     /// Records a batch that was appended at `base_offset`.
     pub fn record(&mut self, stamp: &ProducerStamp, count: u32, base_offset: u64) {
+        if stamp.is_message_id() {
+            return self.message_ids.record(stamp, count, base_offset);
+        }
         let producer = self
             .producers
             .entry(stamp.id)

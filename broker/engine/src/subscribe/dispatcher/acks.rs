@@ -44,7 +44,7 @@ async fn admit_result(
     to: &str,
     bytes: usize,
 ) -> Result<tokio::sync::OwnedSemaphorePermit, Error> {
-    engine.quotas.admit(Charge::call(&session.principal, Usage::Publish(bytes, Some(to)))).await?;
+    engine.quotas.admit(Charge::call(session, Usage::Publish(bytes, Some(to)))).await?;
     Ok(engine.budget.publishes.take(bytes).await)
 }
 

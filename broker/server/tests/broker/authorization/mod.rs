@@ -119,8 +119,14 @@ impl Caller {
         producer: Option<v1::ProducerStamp>,
     ) -> Result<u64, Status> {
         let (topic, messages) = (topic.into(), vec![message]);
-        let request =
-            v1::PublishRequest { topic, partition: Some(0), messages, producer, topic_id: 0 };
+        let request = v1::PublishRequest {
+            topic,
+            partition: Some(0),
+            messages,
+            producer,
+            topic_id: 0,
+            ..Default::default()
+        };
         Ok(PublisherClient::new(self.0.clone()).publish(request).await?.into_inner().base_offset)
     }
 

@@ -213,8 +213,12 @@ impl Secured {
 
     /// Value of a series, written with its labels; 0 if it does not exist.
     pub(crate) async fn metric(&self, series: &str) -> f64 {
-        let page = self.running.api().render_metrics(&Session::default()).await.unwrap();
-        let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
-        value.map_or(0.0, |value| value.parse().unwrap())
+        metric(&self.running, series).await
     }
+}
+
+pub(crate) async fn metric(of: &Running, series: &str) -> f64 {
+    let page = of.api().render_metrics(&Session::default()).await.unwrap();
+    let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    value.map_or(0.0, |value| value.parse().unwrap())
 }

@@ -1,0 +1,133 @@
+//! Connections for the calls that this broker forwards for its clients. They are separate from
+//! those of Raft and of the broker's own requests, so that clients cannot delay these.
+
+use crate::dial;
+use crate::remote::RemoteBrokers;
+use futures::StreamExt as _;
+use http::{Request, Response};
+use http_body_util::{BodyStream, StreamBody};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::metadata::BinaryMetadataValue;
+use tonic::transport::Channel;
+use tower::ServiceExt as _;
+use weir_core::ids::BrokerId;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::view::BrokerView;
+use weir_rpc::forwarded::{self, Connector, ForwardChannel};
+use weir_rpc::status::{self, OrStatus as _};
+use weir_tls::dial::Dialer;
+use weir_tls::internal::Member;
+
+/// Limit of the unread answers from one broker, in bytes.
+const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
+/// Limit of the unread answers of one call, in bytes. Many slow readers fit into one connection.
+const STREAM_WINDOW_BYTES: u32 = 128 << 10;
+
+/// Creates the connector of the gateway. Each connection is opened on first use.
+pub fn connector(view: Arc<BrokerView>, remote: Arc<RemoteBrokers>, dialer: Dialer) -> Connector {
+    let pool = Arc::new(Pool { view, dialer, open: Mutex::default() });
+    tokio::spawn(pool.clone().follow_certificates());
+    Arc::new(move |to, session| {
+        if session.via.is_some() {
+            return Err(Error::not_leader(None));
+        }
+        let header =
+            BinaryMetadataValue::from_bytes(&forwarded::encode(session, remote.hello_to(to)));
+        let header = http::HeaderValue::from_bytes(header.as_encoded_bytes());
+        let (header, pool) = (header.expect("base64 is a valid value"), pool.clone());
+        Ok(ForwardChannel::new(tower::service_fn(move |mut request: Request<Body>| {
+            request.headers_mut().insert(forwarded::HEADER, header.clone());
+            let found = pool.channel(to);
+            async move { call(found.or_status()?, request).await }
+        })))
+    })
+}
+
+struct Pool {
+    view: Arc<BrokerView>,
+    dialer: Dialer,
+    open: Mutex<Open>,
+}
+
+#[derive(Default)]
+struct Open {
+    /// with the address of each broker
+    channels: HashMap<BrokerId, (String, Channel)>,
+    /// cancelled when the streams of these channels must move to new ones
+    retired: CancellationToken,
+}
+
+impl Pool {
+    fn open(&self) -> MutexGuard<'_, Open> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn channel(&self, to: BrokerId) -> Result<(Channel, CancellationToken), Error> {
+        let (meta, mut open) = (self.view.metadata(), self.open());
+        let broker = meta.broker(to).ok_or_else(|| unreachable("it is not a member"))?;
+        if open.channels.get(&to).is_none_or(|(address, _)| *address != broker.peer_address) {
+            let channel = (dial::endpoint(&broker.peer_address).map_err(unreachable)?)
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                .connect_with_connector_lazy(self.dialer.connector(Some(&broker.name)));
+            open.channels.retain(|id, _| meta.broker(*id).is_some());
+            open.channels.insert(to, (broker.peer_address.clone(), channel));
+        }
+        Ok((open.channels[&to].1.clone(), open.retired.clone()))
+    }
+
+    /// Replaces all connections when this broker's certificate has another CA. The old CA is only
+    /// removed once no connection uses it. A mere renewal does not interrupt consumers.
+    async fn follow_certificates(self: Arc<Self>) {
+        let authority = |member: Option<&Member>| {
+            Some(member?.identity.check_issuer(&member?.bundle).ok()?.fingerprint)
+        };
+        let mut changes = self.dialer.changes();
+        let mut used = authority(changes.borrow_and_update().as_ref());
+        while changes.changed().await.is_ok() {
+            let current = authority(changes.borrow_and_update().as_ref());
+            if std::mem::replace(&mut used, current) != used {
+                std::mem::take(&mut *self.open()).retired.cancel();
+            }
+        }
+    }
+}
+
+fn unreachable(why: impl std::fmt::Display) -> Error {
+    Error::new(ErrorKind::LeaderUnreachable, format!("cannot reach the leader: {why}; retry"))
+}
+
+/// Makes a call. A stream ends when its channel is retired, if possible by ending its requests: the
+/// leader then answers the batches in flight, or releases the leases without counting them.
+async fn call(
+    (channel, retired): (Channel, CancellationToken),
+    mut request: Request<Body>,
+) -> Result<Response<Body>, Status> {
+    let method = request.uri().path().rsplit('/').next();
+    let is_fetch = method == Some("FetchStream");
+    if matches!(method, Some("PublishStream" | "StreamingPull")) {
+        request = request.map(|body| until(body, retired.clone(), None));
+    }
+    let response = channel.oneshot(request).await.map_err(unreachable).or_status()?;
+    if response.headers().get("grpc-status").is_some_and(|code| code == "12") {
+        return Err(status::of(unreachable("its version takes no forwarded calls")));
+    }
+    if !is_fetch {
+        return Ok(response);
+    }
+    let moved = status::of(unreachable("the certificates have changed"));
+    Ok(response.map(|body| until(body, retired, Some(moved))))
+}
+
+/// Ends a body once `retired` is cancelled, but not before the frame that opens its stream.
+fn until(body: Body, retired: CancellationToken, error: Option<Status>) -> Body {
+    let frames = futures::stream::once(BodyStream::new(body).into_future());
+    let frames = frames.flat_map(move |(first, rest)| {
+        futures::stream::iter(first).chain(rest.take_until(retired.clone().cancelled_owned()))
+    });
+    Body::new(StreamBody::new(frames.chain(futures::stream::iter(error.map(Err)))))
+}

@@ -1,0 +1,90 @@
+//! Calls that one broker makes at another on behalf of a client. Each carries the client's session,
+//! which the receiver authorizes again. Only the sender knows the credential, so it also ends the
+//! calls of a session that has ended.
+
+use prost::Message as _;
+use std::sync::Arc;
+use tonic::Status;
+use tonic::body::Body;
+use tower::util::BoxCloneSyncService;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::model::BrokerId;
+use weir_proto::v1;
+use weir_security::settings::Mechanism;
+use weir_security::{Channel, Origin, Principal, PrincipalKind, Session};
+
+/// Name of the metadata with a [`v1::ForwardedSession`].
+pub const HEADER: http::HeaderName = http::HeaderName::from_static("weir-forwarded-session-bin");
+
+/// The channel of one session to the services Publisher, Subscriber and Log of another broker. It
+/// reconnects by itself. A call that does not reach the broker fails with `LeaderUnreachable`.
+pub type ForwardChannel = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
+
+/// Returns a session's channel to a broker. It refuses a forwarded session with `NotLeader`, so
+/// that a call makes one hop at most.
+pub type Connector = Arc<dyn Fn(BrokerId, &Session) -> Result<ForwardChannel, Error> + Send + Sync>;
+
+/// Encodes a session for the broker that `hello` names.
+pub fn encode(session: &Session, hello: v1::PeerHello) -> Vec<u8> {
+    let forwarded = v1::ForwardedSession {
+        hello: Some(hello),
+        principal: session.principal.to_string(),
+        groups: session.principal.groups.iter().map(ToString::to_string).collect(),
+        namespace: session.namespace.to_string(),
+        method: session.method.to_owned(),
+        listener: session.origin.listener.to_string(),
+        address: session.origin.peer.map(|address| address.to_string()).unwrap_or_default(),
+        counted: session.is_counted,
+    };
+    forwarded.encode_to_vec()
+}
+
+/// Decodes a session. `sender` verifies the hello, and returns the name of its broker. Fails with
+/// `NotAPeer` for malformed bytes, and for the session of a broker or of the operator.
+pub fn decode(
+    bytes: &[u8],
+    sender: impl FnOnce(v1::PeerHello) -> Result<Arc<str>, Error>,
+) -> Result<Session, Error> {
+    use Mechanism::{Anonymous, Certificate, Oidc, Plain, Scram, ServiceAccount};
+    let missing = || Error::new(ErrorKind::NotAPeer, "this port is for brokers; use a client port");
+    let forwarded = v1::ForwardedSession::decode(bytes).map_err(|_| missing())?;
+    let via = Some(sender(forwarded.hello.ok_or_else(missing)?)?);
+    let principal = match &*forwarded.principal {
+        "local" => Principal::new(PrincipalKind::Local, "local"),
+        name => Principal::parse(name).ok_or_else(|| {
+            Error::new(ErrorKind::NotAPeer, format!("calls of '{name}' cannot be forwarded"))
+        })?,
+    };
+    let groups = forwarded.groups.into_iter().map(Arc::from).collect();
+    let methods = [ServiceAccount, Oidc, Certificate, Scram, Plain, Anonymous].map(Mechanism::name);
+    let (listener, peer) = (forwarded.listener.into(), forwarded.address.parse().ok());
+    Ok(Session {
+        principal: Principal { groups, ..principal },
+        // the channel with the fewest rights
+        origin: Arc::new(Origin { protocol: "grpc", listener, peer, channel: Channel::Plain }),
+        namespace: forwarded.namespace.into(),
+        method: methods.into_iter().find(|name| *name == forwarded.method).unwrap_or("local"),
+        via,
+        is_counted: forwarded.counted,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forwarded_principal_keeps_its_kind_its_namespace_and_its_groups() {
+        let groups = ["oidc:corp:sre".into()].into();
+        for principal in [
+            Principal::service_account("shop", "checkout"),
+            Principal { groups, ..Principal::new(PrincipalKind::Oidc, "oidc:corp:ann") },
+            Principal::new(PrincipalKind::Anonymous, "anonymous"),
+            Session::default().principal,
+        ] {
+            let sent = Session::new(principal, Arc::default());
+            let received = decode(&encode(&sent, Default::default()), |_| Ok("a".into())).unwrap();
+            assert_eq!((received.principal, received.namespace), (sent.principal, sent.namespace));
+        }
+    }
+}

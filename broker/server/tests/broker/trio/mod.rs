@@ -1,0 +1,172 @@
+//! A cluster of three brokers in the process of the test.
+
+use crate::node;
+use crate::process::free;
+use crate::secured::{self, Files, until};
+use futures::future::join_all;
+use serde_json::Value;
+use std::sync::{Arc, Mutex};
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+use weir_broker::Running;
+use weir_broker::config::Config;
+use weir_engine::model::RaftGroupId;
+use weir_proto::v1;
+use weir_proto::v1::admin_client::AdminClient;
+use weir_proto::v1::security_client::SecurityClient;
+use weir_security::settings::{Settings, TlsMode};
+use weir_tls::dial::Dialer;
+use weir_tls::internal::Role;
+
+pub(crate) const NAMES: [&str; 3] = ["a", "b", "c"];
+
+pub(crate) struct Trio {
+    pub(crate) brokers: Vec<Running>,
+    pub(crate) files: Files,
+    settings: Settings,
+    audit: Arc<Mutex<Vec<Value>>>,
+}
+
+/// Repeats a call while it fails with UNAVAILABLE.
+pub(crate) async fn available<T>(
+    mut call: impl AsyncFnMut() -> Result<Response<T>, Status>,
+) -> Result<T, Status> {
+    let mut result = Err(Status::unavailable(""));
+    until("the call is available", async || {
+        result = call().await;
+        !result.as_ref().is_err_and(|status| status.code() == Code::Unavailable)
+    })
+    .await;
+    result.map(Response::into_inner)
+}
+
+impl Trio {
+    /// Starts brokers without TLS, authentication and authorization.
+    pub(crate) async fn open() -> Self {
+        Self::start(Settings::open()).await
+    }
+
+    /// Starts the brokers and waits until they are ready.
+    pub(crate) async fn start(settings: Settings) -> Self {
+        Self::start_with(settings, |_| ()).await
+    }
+
+    pub(crate) async fn start_with(settings: Settings, adjust: impl Fn(&mut Config)) -> Self {
+        let (files, audit) = (Files::new(&settings), Arc::<Mutex<Vec<Value>>>::default());
+        let members = NAMES.map(|name| (name, free()));
+        let peers =
+            format!("--peers={}", members.map(|(name, at)| format!("{name}={at}")).join(","));
+        let start = async |(name, peer_listen)| {
+            let mut config = Config { peer_listen, ..files.config(name, &[&peers]) };
+            adjust(&mut config);
+            let (running, lines) = (weir_broker::start(config).await.unwrap(), audit.clone());
+            let keep = move |line: &str| lines.lock().unwrap().push(line.parse().unwrap());
+            running.api().metrics().audit.redirect(Box::new(keep));
+            running.ready().await;
+            running
+        };
+        let brokers = join_all(members.map(start)).await;
+        let knows_all =
+            |b: &Running| b.view.metadata().brokers.values().all(|b| !b.client_address.is_empty());
+        until("the brokers know their addresses", async || brokers.iter().all(knows_all)).await;
+        Self { brokers, files, settings, audit }
+    }
+
+    /// A channel without a credential to the first listener of a broker.
+    pub(crate) async fn channel(&self, broker: usize) -> Channel {
+        match self.settings.listeners[0].tls {
+            TlsMode::Off => node::connect(self.brokers[broker].client).await,
+            _ => self.files.channel(self.brokers[broker].client, None),
+        }
+    }
+
+    /// The channel of a broker or of the operator to an internal port.
+    pub(crate) fn channel_of(&self, role: &Role, to: std::net::SocketAddr) -> Channel {
+        let dialer = Dialer::default();
+        dialer.set(self.settings.internal.as_ref().map(|_| self.files.member(role)));
+        secured::channel(to, dialer.connector(None))
+    }
+
+    /// The operator's channel to an admin port.
+    pub(crate) fn operator(&self) -> Channel {
+        self.channel_of(&Role::Operator, self.brokers[0].admin)
+    }
+
+    /// Creates a topic with three replicas, and waits until all brokers know its leaders.
+    pub(crate) async fn topic(&self, name: &str, partitions: u32) {
+        let spec = Some(v1::TopicSpec { partitions, replicas: 3, ..Default::default() });
+        let request = v1::ApplyTopicRequest { name: name.into(), spec, ..Default::default() };
+        let mut admin = AdminClient::new(self.operator());
+        available(async || admin.apply_topic(request.clone()).await).await.unwrap();
+        join_all((0..partitions).map(|partition| self.leader(name, partition))).await;
+    }
+
+    /// Creates a subscription, and waits until all brokers know it.
+    pub(crate) async fn subscribe(&self, name: &str, spec: v1::SubscriptionSpec) {
+        let (name, spec) = (name.into(), Some(spec));
+        let request = v1::ApplySubscriptionRequest { name, spec, ..Default::default() };
+        let mut admin = AdminClient::new(self.operator());
+        let applied =
+            available(async || admin.apply_subscription(request.clone()).await).await.unwrap();
+        let knows = |broker: &Running| broker.view.metadata().version >= applied.version;
+        until("all know the subscription", async || self.brokers.iter().all(knows)).await;
+    }
+
+    /// Replaces a policy, and waits until it is in force at all brokers.
+    pub(crate) async fn grant(&self, policy: &str, rules: Vec<v1::AccessRule>) {
+        let request = v1::ApplyPolicyRequest { name: policy.into(), rules, ..Default::default() };
+        let mut security = SecurityClient::new(self.operator());
+        let applied =
+            available(async || security.apply_policy(request.clone()).await).await.unwrap();
+        for broker in &self.brokers {
+            let mut security = SecurityClient::new(self.channel_of(&Role::Operator, broker.admin));
+            until("the policy is in force", async || {
+                let report = security.get_security(v1::GetSecurityRequest {}).await.unwrap();
+                report.get_ref().policy_version >= applied.version
+            })
+            .await;
+        }
+    }
+
+    /// Waits until all brokers agree on the leader of a partition, and returns its index.
+    pub(crate) async fn leader(&self, topic: &str, partition: u32) -> usize {
+        let topic = weir_rpc::names::topic_name(topic).unwrap();
+        let seen_by = |broker: &Running| {
+            let meta = broker.view.metadata();
+            let group = RaftGroupId(*meta.topics.get(&topic)?.groups.get(partition as usize)?);
+            let leader = broker.view.leader(group)?;
+            self.brokers.iter().position(|b| b.broker == leader && b.view.serves(group))
+        };
+        let mut leader = None;
+        until("the partition has a leader", async || {
+            leader = seen_by(&self.brokers[0]);
+            leader.is_some() && self.brokers.iter().all(|broker| seen_by(broker) == leader)
+        })
+        .await;
+        leader.unwrap()
+    }
+
+    /// Returns the index of a broker that does not lead a partition.
+    pub(crate) async fn follower(&self, topic: &str, partition: u32) -> usize {
+        (self.leader(topic, partition).await + 1) % self.brokers.len()
+    }
+
+    /// Lines of all audit logs since the start.
+    pub(crate) fn audit(&self) -> Vec<Value> {
+        self.audit.lock().unwrap().clone()
+    }
+
+    /// Value of a broker's series, written with its labels; 0 if it does not exist.
+    pub(crate) async fn metric(&self, broker: usize, series: &str) -> f64 {
+        secured::metric(&self.brokers[broker], series).await
+    }
+
+    /// Stops a broker and removes it from `brokers`, which changes the indexes of later ones.
+    pub(crate) async fn stop_broker(&mut self, broker: usize) {
+        self.brokers.remove(broker).stop().await;
+    }
+
+    pub(crate) async fn stop(self) {
+        join_all(self.brokers.into_iter().map(Running::stop)).await;
+    }
+}

@@ -305,6 +305,7 @@ mod tests {
         "brokers",
         "listen",
         "metrics-listen",
+        "http-port",
         "partition",
         "offset",
         "topic-id",

@@ -4,6 +4,7 @@
 mod addresses;
 mod control;
 mod folder;
+mod listeners;
 mod manifests;
 mod secrets;
 mod settings;
@@ -30,6 +31,7 @@ use weir_broker::output::{Unwritten, flush, line, note};
 #[command(after_help = "Examples:
   weir serve --manifests examples --data /tmp/weir
   weir serve --brokers 3 --data /tmp/weir3 -o json
+  weir serve --manifests examples --http-port 7423 --apis pubsub,rocketmq
   weir serve --secure --listen 0.0.0.0:7420 --advertise-host laptop.example.com
 When all brokers are ready, their addresses are printed on standard output.")]
 pub(crate) struct Serve {
@@ -64,6 +66,8 @@ pub(crate) struct Serve {
     /// broker.
     #[arg(long)]
     socket: Option<PathBuf>,
+    #[command(flatten)]
+    listeners: listeners::Flags,
     /// Require TLS, a credential and a grant. A CA and the tokens of an application and of an
     /// administrator are written to the folder `security` of --data.
     #[arg(long)]
@@ -141,14 +145,14 @@ pub(crate) async fn run(serve: Serve, output: Output) -> anyhow::Result<()> {
     let stop = async move {
         tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
     };
-    settings::write(&serve)?;
+    settings::write(&serve, &list)?;
     let secrets =
         serve.secure.then(|| Secrets::prepare(&folder::of_security(&serve), &serve, &list));
     let secrets = secrets.transpose()?;
     let control = Control::new(&list, secrets.as_ref())?;
     let report = Report { output, files: secrets.as_ref().map(Secrets::client_files) };
-    let followed = serve.clone();
-    std::thread::spawn(move || settings::follow(followed, secrets));
+    let followed = (serve.clone(), list.clone());
+    std::thread::spawn(move || settings::follow(&followed.0, &followed.1, secrets));
     if serve.brokers == 1 {
         return run_one(serve, &list, control, stop, &report).await;
     }
@@ -424,7 +428,7 @@ async fn print(
         let broker = |(at, a): (usize, &Addresses)| {
             serde_json::json!({"id": id(&a.name), "name": a.name, "pid": pid(at),
                 "client": clients[at], "peer": a.peer.to_string(), "admin": a.admin.to_string(),
-                "metrics": a.metrics.to_string()})
+                "metrics": a.metrics.to_string(), "http": a.http.map(|at| at.to_string())})
         };
         let brokers: Vec<_> = list.iter().enumerate().map(broker).collect();
         let mut json = serde_json::json!({"brokers": brokers});
@@ -438,8 +442,9 @@ async fn print(
         let broker = |(at, a): (usize, &Addresses)| {
             let Addresses { name, admin, metrics, .. } = a;
             let (id, pid, client) = (id(name), pid(at), &clients[at]);
+            let http = a.http.map_or(String::new(), |at| format!(" HTTP {at},"));
             format!(
-                "broker {id} ({name}, pid {pid}): clients {client}, admin {admin}, \
+                "broker {id} ({name}, pid {pid}): clients {client},{http} admin {admin}, \
                  metrics http://{metrics}/metrics"
             )
         };

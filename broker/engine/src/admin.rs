@@ -2,6 +2,7 @@
 //! full names, and specs are valid. Unless they return something else, requests return the version
 //! of the metadata that contains the change. Each authorized request has a line in the audit log.
 
+mod declare;
 mod security;
 
 use crate::access::Needs;
@@ -95,6 +96,9 @@ impl Broker {
     /// Creates or changes a topic; chooses the brokers of new partitions.
     pub async fn apply_topic(&self, session: &Session, change: ApplyTopic) -> Result<u64, Error> {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
+        let object = declare::Object::Topic { partitions: change.spec.partitions };
+        let _turn =
+            self.admit_declaration(session, (&change.name, &change.owner_uid), object).await?;
         let act = self.act(session, "ApplyTopic", &change.name);
         let changed = self.decide_change(|meta| {
             // also without new partitions, so that more replicas than brokers are refused and not
@@ -129,8 +133,11 @@ impl Broker {
         access.authorize_subscription(needs)?;
         self.subscriptions.filters.get(&spec.filter).await?;
         let name = change.name.clone();
+        let object = declare::Object::Subscription;
+        let turn = self.admit_declaration(session, (&name, &change.owner_uid), object).await?;
         let act = self.act(session, "ApplySubscription", &name);
         let version = act.end(self.change(CommandKind::ApplySubscription(change)).await)?;
+        drop(turn);
         self.engine.await_positions(&name).await?;
         Ok(version)
     }

@@ -20,6 +20,8 @@ use weir_security::settings::Settings;
 #[derive(Clone)]
 pub struct Broker {
     pub(crate) engine: Engine,
+    /// Held while a client creates an object within `quotas.declared`.
+    pub(crate) declaring: Arc<tokio::sync::Mutex<()>>,
     /// Turns credentials into sessions.
     pub authenticator: Arc<Authenticator>,
     /// Subscriptions in the partitions led here.
@@ -34,6 +36,7 @@ impl Broker {
     /// Adds subscriptions, schedules and inboxes to a running engine.
     pub fn new(engine: Engine) -> Self {
         Self {
+            declaring: Arc::default(),
             authenticator: Arc::new(Authenticator::new(engine.clone())),
             subscriptions: Subscriptions::new(engine.clone()),
             schedules: Schedules::new(engine.clone()),

@@ -140,6 +140,8 @@ kinds! {
     TooFewBrokers = "TOO_FEW_BROKERS",
     /// The change needs a higher feature level than the cluster has.
     FeatureNotEnabled = "FEATURE_NOT_ENABLED",
+    /// Clients may not create topics and subscriptions, or the namespace has reached its limit.
+    NotDeclarable = "DECLARE",
     /// The phase of the broker does not allow the change.
     BrokerPhase = "PHASE",
     /// An object of this name exists and differs, or has another owner.
@@ -198,6 +200,8 @@ kinds! {
     InvalidSeek = "TO",
     /// The address of an inbox is invalid.
     InvalidAddress = "ADDRESS",
+    /// The parameters, the headers or the body of an HTTP request are invalid.
+    InvalidRequest = "REQUEST",
     /// The page token is invalid.
     InvalidPageToken = "PAGE_TOKEN",
     /// The request lists too many topics.

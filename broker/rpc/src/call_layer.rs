@@ -4,6 +4,7 @@
 
 use crate::answer;
 use crate::request_body::{RequestBody, Reservation};
+use crate::request_size::{self, METHODS, Methods, RequestReader};
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
 use std::convert::Infallible;
@@ -26,12 +27,19 @@ pub struct CallLayer<S> {
     service: S,
     metrics: Arc<Metrics>,
     requests: Requests,
+    methods: &'static Methods,
 }
 
 impl<S> CallLayer<S> {
     /// Puts the layer around a service, whose requests belong to the budget `requests`.
     pub fn new(service: S, metrics: &Arc<Metrics>, requests: &Requests) -> Self {
-        Self { service, metrics: metrics.clone(), requests: requests.clone() }
+        Self { service, metrics: metrics.clone(), requests: requests.clone(), methods: &METHODS }
+    }
+
+    /// Sets the encoded `FileDescriptorSet` of a service that is not part of `weir.v1`. The table
+    /// of its methods is never freed.
+    pub fn described_by(self, descriptors: &[u8]) -> Self {
+        Self { methods: Box::leak(Box::new(request_size::methods(descriptors))), ..self }
     }
 }
 
@@ -57,7 +65,8 @@ where
         let open = connection.map(|connection| connection.calls.begin());
         let reservation = Reservation::default();
         let (parts, body) = request.into_parts();
-        let body = RequestBody::new(body, parts.uri.path(), &self.requests, reservation.clone());
+        let reader = RequestReader::new(self.methods, parts.uri.path());
+        let body = RequestBody::new(body, reader, &self.requests, reservation.clone());
         // Anonymous callers cannot be distinguished, so a share would only reduce their memory.
         if let Some(Session { principal, .. }) = parts.extensions.get()
             && !principal.is_internal()

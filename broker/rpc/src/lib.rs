@@ -2,6 +2,7 @@
 //! memory budget, the layer around all calls, and the conversion of specs.
 
 pub mod answer;
+pub mod api;
 pub mod bounds;
 pub mod call_layer;
 pub mod declare;

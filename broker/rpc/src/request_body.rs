@@ -100,14 +100,13 @@ fn no_memory() -> Status {
 }
 
 impl RequestBody {
-    /// Puts the body of a call to the method at `path` into the budget.
+    /// Puts the body of a call into the budget.
     pub(crate) fn new(
         body: Body,
-        path: &str,
+        reader: RequestReader,
         requests: &Requests,
         reservation: Reservation,
     ) -> Self {
-        let reader = RequestReader::new(path);
         let memory = if reader.is_stream() { &requests.streams } else { &requests.calls };
         Self {
             body,
@@ -233,7 +232,8 @@ mod tests {
         let sent = futures::stream::iter([Ok::<_, Status>(Frame::data(Bytes::from(bytes)))]);
         let body = Body::new(StreamBody::new(sent.chain(futures::stream::pending())));
         let reservation = Reservation::default();
-        (RequestBody::new(body, path, requests, reservation.clone()), reservation)
+        let reader = RequestReader::new(&crate::request_size::METHODS, path);
+        (RequestBody::new(body, reader, requests, reservation.clone()), reservation)
     }
 
     /// Returns the prefix and the first 1,000 bytes of a request.

@@ -13,7 +13,7 @@ use weir_proto::MESSAGE_BYTES_MAX;
 
 /// Requests of a method.
 #[derive(Debug)]
-struct Method {
+pub(crate) struct Method {
     is_stream: bool,
     fields: Vec<Field>,
 }
@@ -33,13 +33,19 @@ struct Field {
 /// Methods of other services, whose requests are small.
 static OTHER: Method = Method { is_stream: false, fields: Vec::new() };
 
-static METHODS: LazyLock<HashMap<String, Method>> = LazyLock::new(|| {
-    let set = FileDescriptorSet::decode(weir_proto::FILE_DESCRIPTOR_SET);
-    let set = set.expect("the descriptor of the API is valid");
+/// The methods of an API, by their paths.
+pub(crate) type Methods = HashMap<String, Method>;
+
+/// The methods of `weir.v1`.
+pub(crate) static METHODS: LazyLock<Methods> =
+    LazyLock::new(|| methods(weir_proto::FILE_DESCRIPTOR_SET));
+
+/// Reads the methods from an encoded `FileDescriptorSet`.
+pub(crate) fn methods(descriptors: &[u8]) -> Methods {
+    let set = FileDescriptorSet::decode(descriptors).expect("the descriptor of the API is valid");
     let mut types = Types::new();
     for file in &set.file {
-        let names = file.message_type.iter().map(|m| format!(".{}.{}", file.package(), m.name()));
-        types.extend(names.zip(&file.message_type));
+        add_types(&mut types, &format!(".{}", file.package()), &file.message_type);
     }
     let mut methods = HashMap::new();
     for file in &set.file {
@@ -52,9 +58,17 @@ static METHODS: LazyLock<HashMap<String, Method>> = LazyLock::new(|| {
         }
     }
     methods
-});
+}
 
 type Types<'a> = HashMap<String, &'a DescriptorProto>;
+
+fn add_types<'a>(types: &mut Types<'a>, scope: &str, messages: &'a [DescriptorProto]) {
+    for message in messages {
+        let name = format!("{scope}.{}", message.name());
+        add_types(types, &name, &message.nested_type);
+        types.insert(name, message);
+    }
+}
 
 fn fields(types: &Types<'_>, message: &str) -> Vec<Field> {
     let field = |field: &FieldDescriptorProto| {
@@ -134,9 +148,9 @@ pub(crate) struct RequestReader {
 
 impl RequestReader {
     /// Creates a reader for a call of the method at `path`.
-    pub(crate) fn new(path: &str) -> Self {
+    pub(crate) fn new(methods: &'static Methods, path: &str) -> Self {
         Self {
-            method: METHODS.get(path).unwrap_or(&OTHER),
+            method: methods.get(path).unwrap_or(&OTHER),
             whole: 0,
             prefix_bytes: 0,
             length: 0,
@@ -294,7 +308,7 @@ mod tests {
         let mut call = vec![0];
         call.extend((message.len() as u32).to_be_bytes());
         call.extend(&message);
-        let mut reader = RequestReader::new(path);
+        let mut reader = RequestReader::new(&METHODS, path);
         for at in 1..3 {
             let needed = call.chunks(piece).map(|data| reader.read(data)).max();
             assert_eq!((reader.whole(), reader.unfinished_bytes()), (at, None));
@@ -341,7 +355,7 @@ mod tests {
     #[test]
     fn any_bytes_can_be_read() {
         for byte in 0..=u8::MAX {
-            let mut reader = RequestReader::new("/weir.v1.Publisher/Publish");
+            let mut reader = RequestReader::new(&METHODS, "/weir.v1.Publisher/Publish");
             let mut call = vec![0, 0, 0, 0, 200];
             call.extend([byte; 200]);
             for byte in call {

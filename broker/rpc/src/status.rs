@@ -20,6 +20,7 @@ pub fn code(kind: ErrorKind) -> Code {
         Overloaded | Throttled | DiskFull | InboxFull => Code::ResourceExhausted,
         NotLeader | Exclusive | NotDelivered | NotADeadLetter | Undecodable | TopicRecreated
         | SubscriptionRecreated | OutOfOrder | Fenced | UnknownProducer | TooFewBrokers
+        | NotDeclarable
         | FeatureNotEnabled | BrokerPhase | OtherBroker | NameInUse | PlanNotPrepared
         | ClusterFormed | OtherPrincipal | UnsupportedMechanism => Code::FailedPrecondition,
         Unauthenticated | Expired | Revoked => Code::Unauthenticated,
@@ -40,7 +41,7 @@ pub fn code(kind: ErrorKind) -> Code {
         | InvalidDeliveries | InvalidDeadLetterTopic | InvalidRate | InvalidStart
         | InvalidPriorities | InvalidPattern | InvalidRoutingKeys | InvalidFilter
         | InvalidEndpoint | InvalidPush | InvalidOwnerUid | InvalidRack | InvalidHello
-        | InvalidCommand | InvalidPlan => Code::InvalidArgument,
+        | InvalidCommand | InvalidPlan | InvalidRequest => Code::InvalidArgument,
     }
 }
 
@@ -112,7 +113,7 @@ mod tests {
         (
             Code::FailedPrecondition,
             "NOT_LEADER EXCLUSIVE NOT_DELIVERED NOT_A_DEAD_LETTER UNDECODABLE TOPIC_RECREATED \
-             SUBSCRIPTION_RECREATED SEQUENCE SEQUENCE SEQUENCE TOO_FEW_BROKERS \
+             SUBSCRIPTION_RECREATED SEQUENCE SEQUENCE SEQUENCE TOO_FEW_BROKERS DECLARE \
              FEATURE_NOT_ENABLED PHASE OTHER_BROKER NAME_IN_USE NOT_PREPARED FORMED \
              OTHER_PRINCIPAL MECHANISM",
         ),
@@ -129,7 +130,7 @@ mod tests {
              PAGE_TOKEN TOPICS NAME INTERNAL SPEC INVALID PARTITIONS REPLICAS RETENTION \
              MESSAGE_BYTES MODE ACK_DEADLINE BACKOFF IN_FLIGHT DELIVERIES DEAD_LETTER_TOPIC RATE \
              START PRIORITIES PATTERN ROUTING_KEYS FILTER ENDPOINT PUSH OWNER_UID RACK HELLO \
-             COMMAND PLAN",
+             COMMAND PLAN REQUEST",
         ),
     ];
 

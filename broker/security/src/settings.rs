@@ -3,6 +3,9 @@
 //! [`Settings::open`].
 
 mod check;
+mod declare;
+
+pub use declare::{Declare, DeclaredLimits, TopicDefaults};
 
 use crate::action::Action;
 use crate::principal::Subject;
@@ -37,6 +40,17 @@ pub struct Settings {
     pub push: Push,
     /// Whether the audit log records successful authentications.
     pub audit_sessions: bool,
+    /// Whether clients may create topics and subscriptions.
+    #[serde(skip_serializing_if = "is_default")]
+    pub declare: Declare,
+    /// Values for topics that are created through an API without these fields.
+    #[serde(skip_serializing_if = "is_default")]
+    pub topic_defaults: TopicDefaults,
+}
+
+/// Returns true if a field can be omitted. Older brokers refuse fields that they do not know.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Settings {
@@ -109,9 +123,18 @@ pub struct Listener {
     pub name: String,
     /// Its protocol.
     pub protocol: Protocol,
+    /// APIs of a gRPC listener. Default: `weir`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub apis: Vec<Api>,
+    /// Web pages that may use an HTTP listener.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cors: Cors,
     /// Port at the IP address of `--client-listen`; 0 for a free one. Default: the port of
     /// `--client-listen`.
     pub port: Option<u16>,
+    /// Replacements for `port`, by the name of the broker, for brokers that share a machine.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ports: BTreeMap<String, u16>,
     /// `host:port` at which clients reach each broker, by its name. Default: `--advertise-host` and
     /// the port.
     pub advertise: BTreeMap<String, String>,
@@ -125,6 +148,63 @@ pub struct Listener {
     pub allow_plaintext_credentials: bool,
     /// Namespace of names without one. Default: that of the caller.
     pub namespace: Option<String>,
+}
+
+impl Listener {
+    /// Returns true if clients may call this API here. An HTTP listener has `weir` as gRPC-Web.
+    pub fn serves(&self, api: Api) -> bool {
+        self.apis.contains(&api) || self.apis.is_empty() && api == Api::Weir
+    }
+
+    /// Returns true if Weir's own client can use it.
+    pub fn is_native(&self) -> bool {
+        self.protocol == Protocol::Grpc && self.serves(Api::Weir)
+    }
+
+    /// Returns true if it offers everything that an `earlier` version did, so that the connections
+    /// of that version can stay.
+    pub fn continues(&self, earlier: &Self) -> bool {
+        self.protocol == earlier.protocol
+            && Api::ALL.into_iter().all(|api| self.serves(api) || !earlier.serves(api))
+            && earlier.cors.origins.iter().all(|origin| self.cors.origins.contains(origin))
+    }
+}
+
+/// An API of a gRPC listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Api {
+    /// `weir.v1`.
+    Weir,
+    /// `google.pubsub.v1`.
+    Pubsub,
+    /// `apache.rocketmq.v2`.
+    Rocketmq,
+}
+
+impl Api {
+    /// All APIs.
+    pub const ALL: [Self; 3] = [Self::Weir, Self::Pubsub, Self::Rocketmq];
+
+    /// Its name in settings.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Weir => "weir",
+            Self::Pubsub => "pubsub",
+            Self::Rocketmq => "rocketmq",
+        }
+    }
+}
+
+/// Web pages that may use an HTTP listener. The requests of all other pages are refused.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(!deny_unknown_fields)]
+pub struct Cors {
+    /// Exact origins, such as `https://shop.example.org`. There are no wildcards.
+    #[schemars(length(max = 64))]
+    #[schemars(inner(length(max = 300), regex(pattern = r"^https?://[-_.:a-z0-9\[\]]+$")))]
+    pub origins: Vec<String>,
 }
 
 /// Limits of one IP address at the listeners of one broker. Raise them if a load balancer or
@@ -158,9 +238,11 @@ impl AddressLimits {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Protocol {
-    /// The API `weir.v1`.
+    /// gRPC, with the APIs that the listener names.
     #[default]
     Grpc,
+    /// JSON, server-sent events, WebSocket and gRPC-Web.
+    Http,
 }
 
 /// Whether the clients of a listener use TLS.
@@ -261,6 +343,9 @@ pub struct Quotas {
     pub namespaces: BTreeMap<String, Quota>,
     /// Replacements for fields of `default`; the first whose subject contains a principal applies.
     pub overrides: Vec<(Subject, Quota)>,
+    /// Limits of the objects that clients create in each namespace.
+    #[serde(skip_serializing_if = "is_default")]
+    pub declared: DeclaredLimits,
 }
 
 /// Limits of a principal or a namespace; `None` is unlimited.

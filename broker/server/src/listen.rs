@@ -128,6 +128,7 @@ impl Ports {
         config: &Config,
         context: &GrpcContext,
     ) -> anyhow::Result<Option<Registration>> {
+        let context = &context.clone().with_apis(vec![]);
         let (clients, admins) = (context.client_services()?, context.admin_services()?);
         let taken = || format!("another broker in this process has the name '{}'", config.name);
         let local = || GrpcContext::in_process(clients.clone());
@@ -148,6 +149,7 @@ fn opener(servers: Servers, limits: Arc<Limits>) -> Open {
         let port = Port { name: listener.name.as_str().into(), limits: limits.clone(), transport };
         match listener.protocol {
             Protocol::Grpc => serve(socket, port, &servers.clients),
+            Protocol::Http => serve(socket, port, &Later::<GrpcServer>::default()),
         }
     })
 }

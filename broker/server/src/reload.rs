@@ -37,6 +37,7 @@ pub(crate) struct Addresses {
 
 /// A listener that accepts connections until this is dropped.
 struct Served {
+    listener: Listener,
     socket: Socket,
     bound: SocketAddr,
     transport: watch::Sender<Arc<Transport>>,
@@ -137,8 +138,9 @@ impl Reloader {
     /// Finds or binds the socket of each listener. A port can pass from one listener to another.
     fn sockets(&self, settings: &Settings) -> Result<Vec<(Socket, SocketAddr)>> {
         let mut sockets: Vec<(Socket, SocketAddr)> = Vec::new();
-        for Listener { name, port, .. } in &settings.listeners {
+        for Listener { name, port, ports, .. } in &settings.listeners {
             let mut address = self.config.client_listen;
+            let port = ports.get(&self.config.name).copied().or(*port);
             address.set_port(port.unwrap_or(address.port()));
             let served = match address.port() {
                 0 => self.served.get(name),
@@ -170,15 +172,16 @@ impl Reloader {
         for ((listener, (socket, bound)), new) in
             settings.listeners.iter().zip(sockets).zip(transports)
         {
-            let served = match before.remove(&listener.name).filter(|old| old.bound == bound) {
+            let stays = |old: &Served| old.bound == bound && listener.continues(&old.listener);
+            let served = match before.remove(&listener.name).filter(stays) {
                 Some(served) => {
                     served.transport.send_replace(new);
-                    served
+                    Served { listener: listener.clone(), ..served }
                 }
                 None => {
                     let (transport, changes) = watch::channel(new);
                     (self.open)(listener, socket.clone(), changes);
-                    Served { socket, bound, transport }
+                    Served { listener: listener.clone(), socket, bound, transport }
                 }
             };
             self.served.insert(listener.name.clone(), served);

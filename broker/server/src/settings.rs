@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use weir_net::{Callers, Transport};
 use weir_security::settings::{
-    CertificateFiles, Internal, InternalMode, Listener, Mechanism, Settings, TlsMode,
+    CertificateFiles, Internal, InternalMode, Listener, Mechanism, Protocol, Settings, TlsMode,
 };
 use weir_tls::internal::{Admits, Member, Role};
 use weir_tls::{Certificate, Identity};
@@ -189,7 +189,10 @@ impl Loader<'_> {
             let (host, _) = address.rsplit_once(':').unwrap_or_default();
             let hosts = [host.trim_matches(['[', ']']).to_owned()];
             let own = self.check(&listener.name, files, &hosts).context("certificate")?;
-            let tls = weir_tls::config::server(&own.identity, transport.verifier.clone())?;
+            let mut tls = weir_tls::config::server(&own.identity, transport.verifier.clone())?;
+            if listener.protocol == Protocol::Http {
+                tls.alpn_protocols.push(b"http/1.1".to_vec());
+            }
             transport.tls = Some(Arc::new(tls));
         }
         self.loaded.listeners.push(transport);

@@ -19,12 +19,14 @@ const FREE_TRIES: u32 = 1_000;
 const METRICS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9464);
 
 /// Name and addresses of one broker.
+#[derive(Clone)]
 pub(super) struct Addresses {
     pub(super) name: String,
     pub(super) client: SocketAddr,
     pub(super) peer: SocketAddr,
     pub(super) admin: SocketAddr,
     pub(super) metrics: SocketAddr,
+    pub(super) http: Option<SocketAddr>,
 }
 
 /// Calls `take`, and repeats the call until `end` if it fails because the resource is in use.
@@ -90,7 +92,7 @@ impl Ports {
         let is_same = |l: &TcpListener| l.local_addr().is_ok_and(|bound| bound.port() == port);
         if self.taken.iter().any(is_same) {
             return Err(usage(format!(
-                "--listen and --metrics-listen overlap: {what} would have port {port}, \
+                "the ports of {flag} and of another flag overlap: {what} would have port {port}, \
                  which is already used"
             )));
         }
@@ -124,7 +126,12 @@ pub(super) fn addresses(serve: &Serve, end: Instant) -> anyhow::Result<Vec<Addre
         );
         let metrics =
             ports.take("--metrics-listen", metrics, i, &format!("metrics of weir-{i}"))?;
-        Ok(Addresses { name: format!("weir-{i}"), client, peer, admin, metrics })
+        let http = serve.listeners.http_port.map(|port| {
+            let base = SocketAddr::new(serve.listen.ip(), port);
+            ports.take("--http-port", base, i * 10, &format!("HTTP clients of weir-{i}"))
+        });
+        let http = http.transpose()?;
+        Ok(Addresses { name: format!("weir-{i}"), client, peer, admin, metrics, http })
     };
     (0..serve.brokers).map(broker).collect()
 }

@@ -1,6 +1,7 @@
 //! The file `broker.yaml` of `weir serve`: the defaults of its flags, in which the sections of
 //! `--settings` replace those of the same name.
 
+use super::addresses::Addresses;
 use super::secrets::{self, Secrets};
 use super::{Serve, folder};
 use anyhow::Context as _;
@@ -16,7 +17,8 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the path of the file, or `None` if the brokers need no settings.
 pub(super) fn path(serve: &Serve) -> Option<PathBuf> {
-    let is_needed = serve.secure || serve.insecure || serve.settings.is_some();
+    let is_needed =
+        serve.secure || serve.insecure || serve.settings.is_some() || serve.listeners.are_set();
     is_needed.then(|| folder::of_security(serve).join("broker.yaml"))
 }
 
@@ -67,7 +69,7 @@ fn declared(file: &Path, defaults: Settings) -> anyhow::Result<Settings> {
 }
 
 /// Writes the file if its content changes.
-pub(super) fn write(serve: &Serve) -> anyhow::Result<()> {
+pub(super) fn write(serve: &Serve, list: &[Addresses]) -> anyhow::Result<()> {
     let Some(path) = path(serve) else { return Ok(()) };
     let mut settings = defaults(serve);
     if let Some(file) = &serve.settings {
@@ -78,6 +80,8 @@ pub(super) fn write(serve: &Serve) -> anyhow::Result<()> {
         serve.brokers == 1 || settings.listeners.iter().all(|l| l.port.unwrap_or(0) == 0),
         "--settings: several brokers cannot share the port of a listener; use port: 0"
     );
+    let ports = list.iter().filter_map(|broker| Some((broker.name.clone(), broker.http?.port())));
+    serve.listeners.apply(&mut settings.listeners, ports.collect());
     if serve.secure {
         settings.internal = Some(secrets::internal());
         settings.authorization.administrators.push(secrets::administrator());
@@ -85,7 +89,8 @@ pub(super) fn write(serve: &Serve) -> anyhow::Result<()> {
             listener.certificate.get_or_insert_with(secrets::serving);
         }
     }
-    settings.check().map_err(|why| anyhow::anyhow!("--settings: {why}"))?;
+    let source = if serve.settings.is_some() { "--settings" } else { "--cors-origin" };
+    settings.check().map_err(|why| anyhow::anyhow!("{source}: {why}"))?;
     let text = serde_yaml_ng::to_string(&settings)?;
     if std::fs::read_to_string(&path).is_ok_and(|written| written == text) {
         return Ok(());
@@ -94,11 +99,11 @@ pub(super) fn write(serve: &Serve) -> anyhow::Result<()> {
 }
 
 /// Keeps the settings and the tokens current until the process ends. Each error is reported once.
-pub(super) fn follow(serve: Serve, mut secrets: Option<Secrets>) {
+pub(super) fn follow(serve: &Serve, list: &[Addresses], mut secrets: Option<Secrets>) {
     let mut reported = Vec::new();
     while serve.settings.is_some() || secrets.is_some() {
         std::thread::sleep(INTERVAL);
-        let results = secrets.iter_mut().map(Secrets::renew_tokens).chain([write(&serve)]);
+        let results = secrets.iter_mut().map(Secrets::renew_tokens).chain([write(serve, list)]);
         let errors: Vec<_> = results.filter_map(Result::err).map(|e| format!("{e:#}")).collect();
         for error in errors.iter().filter(|error| !reported.contains(*error)) {
             note(format_args!("weir: {error}; the previous content stays in use"));

@@ -143,6 +143,7 @@ mod tests {
                 (Subject::Principal("user:shop/a".into()), publish(20)),
                 (Subject::Namespace("shop".into()), publish(15)),
             ],
+            ..Default::default()
         };
         let limits = |principal: Principal| {
             let session = Session::new(principal, Default::default());

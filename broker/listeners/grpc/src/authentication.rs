@@ -4,7 +4,8 @@
 //! cannot keep a consumer attached by not reading.
 
 use crate::GrpcContext;
-use crate::methods::{self, Needs};
+use crate::apis::{Method, Mounted};
+use crate::methods::Needs;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
@@ -57,13 +58,13 @@ impl GrpcContext {
     /// Puts the layer around services. Their requests get the extensions `Session` and
     /// `Arc<Login>`.
     pub(crate) fn authenticated(&self, services: Routes) -> Routes {
-        let broker = Arc::new(self.broker.clone());
+        let (broker, mounted) = (Arc::new(self.broker.clone()), self.mounted.clone());
         let layer = tower::layer::layer_fn(move |route: Route| {
-            let broker = broker.clone();
+            let (broker, mounted) = (broker.clone(), mounted.clone());
             tower::service_fn(move |request| {
-                let (broker, route) = (broker.clone(), route.clone());
+                let (broker, mounted, route) = (broker.clone(), mounted.clone(), route.clone());
                 async move {
-                    let response = call(&broker, route, request).await;
+                    let response = call(&broker, &mounted, route, request).await;
                     Ok::<_, Infallible>(response.unwrap_or_else(|e| refuse(&broker, e).into_http()))
                 }
             })
@@ -86,15 +87,23 @@ pub(crate) fn refuse_forwarded(broker: &Broker, from: &Origin, error: Error) -> 
     error
 }
 
-async fn call(broker: &Arc<Broker>, route: Route, request: Request) -> Result<Response, Error> {
+async fn call(
+    broker: &Arc<Broker>,
+    mounted: &[Mounted],
+    route: Route,
+    request: Request,
+) -> Result<Response, Error> {
     let (mut parts, body) = request.into_parts();
-    let needs = methods::needs(parts.uri.path())
+    let method @ Method { needs, .. } = Method::find(mounted, parts.uri.path())
         .ok_or_else(|| Error::new(ErrorKind::Denied, "this port does not have the method"))?;
     let connection = (parts.extensions.get::<Arc<Connection>>())
         .ok_or_else(|| Error::new(ErrorKind::Unauthenticated, "the call has no connection"))?;
     if parts.headers.contains_key(weir_rpc::forwarded::HEADER) {
         let error = Error::new(ErrorKind::NotAPeer, "only brokers forward sessions");
         return Err(refuse_forwarded(broker, &connection.origin, error));
+    }
+    if let Some(refusal) = method.refusal(broker, &connection.origin) {
+        return Ok(refusal);
     }
     if needs == Needs::Nothing {
         let CallsWithoutSession(places) = parts.extensions.remove().unwrap_or_default();
@@ -114,11 +123,11 @@ async fn call(broker: &Arc<Broker>, route: Route, request: Request) -> Result<Re
         // boxed, so that the futures of other calls stay small
         None => Box::pin(authenticate(broker, connection, presented)).await?,
     };
-    let _counted = count(broker, &login, connection, parts.uri.path())?;
+    let _counted = count(broker, &login, connection, (parts.uri.path(), method.is_stream))?;
     parts.extensions.insert(login.session.clone());
     parts.extensions.insert(login.clone());
     let body = Body::new(Requests { body, end: login.end() });
-    let mut response = pin!(route.oneshot(Request::from_parts(parts, body)));
+    let mut response = pin!(method.call(route, Request::from_parts(parts, body)));
     let Ok(mut response) = if needs == Needs::SessionAtStart {
         response.await
     } else {
@@ -143,11 +152,16 @@ fn holding(body: Body, held: impl Send + 'static) -> Body {
 
 /// Counts a call for the quotas of connections and streams. A renewal is exempt, because a new
 /// certificate needs one more connection.
-fn count(broker: &Broker, login: &Login, on: &Connection, path: &str) -> Result<Counted, Error> {
+fn count(
+    broker: &Broker,
+    login: &Login,
+    on: &Connection,
+    (path, is_stream): (&str, bool),
+) -> Result<Counted, Error> {
     if path != "/weir.v1.Session/Renew" {
         broker.quotas().count_connection(&login.session, on)?;
     }
-    if !methods::is_stream(path) {
+    if !is_stream {
         return Ok(Counted::default());
     }
     broker.quotas().count_stream(&login.session)

@@ -2,6 +2,7 @@
 
 mod access;
 mod admin;
+mod apis;
 mod authentication;
 mod forwarded;
 mod log;
@@ -39,6 +40,7 @@ pub struct GrpcContext {
     broker: Broker,
     set_log_filter: SetLogFilter,
     report: Report,
+    mounted: Arc<[apis::Mounted]>,
     /// Counter that rotates the first partition of pull calls without a partition.
     pull_rotation: Arc<AtomicUsize>,
 }
@@ -54,7 +56,19 @@ impl Deref for GrpcContext {
 impl GrpcContext {
     /// Adds the state of the services to a running broker.
     pub fn new(broker: Broker, set_log_filter: SetLogFilter, report: Report) -> Self {
-        Self { broker, set_log_filter, report, pull_rotation: Arc::default() }
+        Self {
+            broker,
+            set_log_filter,
+            report,
+            mounted: Arc::new([]),
+            pull_rotation: Arc::default(),
+        }
+    }
+
+    /// Adds the APIs of other systems to the services for clients.
+    pub fn with_apis(self, apis: Vec<weir_rpc::api::ForeignApi>) -> Self {
+        let mounted = apis.into_iter().map(|api| apis::Mounted::new(&self, api)).collect();
+        Self { mounted, ..self }
     }
 
     /// Connection of a request, for its share of the memory budget.

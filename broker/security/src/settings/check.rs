@@ -1,6 +1,8 @@
 //! The rules of valid settings that need no file and no machine.
 
-use super::{CertificateMapping, Listener, Mechanism, Settings, TlsMode};
+use super::{
+    CertificateMapping, DEFAULT_LISTENER, Listener, Mechanism, Protocol, Settings, TlsMode,
+};
 use crate::action::Action;
 use crate::principal::Principal;
 use regex::Regex;
@@ -20,6 +22,7 @@ impl Settings {
         }
         for (at, listener) in self.listeners.iter().enumerate() {
             check_names(listener, &self.listeners[..at])
+                .and_then(|()| check_protocol(listener))
                 .and_then(|()| check_credentials(listener))
                 .map_err(|why| format!("listeners[{at}].{why}"))?;
         }
@@ -75,6 +78,29 @@ fn check_names(listener: &Listener, earlier: &[Listener]) -> Result<(), String> 
     require(namespace.as_deref().is_none_or(is_label), "namespace: use the name of a namespace")
 }
 
+/// Returns true if a browser could send the text as the origin of a page.
+fn is_origin(text: &str) -> bool {
+    let host = |scheme, port| text.strip_prefix(scheme).filter(|host| !host.ends_with(port));
+    let is_valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.:[]".contains(c);
+    (host("http://", ":80").or(host("https://", ":443")))
+        .is_some_and(|host| !host.is_empty() && host.chars().all(is_valid))
+}
+
+fn check_protocol(listener: &Listener) -> Result<(), String> {
+    let Listener { name, protocol, apis, cors, .. } = listener;
+    require(apis.is_empty() || *protocol == Protocol::Grpc, "apis: needs the protocol grpc")?;
+    require(
+        name != DEFAULT_LISTENER || listener.is_native(),
+        "name: the listener grpc must have the protocol grpc and the API weir; use another name",
+    )?;
+    require(
+        cors.origins.iter().all(|origin| is_origin(origin)),
+        "cors.origins: use exact origins in lower case, such as https://shop.example.org, without \
+         a path, a default port or a wildcard",
+    )?;
+    require(cors.origins.is_empty() || *protocol == Protocol::Http, "cors: needs the protocol http")
+}
+
 fn check_credentials(listener: &Listener) -> Result<(), String> {
     let Listener { tls, certificate, authentication, .. } = listener;
     require(
@@ -126,6 +152,13 @@ mod tests {
             ("namespace", json!("a/b"), "namespace"),
             ("advertise", json!({"b": "[::1]:9"}), ""),
             ("advertise", json!({"b": "host"}), "advertise"),
+            ("protocol", json!("http"), ""),
+            ("apis", json!(["pubsub"]), ""),
+            ("cors", json!({"origins": ["http://localhost:3000"]}), "cors"),
+            ("cors", json!({"origins": ["*"]}), "cors.origins"),
+            ("cors", json!({"origins": ["null"]}), "cors.origins"),
+            ("cors", json!({"origins": ["https://a.org/"]}), "cors.origins"),
+            ("cors", json!({"origins": ["https://a.org:443"]}), "cors.origins"),
             ("tls", json!("Optional"), "certificate"),
             ("authentication", json!([]), "authentication"),
             ("authentication", json!(["certificate"]), "authentication"),

@@ -1,0 +1,52 @@
+//! The flags of `weir serve` that add APIs and an HTTP listener.
+
+use crate::args;
+use clap::Args;
+use std::collections::BTreeMap;
+use weir_security::settings::{Api, Cors, Listener, Protocol};
+
+#[derive(Args, Clone)]
+pub(super) struct Flags {
+    /// Further APIs at the address of --listen, separated by commas: pubsub, rocketmq.
+    #[arg(long, value_delimiter = ',', value_parser = api)]
+    apis: Vec<Api>,
+    /// Port at which the first broker serves HTTP clients and browsers, such as 7423. The port of
+    /// each further broker is higher by ten. With 0, free ports are chosen.
+    #[arg(long, value_name = "PORT", value_parser = args::number::<u16>(0..=65_535))]
+    pub(super) http_port: Option<u16>,
+    /// Origin of web pages that may use --http-port, such as `http://localhost:3000`. Can be
+    /// repeated.
+    #[arg(long, value_name = "ORIGIN", requires = "http_port")]
+    cors_origin: Vec<String>,
+}
+
+fn api(name: &str) -> Result<Api, String> {
+    let found = Api::ALL.into_iter().find(|api| api.name() == name);
+    found.ok_or_else(|| "unknown API; use weir, pubsub or rocketmq".to_owned())
+}
+
+impl Flags {
+    pub(super) fn are_set(&self) -> bool {
+        !self.apis.is_empty() || self.http_port.is_some()
+    }
+
+    /// Adds the APIs to the first listener, and an HTTP listener with the same security. `ports`
+    /// has the HTTP port of each broker.
+    pub(super) fn apply(&self, listeners: &mut Vec<Listener>, ports: BTreeMap<String, u16>) {
+        let main = &mut listeners[0];
+        if !self.apis.is_empty() {
+            let is_wanted = |api: &Api| main.serves(*api) || self.apis.contains(api);
+            main.apis = Api::ALL.into_iter().filter(is_wanted).collect();
+        }
+        let http = self.http_port.map(|port| Listener {
+            name: "http".to_owned(),
+            protocol: Protocol::Http,
+            apis: Vec::new(),
+            cors: Cors { origins: self.cors_origin.clone() },
+            port: Some(port),
+            ports,
+            ..main.clone()
+        });
+        listeners.extend(http);
+    }
+}

@@ -16,6 +16,16 @@ cluster:
     className: ""
   # Namespaces whose Topics may use the cluster, besides its own; "*" for all.
   allowedNamespaces: ["*"]
+  # Further APIs on the gRPC port 7420: pubsub (Google Pub/Sub) and rocketmq (RocketMQ 5). Not with security.listeners.
+  apis: []
+  # A listener for HTTP clients and browsers, with the security of the gRPC port. Not with security.listeners.
+  http:
+    # Whether the listener exists.
+    enabled: false
+    # Its port in the Service.
+    port: 7423
+    # Origins of the web pages that may use it, such as https://shop.example.org.
+    origins: []
   # Whether volumes are kept when the StreamCluster is deleted: Retain or Delete.
   deletionPolicy: Retain
   # How an upgrade is finalized, after which brokers cannot return to the previous version: auto (by the operator) or manual. Empty: auto.
@@ -35,7 +45,7 @@ cluster:
 # Security of the cluster `default`. Its brokers and the operator use mutual TLS in every mode.
 security:
   # Enforce: clients need TLS, a credential and a grant. Optional: all are served, and missing grants are logged. "Off": no TLS and no checks.
-  # Empty: Enforce, except that a cluster from a version without security stays open until you set a mode.
+  # Empty: Enforce, except that a cluster from a version without security stays open until you set a mode, cluster.apis or cluster.http.
   mode: ""
   # What ServiceAccounts may do in their own namespace without an AccessPolicy.
   sameNamespace: [Publish, Read, Consume]
@@ -49,6 +59,8 @@ security:
   tokenIssuers: []
   # spec.serviceAccountTokens of the StreamCluster, such as {outageGrace: 0s}.
   serviceAccountTokens: {}
+  # spec.declare of the StreamCluster: none if only resources may declare topics and subscriptions. Empty: all.
+  declare: ""
   # spec.quotas of the StreamCluster.
   quotas: {}
   # spec.push of the StreamCluster: further hosts to which Subscriptions may push.

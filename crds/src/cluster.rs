@@ -84,7 +84,13 @@ pub struct StreamClusterSpec {
     #[schemars(length(max = 8))]
     #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name || \
         a.port == b.port))").message(listeners::NOT_UNIQUE))]
+    #[x_kube(validation = Rule::new("size(self) == 0 || self[0].protocol == 'grpc' && \
+        (!has(self[0].apis) || 'weir' in self[0].apis)").message(listeners::FIRST_IS_NATIVE))]
     pub listeners: Vec<listeners::Listener>,
+    /// `all` (the default): clients with the grant Manage may create topics and subscriptions,
+    /// within `quotas.declared`. `none`: only resources declare them.
+    #[serde(default, skip_serializing_if = "weir_security::settings::is_default")]
+    pub declare: weir_security::settings::Declare,
     /// Limits of one client address. Raise them if a load balancer gives many clients the same one.
     #[serde(default)]
     pub per_address: weir_security::settings::AddressLimits,

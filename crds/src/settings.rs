@@ -7,7 +7,7 @@ use crate::{Invalid, duration, quantity};
 use std::collections::BTreeSet;
 use weir_security::Action;
 use weir_security::certificate::Mappings;
-use weir_security::settings::{self, Mechanism, Settings, TlsMode};
+use weir_security::settings::{self, Api, Mechanism, Settings, TlsMode};
 
 fn at(field: &'static str) -> impl Fn(String) -> Invalid + Copy {
     move |message| Invalid { field, message }
@@ -55,8 +55,12 @@ impl StreamClusterSpec {
             quotas: quotas(&self.quotas, namespace).map_err(at("spec.quotas"))?,
             push: settings::Push { allowed: self.push.allowed.clone(), ..Default::default() },
             audit_sessions: self.audit.sessions,
+            declare: self.declare,
+            topic_defaults: self.defaults_for_brokers(),
             ..Default::default()
         };
+        require(settings.listeners[0].is_native(), listeners::FIRST_IS_NATIVE)
+            .map_err(at("spec.listeners"))?;
         // brokers that refuse their settings would not load renewed certificates either
         let mut complete = settings.clone();
         complete.listeners.iter_mut().for_each(|l| l.certificate = Some(Default::default()));
@@ -64,6 +68,20 @@ impl StreamClusterSpec {
             self.tls.certificate_mappings.clone();
         complete.check().map_err(at("spec"))?;
         Ok(settings)
+    }
+
+    /// Returns `topicDefaults` if an API needs them; older brokers would refuse them. Invalid values
+    /// are reported by [`Self::validate`], and must not delay the renewal of certificates.
+    fn defaults_for_brokers(&self) -> settings::TopicDefaults {
+        if self.listeners.iter().flat_map(|l| &l.apis).all(|api| *api == Api::Weir) {
+            return settings::TopicDefaults::default();
+        }
+        let retention = self.topic_defaults.retention.clone().unwrap_or_default();
+        settings::TopicDefaults {
+            replicas: self.topic_defaults.replicas,
+            retention_ms: retention.time.and_then(|text| duration::millis(&text).ok()),
+            retention_bytes: retention.bytes.and_then(|text| quantity::bytes(&text).ok()),
+        }
     }
 
     /// Returns `serviceAccountTokens.outageGrace` in ms.
@@ -118,6 +136,8 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
     Ok(settings::Listener {
         name: name.clone(),
         protocol: listener.protocol,
+        apis: listener.apis.clone(),
+        cors: listener.cors.clone(),
         port: Some(*port as u16),
         tls: tls.mode,
         authentication: authentication.clone(),
@@ -138,7 +158,11 @@ fn is_host(host: &str) -> bool {
 }
 
 fn quotas(quotas: &access::Quotas, namespace: &str) -> Result<settings::Quotas, String> {
-    let mut out = settings::Quotas { default: quota(&quotas.default)?, ..Default::default() };
+    let mut out = settings::Quotas {
+        default: quota(&quotas.default)?,
+        declared: quotas.declared,
+        ..Default::default()
+    };
     for (name, limits) in &quotas.namespaces {
         out.namespaces.insert(name.clone(), quota(limits)?);
     }
@@ -184,6 +208,21 @@ mod tests {
     }
 
     #[test]
+    fn apis_and_declarations_reach_the_brokers_and_are_omitted_unless_they_are_used() {
+        let defaults = "topicDefaults: {replicas: 1, retention: {time: 1m}}";
+        let yaml = |text: &str| serde_yaml_ng::to_string(&spec(text).settings("a").unwrap());
+        let used = format!(
+            "{defaults}\ndeclare: none\nquotas: {{declared: {{topics: 2}}}}\nlisteners:\n\
+             - {{name: grpc, apis: [weir, pubsub]}}\n\
+             - {{name: web, port: 7423, protocol: http, cors: {{origins: ['https://a.org']}}}}"
+        );
+        let (unused, used) = (yaml(defaults).unwrap(), yaml(&used).unwrap());
+        for text in ["apis:", "cors:", "declare:", "declared:", "topicDefaults:", "Ms: 60000"] {
+            assert!(used.contains(text) && !unused.contains(text), "{text}");
+        }
+    }
+
+    #[test]
     fn quotas_take_numbers_and_units_and_names_in_the_namespace_of_the_cluster() {
         let spec = spec(
             "quotas: {default: {readBytesPerSecond: 5000000000}, \
@@ -205,6 +244,9 @@ mod tests {
             ("listeners: [{name: a, tls: {mode: 'Off'}}]", listeners::PLAINTEXT),
             ("listeners: [{name: a, exposure: {hosts: [a.org]}}]", listeners::NO_ORDINAL),
             ("listeners: [{name: a, exposure: {hosts: ['{ordinal}..org']}}]", "not a DNS name"),
+            ("listeners: [{name: a, protocol: http}]", listeners::FIRST_IS_NATIVE),
+            ("listeners: [{name: a, apis: [pubsub]}]", listeners::FIRST_IS_NATIVE),
+            ("listeners: [{name: a, cors: {origins: ['*']}}]", "use exact origins"),
             ("perAddress: {sharePercent: 0}", "use 1 to 100"),
             ("tls: {rotation: {leaf: 1s}}", "spec.tls.rotation.leaf: must be 1h to 365d"),
             ("tls: {certificateMappings: [{match: '(', principal: a}]}", "certificateMappings"),

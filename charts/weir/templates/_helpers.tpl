@@ -4,6 +4,22 @@
 
 {{- /* The listeners of the default cluster, as a YAML list; empty if the operator chooses them. */ -}}
 {{- define "weir.listeners" -}}
+{{- $http := .Values.cluster.http | default dict }}
+{{- if or .Values.cluster.apis $http.enabled }}
+{{- $security := .Values.security | default dict }}
+{{- if $security.listeners }}{{ fail "cluster.apis and cluster.http cannot be used with security.listeners; set apis and protocol in that list" }}{{ end }}
+{{- $grpc := include "weir.listenersOfSecurity" . | fromYamlArray | first | default (dict "name" "grpc") }}
+{{- $all := list (merge (dict "apis" (prepend (.Values.cluster.apis | default list) "weir" | uniq)) $grpc) }}
+{{- if $http.enabled }}
+{{- $cors := dict "origins" ($http.origins | default list) }}
+{{- $all = append $all (merge (dict "name" "http" "protocol" "http" "port" ($http.port | default 7423) "cors" $cors) $grpc) }}
+{{- end }}
+{{- toYaml $all }}
+{{- else }}{{ include "weir.listenersOfSecurity" . }}
+{{- end }}
+{{- end }}
+
+{{- define "weir.listenersOfSecurity" -}}
 {{- with .Values.security }}
 {{- if .listeners }}{{ toYaml .listeners }}
 {{- else if eq (toString .mode) "Enforce" }}- {name: grpc, tls: {mode: Required}, authentication: [serviceAccount, certificate]}

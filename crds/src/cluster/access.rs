@@ -127,6 +127,9 @@ pub struct Quotas {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub overrides: Vec<QuotaOverride>,
+    /// Limits of the objects that clients create in each namespace. Resources do not count.
+    #[serde(skip_serializing_if = "weir_security::settings::is_default")]
+    pub declared: weir_security::settings::DeclaredLimits,
 }
 
 /// Limits; an omitted one is unlimited.

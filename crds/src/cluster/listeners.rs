@@ -5,7 +5,9 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use weir_security::settings::{CertificateMapping, DEFAULT_LISTENER, Mechanism, Protocol, TlsMode};
+use weir_security::settings::{
+    Api, CertificateMapping, Cors, DEFAULT_LISTENER, Mechanism, Protocol, TlsMode, is_default,
+};
 
 /// Text in hosts and annotations that is replaced by the ordinal of a broker.
 pub const ORDINAL: &str = "{ordinal}";
@@ -20,6 +22,8 @@ pub(crate) const NO_MECHANISM: &str =
     "authentication is empty; write [anonymous] to admit callers without a credential";
 pub(crate) const PLAINTEXT: &str = "credentials need TLS; set allowPlaintextCredentials if a \
     service mesh encrypts the connections";
+pub(crate) const FIRST_IS_NATIVE: &str = "the first listener must have the protocol grpc and the \
+    API weir, because it is the address of the cluster";
 pub(crate) const TWO_SOURCES: &str = "set secretRef or issuerRef, not both";
 pub(crate) const NO_ORDINAL: &str =
     "the first host must contain {ordinal}, because clients connect to each broker";
@@ -31,15 +35,28 @@ pub(crate) const NO_ORDINAL: &str =
     self.authentication.all(m, m == 'anonymous')").message(PLAINTEXT))]
 #[x_kube(validation = Rule::new("self.tls.mode != 'Off' || !('certificate' in self.authentication)")
     .message("certificate needs TLS; remove it from authentication"))]
+#[x_kube(validation = Rule::new("self.protocol == 'grpc' || !has(self.apis)")
+    .message("apis needs the protocol grpc"))]
+#[x_kube(validation = Rule::new("self.protocol == 'http' || !has(self.cors)")
+    .message("cors needs the protocol http"))]
 pub struct Listener {
     /// Name of the listener and of its port in Services.
     #[schemars(length(max = 15), regex(pattern = LABEL_PATTERN))]
     #[x_kube(validation = Rule::new("!(self in ['grpc-peer', 'grpc-admin', 'peer', 'admin', \
         'internal', 'metrics'])").message(RESERVED_NAME))]
     pub name: String,
-    /// Protocol of its clients: `grpc`.
+    /// Protocol of its clients: `grpc`, or `http` for JSON, server-sent events, WebSocket and
+    /// gRPC-Web.
     #[serde(default)]
     pub protocol: Protocol,
+    /// APIs of a gRPC listener: `weir`, `pubsub` (Google Pub/Sub) and `rocketmq` (RocketMQ 5).
+    /// Default: `[weir]`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 3))]
+    pub apis: Vec<Api>,
+    /// Web pages that may use an HTTP listener. Default: none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cors: Cors,
     /// Port of the brokers and of their Services.
     #[serde(default = "client_port")]
     #[schemars(range(min = 1024, max = 65535))]
@@ -71,6 +88,8 @@ impl Default for Listener {
         Self {
             name: DEFAULT_LISTENER.to_owned(),
             protocol: Protocol::Grpc,
+            apis: Vec::new(),
+            cors: Cors::default(),
             port: client_port(),
             namespace: None,
             tls: ListenerTls::default(),

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use tonic::transport::Uri;
 use weir_crds::StreamCluster;
 use weir_crds::cluster::listeners::{Exposure, ExposureKind, Listener, ORDINAL};
-use weir_security::settings::TlsMode;
+use weir_security::settings::{Protocol, TlsMode};
 
 /// Builds the Services: for the DNS names of brokers, for clients, for the operator, and for each
 /// broker of an exposed listener. A port is added when every ready broker serves it.
@@ -85,7 +85,11 @@ fn service_port(name: &str, port: i32, protocol: &str) -> ServicePort {
 }
 
 fn listener_port(listener: &Listener) -> ServicePort {
-    let protocol = if listener.tls.mode == TlsMode::Off { "kubernetes.io/h2c" } else { "tcp" };
+    let protocol = match (listener.tls.mode, listener.protocol) {
+        (TlsMode::Off, Protocol::Grpc) => "kubernetes.io/h2c",
+        (TlsMode::Off, Protocol::Http) => "http",
+        _ => "tcp",
+    };
     service_port(&listener.name, listener.port, protocol)
 }
 

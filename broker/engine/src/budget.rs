@@ -286,6 +286,11 @@ impl Connection {
         Self { origin, calls, last_login, counted, outcomes, messages, metadata, status }
     }
 
+    /// Ends its sessions, and with them its streams, because the broker stops.
+    pub fn dismiss(&self) {
+        self.last_login.dismiss();
+    }
+
     /// Returns true if the connection has held the memory of an answer for `so_long`, and this
     /// memory is scarce. A client that reads only a little of its answers is stalled, too.
     pub fn is_stalled(&self, so_long: Duration) -> bool {

@@ -174,9 +174,15 @@ impl Logins {
     }
 }
 
-/// The last credential of a connection, with its session.
+/// The last credential of a connection with its session, and the other sessions that it uses.
 #[derive(Default)]
-pub(crate) struct LastLogin(Mutex<Option<Remembered>>);
+pub(crate) struct LastLogin(Mutex<Option<Remembered>>, Mutex<InUse>);
+
+#[derive(Default)]
+struct InUse {
+    logins: Vec<Weak<Login>>,
+    is_dismissed: bool,
+}
 
 struct Remembered {
     presented: Vec<u8>,
@@ -198,7 +204,20 @@ impl LastLogin {
         (!last.login.has_ended()).then(|| (last.login.clone(), last.generation))
     }
 
+    /// Ends the sessions of the connection, also those that begin later.
+    pub(crate) fn dismiss(&self) {
+        let mut in_use = lock(&self.1);
+        in_use.is_dismissed = true;
+        in_use.logins.iter().filter_map(Weak::upgrade).for_each(|l| l.end_with(Error::stopping()));
+    }
+
     pub(crate) fn set(&self, presented: &[u8], generation: u64, login: Arc<Login>) {
+        let (mut in_use, new) = (lock(&self.1), Arc::downgrade(&login));
+        in_use.logins.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&new));
+        in_use.logins.push(new);
+        if in_use.is_dismissed {
+            login.end_with(Error::stopping());
+        }
         *lock(&self.0) = Some(Remembered { presented: presented.to_vec(), generation, login });
     }
 }

@@ -4,6 +4,7 @@ mod access;
 mod authentication;
 mod credentials;
 mod limits;
+mod listeners;
 mod partitions;
 mod series;
 mod tls;
@@ -37,6 +38,8 @@ pub struct Metrics {
     pub seldom: Seldom,
     /// Handshakes and certificates.
     pub tls: tls::TlsMetrics,
+    /// Connections of each port.
+    pub listeners: listeners::ListenerMetrics,
     /// The audit log.
     pub audit: Audit,
     pub(crate) authentication: authentication::AuthenticationMetrics,
@@ -206,6 +209,7 @@ impl Default for Metrics {
         Self {
             traffic: Traffic::new(&r),
             tls: tls::TlsMetrics::new(&r),
+            listeners: listeners::ListenerMetrics::new(&r),
             publish_seconds: latency(
                 &r,
                 "weir_publish_seconds",

@@ -119,6 +119,11 @@ impl Broker {
         Ok(led.unwrap_or(0) as u32)
     }
 
+    /// Returns the largest batch that a topic accepts, in bytes, if the session may publish to it.
+    pub fn batch_bytes_max(&self, session: &Session, topic: &str) -> Result<u32, Error> {
+        Ok(self.engine.resolve_partition(session, Action::Publish, topic, 0)?.batch_bytes_max)
+    }
+
     /// Allocates `count` consecutive ids for idempotent producers. Returns the first one.
     pub async fn allocate_producer_ids(&self, session: &Session, count: u32) -> Result<u64, Error> {
         self.engine.allocate_producer_ids(session, count).await

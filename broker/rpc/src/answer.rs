@@ -68,6 +68,11 @@ impl<B: AsRef<[u8]>, H> AsRef<[u8]> for Owned<B, H> {
     }
 }
 
+/// Returns bytes that keep their part of the budget until they are dropped.
+pub fn holding(bytes: Vec<u8>, held: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(Owned { bytes, _held: held })
+}
+
 impl EncodedAnswer {
     /// Encodes a message. What `held` has beyond its size is returned to the budget at once, the
     /// rest when its bytes are written.
@@ -78,11 +83,7 @@ impl EncodedAnswer {
         bytes.put_u8(0);
         bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
         message.encode_raw(&mut bytes);
-        Self {
-            bytes: Bytes::from_owner(Owned { bytes, _held: held }),
-            end: OnEnd(None),
-            pieces: None,
-        }
+        Self { bytes: holding(bytes, held), end: OnEnd(None), pieces: None }
     }
 
     /// Sets the callback at the end of the answer.

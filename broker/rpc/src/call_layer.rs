@@ -3,7 +3,7 @@
 //! a connection are open. Requests arrive within the memory budget ([`RequestBody`]).
 
 use crate::answer;
-use crate::request_body::{RequestBody, Reservation};
+use crate::request_body::{RequestBody, Reservation, sharer};
 use crate::request_size::{self, METHODS, Methods, RequestReader};
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
@@ -19,7 +19,6 @@ use tonic_types::StatusExt as _;
 use weir_engine::budget::{Connection, Requests};
 use weir_engine::calls::OpenCall;
 use weir_engine::metrics::Metrics;
-use weir_security::{PrincipalKind, Session};
 
 /// A service with this layer.
 #[derive(Clone)]
@@ -67,12 +66,8 @@ where
         let (parts, body) = request.into_parts();
         let reader = RequestReader::new(self.methods, parts.uri.path());
         let body = RequestBody::new(body, reader, &self.requests, reservation.clone());
-        // Anonymous callers cannot be distinguished, so a share would only reduce their memory.
-        if let Some(Session { principal, .. }) = parts.extensions.get()
-            && !principal.is_internal()
-            && principal.kind != PrincipalKind::Anonymous
-        {
-            body.within_share_of(principal.name.clone());
+        if let Some(principal) = parts.extensions.get().and_then(sharer) {
+            body.within_share_of(principal);
         }
         let call = self.service.call(http::Request::from_parts(parts, body));
         Call { call, metrics: self.metrics.clone(), open, reservation: Some(reservation) }

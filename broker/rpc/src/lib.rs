@@ -11,3 +11,5 @@ pub mod names;
 mod request_body;
 mod request_size;
 pub mod status;
+
+pub use request_body::Reservation;

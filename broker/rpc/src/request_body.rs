@@ -20,6 +20,7 @@ use tonic::body::Body;
 use weir_engine::budget::{self, RequestMemory, Requests, Share};
 use weir_engine::error::{Error, ErrorKind};
 use weir_proto::MESSAGE_BYTES_MAX;
+use weir_security::{PrincipalKind, Session};
 
 /// Time for a request to arrive while others wait for its memory.
 const ARRIVAL_MAX: Duration = budget::STALLED_AFTER;
@@ -33,7 +34,7 @@ const RETRY: Duration = Duration::from_millis(20);
 /// Memory of a request. The body has it while the request arrives, and the call until it is
 /// answered.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reservation(Arc<Mutex<Reserved>>);
+pub struct Reservation(Arc<Mutex<Reserved>>);
 
 #[derive(Debug, Default)]
 struct Reserved {
@@ -53,14 +54,27 @@ impl Reserved {
     }
 }
 
+/// Returns the principal whose share limits a session. Anonymous callers cannot be distinguished,
+/// so a share would only reduce their memory.
+pub(crate) fn sharer(Session { principal, .. }: &Session) -> Option<Arc<str>> {
+    let has_share = !principal.is_internal() && principal.kind != PrincipalKind::Anonymous;
+    has_share.then(|| principal.name.clone())
+}
+
 impl Reservation {
+    /// Creates an empty reservation within the share of a session's principal.
+    pub fn of(session: &Session, memory: &RequestMemory) -> Self {
+        let share = sharer(session).map(|name| Share::new(memory.clone(), name));
+        Self(Arc::new(Mutex::new(Reserved { permit: None, share })))
+    }
+
     fn reserved(&self) -> MutexGuard<'_, Reserved> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reserves memory up to `bytes` in all if it is free now. Fails if the principal has used its
     /// share: a request that waited for it could block the window that the others need to end.
-    fn grow_to(&self, bytes: usize, memory: &RequestMemory) -> Result<bool, Status> {
+    pub fn grow_to(&self, bytes: usize, memory: &RequestMemory) -> Result<bool, Error> {
         let mut reserved = self.reserved();
         let held = reserved.bytes();
         if held >= bytes {
@@ -68,7 +82,7 @@ impl Reservation {
         }
         if bytes > SMALL_BYTES_MAX && reserved.share.as_ref().is_some_and(|s| !s.has_room()) {
             let text = "the caller's other requests hold its share of the broker's memory; retry";
-            return Err(status::of(Error::new(ErrorKind::Overloaded, text)));
+            return Err(Error::new(ErrorKind::Overloaded, text));
         }
         let Some(more) = memory.try_take(bytes - held) else { return Ok(false) };
         match &mut reserved.permit {
@@ -202,13 +216,15 @@ impl http_body::Body for RequestBody {
             );
             return Poll::Ready(Some(Err(status::of(Error::new(ErrorKind::TooLarge, text)))));
         }
-        if this.reservation.grow_to(bytes, &this.memory)? {
+        if this.reservation.grow_to(bytes, &this.memory).map_err(status::of)? {
             if has_waited {
                 this.deadline = None;
             }
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }
-        if !this.reservation.grow_to(data.len(), &this.memory)? || this.is_late(RETRY, cx) {
+        if !this.reservation.grow_to(data.len(), &this.memory).map_err(status::of)?
+            || this.is_late(RETRY, cx)
+        {
             return Poll::Ready(Some(Err(no_memory())));
         }
         this.waiting = Some((data, bytes));

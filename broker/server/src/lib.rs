@@ -67,6 +67,7 @@ pub struct Running {
     context: GrpcContext,
     report: weir_grpc::Report,
     store: Weak<RocksStore>,
+    clients: Arc<weir_net::Limits>,
     _registration: Option<weir_proto::inproc::Registration>,
 }
 
@@ -147,6 +148,7 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
         context,
         report: ports.report(),
         store: weak_store,
+        clients: ports.clients,
         _registration: registration,
     })
 }
@@ -355,7 +357,7 @@ impl Running {
         }
     }
 
-    /// Stops gracefully: transfers leadership first, then writes checkpoints.
+    /// Stops gracefully: transfers leadership, dismisses the clients, and writes checkpoints.
     pub async fn stop(self) {
         for _ in 0..40 {
             self.driver.resign();
@@ -364,6 +366,7 @@ impl Running {
                 Ok(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         }
+        self.clients.drain().await;
         let _ = tokio::time::timeout(Duration::from_secs(10), self.driver.stop()).await;
         if let Some(store) = self.store.upgrade() {
             store.stop_background_work();

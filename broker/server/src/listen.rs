@@ -41,6 +41,8 @@ pub(crate) struct Ports {
     pub(crate) settings: watch::Receiver<Arc<Settings>>,
     pub(crate) in_use: watch::Receiver<InUse>,
     pub(crate) dialer: Dialer,
+    /// of all listeners for clients
+    pub(crate) clients: Arc<Limits>,
     /// of the peer port and the admin port
     internal: [Arc<Limits>; 2],
     servers: Servers,
@@ -64,7 +66,8 @@ impl Ports {
         let (scrapers, metrics_at) = bind(config.metrics_listen, "metrics")?;
         let limits = |max| Limits::new(max, config.deadlines, metrics.clone());
         let (servers, running) = (Servers::default(), Arc::<OnceLock<_>>::default());
-        let open = opener(servers.clone(), limits(shares.clients));
+        let clients = limits(shares.clients);
+        let open = opener(servers.clone(), clients.clone());
         let mut reloader = Reloader::new(config.clone(), metrics.clone(), open);
         let (settings, in_use) = (reloader.settings.subscribe(), reloader.in_use.subscribe());
         let plain = watch::Sender::new(Arc::new(Transport::plain(Callers::Clients)));
@@ -89,7 +92,7 @@ impl Ports {
             let _keeps_its_ports = plain;
             reloader.run().await;
         });
-        Ok(Self { addresses, settings, in_use, dialer, internal, servers, running })
+        Ok(Self { addresses, settings, in_use, dialer, clients, internal, servers, running })
     }
 
     /// Returns the source of the report about ports and certificates.

@@ -30,6 +30,11 @@ pub enum Lifetime {
         /// Size of the beginning that every client sends at once.
         beginning_bytes: usize,
     },
+    /// As `Lasting`, and also while the client takes bytes, because its protocol has no pings.
+    Answering {
+        /// Size of the beginning that every client sends at once.
+        beginning_bytes: usize,
+    },
 }
 
 /// Meaning of the current deadline of a connection.
@@ -46,6 +51,7 @@ enum Stage {
 pub struct Guarded {
     stream: Box<dyn Stream>,
     stage: Stage,
+    counts_writes: bool,
     deadline: Pin<Box<Sleep>>,
     connection: Arc<Connection>,
     limits: Arc<Limits>,
@@ -60,12 +66,14 @@ impl Guarded {
     ) -> Self {
         let (stage, within) = match lifetime {
             Lifetime::Brief => (Stage::Brief, limits.deadlines.metrics),
-            Lifetime::Lasting { beginning_bytes: missing } => {
+            Lifetime::Lasting { beginning_bytes: missing }
+            | Lifetime::Answering { beginning_bytes: missing } => {
                 (Stage::Beginning { missing }, limits.deadlines.beginning)
             }
         };
         let deadline = Box::pin(tokio::time::sleep_until(accepted_at + within));
-        Self { stream, stage, deadline, connection, limits }
+        let counts_writes = matches!(lifetime, Lifetime::Answering { .. });
+        Self { stream, stage, counts_writes, deadline, connection, limits }
     }
 
     /// Passes on the result of a read or write; fails if it is pending and the deadline has passed.
@@ -100,6 +108,15 @@ impl Guarded {
             }
         }
         Ok(())
+    }
+
+    fn on_write(&mut self, polled: Poll<usize>, cx: &mut Context<'_>) -> Poll<Result<usize>> {
+        if self.counts_writes
+            && let (Poll::Ready(1..), Stage::Begun { read_at }) = (polled, &mut self.stage)
+        {
+            *read_at = Instant::now();
+        }
+        self.unless_late(polled, cx)
     }
 
     /// Records received bytes.
@@ -140,7 +157,7 @@ impl AsyncWrite for Guarded {
         bytes: &[u8],
     ) -> Poll<Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(cx, bytes)?;
-        self.unless_late(polled, cx)
+        self.on_write(polled, cx)
     }
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
@@ -148,7 +165,7 @@ impl AsyncWrite for Guarded {
         bytes: &[std::io::IoSlice<'_>],
     ) -> Poll<Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, bytes)?;
-        self.unless_late(polled, cx)
+        self.on_write(polled, cx)
     }
     fn is_write_vectored(&self) -> bool {
         self.stream.is_write_vectored()

@@ -17,6 +17,12 @@ use weir_security::settings::AddressLimits;
 
 /// Longest wait for a connection that is closed for another one.
 const CLOSING_MAX: Duration = Duration::from_millis(200);
+/// A drain has a step at this interval. Each dismisses 1/100 of the connections, and so a tenth
+/// each second.
+const DRAIN_STEP: Duration = Duration::from_millis(100);
+const DRAIN_STEPS: usize = 100;
+/// Connections that a step may always dismiss. Few clients cannot overload the other brokers.
+const DRAIN_STEP_MIN: usize = 10;
 /// Steps of handshakes that may be computed before other tasks run.
 const TURNS: usize = 16;
 
@@ -60,6 +66,8 @@ impl Deadlines {
 /// Open connections. Those of a Unix socket have no address.
 #[derive(Default)]
 struct Places {
+    /// no further connection is admitted
+    is_draining: bool,
     /// number of connections accepted so far
     accepted: u64,
     /// by the number of the connection
@@ -108,10 +116,13 @@ impl Places {
     }
 }
 
-/// Request to close a connection whose place another one gets.
+/// Requests to close a connection.
 #[derive(Default)]
 struct Closing {
+    /// another connection gets its place
     requested: CancellationToken,
+    /// the broker stops
+    dismissed: CancellationToken,
     /// notified when the place is free
     closed: Notify,
 }
@@ -137,6 +148,22 @@ impl Limits {
     pub fn connections_by_authority(&self, counts: &mut BTreeMap<String, u32>) {
         for authority in self.places().open.values().filter_map(|place| place.authority.clone()) {
             *counts.entry(authority).or_default() += 1;
+        }
+    }
+
+    /// Admits no further connection, and dismisses the open ones a few at a time, so that their
+    /// clients do not all reconnect at once. Returns when all are closed, after about 12 s at most.
+    pub async fn drain(&self) {
+        self.places().is_draining = true;
+        let all: Vec<_> = self.places().open.values().map(|slot| slot.closing.clone()).collect();
+        for (step, some) in all.chunks((all.len() / DRAIN_STEPS).max(DRAIN_STEP_MIN)).enumerate() {
+            if step > 0 {
+                tokio::time::sleep(DRAIN_STEP).await;
+            }
+            some.iter().for_each(|closing| closing.dismissed.cancel());
+        }
+        while !self.places().open.is_empty() {
+            tokio::time::sleep(DRAIN_STEP / 20).await;
         }
     }
 
@@ -174,6 +201,9 @@ impl Limits {
         loop {
             let closing = {
                 let mut places = self.places();
+                if places.is_draining {
+                    return None;
+                }
                 let crowded = address.filter(|address| places.count(*address) >= share);
                 if places.open.len() < self.max && crowded.is_none() {
                     return Some(self.take_place(&mut places, address));
@@ -217,6 +247,11 @@ impl ConnectionPermit {
     /// Waits until another connection needs this slot.
     pub(crate) async fn displaced(&self) {
         self.closing.requested.cancelled().await;
+    }
+
+    /// Waits until a drain reaches this connection.
+    pub(crate) async fn dismissed(&self) {
+        self.closing.dismissed.cancelled().await;
     }
 
     /// Records the end of the handshake.
@@ -298,6 +333,24 @@ mod tests {
         drop(calls.pop());
         assert!(silent.connect(2).await);
         silent.closes(1).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_drain_dismisses_a_tenth_of_the_connections_each_second_and_admits_no_new_one() {
+        let (limits, start) = (Silent::new(3_000).limits, Instant::now());
+        let mut clients = tokio::task::JoinSet::new();
+        for _ in 0..2_000 {
+            let permit = limits.admit(None, AddressLimits::default()).await.unwrap();
+            clients.spawn(async move {
+                permit.dismissed().await;
+                start.elapsed().as_secs() as usize
+            });
+        }
+        limits.drain().await;
+        let mut by_second = [0; 10];
+        clients.join_all().await.into_iter().for_each(|second| by_second[second] += 1);
+        assert_eq!(by_second, [200; 10]);
+        assert!(limits.admit(None, AddressLimits::default()).await.is_none());
     }
 
     #[test]

@@ -5,8 +5,8 @@ use crate::guarded::{Guarded, Lifetime};
 use crate::limits::{ConnectionPermit, Limits};
 use crate::socket::{self, Incoming, Socket};
 use crate::transport::{Callers, Proof, Transport};
-use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use rustls::pki_types::UnixTime;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -32,6 +32,8 @@ const SEND_BUFFER_BYTES: usize = 128 << 10;
 const ALERT_WITHIN: Duration = Duration::from_millis(200);
 /// Time for the open calls of a connection that is no longer trusted.
 const DISTRUSTED_WITHIN: Duration = Duration::from_secs(1);
+/// Time for the open calls of a connection once the drain of its broker has reached it.
+const DISMISSED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The server of a protocol.
 pub trait Listener: Send + Sync + 'static {
@@ -81,9 +83,11 @@ pub async fn serve<L: Listener>(socket: Socket, port: Port, listener: Arc<L>) {
         let Some(permit) = port.limits.admit(address, per_address).await else { continue };
         let (port, listener) = (port.clone(), listener.clone());
         tokio::spawn(async move {
+            let overdue = permit.dismissed().then(|()| tokio::time::sleep(DISMISSED_WITHIN));
             tokio::select! {
                 biased;
                 () = seldom(permit.displaced()) => {}
+                () = seldom(overdue) => {}
                 _ = port.connection(incoming, &permit, &*listener) => {}
             }
         });
@@ -123,11 +127,20 @@ impl Port {
         let mut connection = Connection::of(origin);
         connection.calls = permit.calls.clone();
         let (connection, stop) = (Arc::new(connection), CancellationToken::new());
+        let accepted = &self.limits.metrics.listeners.accepted;
+        accepted.with_label_values(&[&self.name, L::PROTOCOL]).inc();
         let life = (accepted_at, L::LIFETIME);
         let stream = Guarded::new(stream, life, connection.clone(), self.limits.clone());
-        let serving = listener.connection(Accepted { stream, connection, stop: stop.clone() });
+        let accepted = Accepted { stream, connection: connection.clone(), stop: stop.clone() };
+        let serving = listener.connection(accepted);
         let ending = async {
-            let grace = self.excludes(&proof, peer).await;
+            let grace = tokio::select! {
+                grace = self.excludes(&proof, peer) => grace,
+                () = permit.dismissed() => {
+                    connection.dismiss();
+                    DISMISSED_WITHIN
+                }
+            };
             stop.cancel();
             tokio::time::sleep(grace).await;
         };

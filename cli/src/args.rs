@@ -20,7 +20,7 @@ const LINGER_MAX: Duration = Duration::from_secs(60);
 
 /// Parses the name of a topic, with or without its namespace.
 pub(crate) fn topic(text: &str) -> Result<String, String> {
-    names::full_topic_name(text).map(|_| text.to_owned())
+    names::full_name(text).map(|_| text.to_owned())
 }
 
 /// Parses the name of a subscription, with or without its namespace.
@@ -28,7 +28,17 @@ pub(crate) fn name(text: &str) -> Result<String, String> {
     names::full_name(text).map(|_| text.to_owned())
 }
 
-/// Parses the name of a snapshot or a broker.
+/// Parses the name of a resource, with or without its namespace.
+pub(crate) fn resource(text: &str) -> Result<String, String> {
+    names::full_dns_name(text).map(|_| text.to_owned())
+}
+
+/// Parses the name of a snapshot.
+pub(crate) fn snapshot(text: &str) -> Result<String, String> {
+    names::check_object(text).map(|()| text.to_owned())
+}
+
+/// Parses a DNS name, such as that of a broker.
 pub(crate) fn part(text: &str) -> Result<String, String> {
     if names::is_part(text) { Ok(text.to_owned()) } else { Err(names::refusal(text)) }
 }

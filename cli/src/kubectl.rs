@@ -37,7 +37,7 @@ struct Flags {
     #[arg(short, long, global = true, value_parser = args::part)]
     namespace: Option<String>,
     /// ServiceAccount, as name or namespace/name.
-    #[arg(long, global = true, default_value = "default", value_parser = args::name)]
+    #[arg(long, global = true, default_value = "default", value_parser = args::resource)]
     service_account: String,
     /// StreamCluster, namespace/name.
     #[arg(long, global = true, default_value = "weir/default", value_parser = args::qualified)]

@@ -12,9 +12,7 @@ pub(crate) const RULES_MAX: usize = 100;
 /// Subjects, topics and subscriptions of a rule.
 pub(crate) const ITEMS_MAX: usize = 64;
 /// Words between dots, each of which may be a wildcard.
-const TOPIC_PATTERN: &str = "^([-_A-Za-z0-9]+|[*#])([.]([-_A-Za-z0-9]+|[*#]))*$";
-const SUBSCRIPTION_PATTERN: &str =
-    "^([a-z0-9]+(-+[a-z0-9]+)*|[*#])([.]([a-z0-9]+(-+[a-z0-9]+)*|[*#]))*$";
+const NAMES_PATTERN: &str = "^([^./*#@]*|[*#])([.]([^./*#@]*|[*#]))*$";
 const SAME_CLUSTER: &str = "has(self.clusterRef) == has(oldSelf.clusterRef) && \
     (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)";
 
@@ -84,12 +82,12 @@ pub struct AccessRule {
     /// any number of words.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = ITEMS_MAX))]
-    #[schemars(inner(length(max = 249), regex(pattern = TOPIC_PATTERN)))]
+    #[schemars(inner(length(min = 1, max = 255), regex(pattern = NAMES_PATTERN)))]
     pub topics: Vec<String>,
     /// Names or patterns of subscriptions, as for topics.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = ITEMS_MAX))]
-    #[schemars(inner(length(max = 249), regex(pattern = SUBSCRIPTION_PATTERN)))]
+    #[schemars(inner(length(min = 1, max = 255), regex(pattern = NAMES_PATTERN)))]
     pub subscriptions: Vec<String>,
 }
 

@@ -56,8 +56,8 @@ fn rule(rule: &AccessRule, namespace: &str) -> Result<v1::AccessRule, String> {
     if from.len().max(topics.len()).max(subscriptions.len()) > access::ITEMS_MAX {
         return Err(format!("a list has more than {} items; split the rule", access::ITEMS_MAX));
     }
-    let is_word = |word: &str| word == "*" || word == "#" || names::is_topic_part(word);
-    if let Some(name) = topics.iter().chain(subscriptions).find(|n| !n.split('.').all(is_word)) {
+    if let Some(name) = topics.iter().chain(subscriptions).find(|n| !names::is_object_or_pattern(n))
+    {
         return Err(format!(
             "{name:?} is not a name without a namespace, or a pattern such as orders.* or orders.#"
         ));

@@ -45,6 +45,8 @@ const DURATION_SET_PATTERN: &str =
 const TIME_PATTERN: &str = "^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\\.[0-9]+)?Z$";
 /// Pattern of a size, such as `512Mi` or `10Gi`.
 const SIZE_PATTERN: &str = "^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$";
+/// Pattern of the name of a topic or a subscription in the brokers.
+const NAME_PATTERN: &str = "^([^/%*#@]|%[0-9A-F]{2})+$";
 /// Longest text of a duration, time or size, in characters.
 const VALUE_CHARS_MAX: usize = 64;
 
@@ -147,7 +149,16 @@ pub struct ClusterRef {
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)").message("clusterRef cannot change: create a new topic and move its consumers"))]
+#[x_kube(validation = Rule::new(
+    "has(self.topicName) == has(oldSelf.topicName) && \
+     (!has(self.topicName) || self.topicName == oldSelf.topicName)"
+).message("topicName cannot change: create a new topic"))]
 pub struct TopicSpec {
+    /// Name of the topic in the brokers, for clients, policies and metrics: any text of up to 255
+    /// bytes, with `/ % * # @` written as `%XX`. Default: `metadata.name`. Cannot change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255), regex(pattern = NAME_PATTERN))]
+    pub topic_name: Option<String>,
     /// Number of partitions, 1 to 10000. It can grow, but not shrink. The records of a key keep
     /// their order only while this number stays the same.
     #[serde(default = "one")]
@@ -299,7 +310,16 @@ pub struct Redelivery {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)").message("clusterRef cannot change: create a new subscription"))]
 #[x_kube(validation = Rule::new("!has(self.priorities) || !self.priorities || self.mode == 'shared'").message("priorities require mode shared: the other modes keep the order"))]
+#[x_kube(validation = Rule::new(
+    "has(self.subscriptionName) == has(oldSelf.subscriptionName) && \
+     (!has(self.subscriptionName) || self.subscriptionName == oldSelf.subscriptionName)"
+).message("subscriptionName cannot change: create a new subscription"))]
 pub struct SubscriptionSpec {
+    /// Name of the subscription in the brokers, for clients, policies and metrics: any text of up
+    /// to 255 bytes, with `/ % * # @` written as `%XX`. Default: `metadata.name`. Cannot change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255), regex(pattern = NAME_PATTERN))]
+    pub subscription_name: Option<String>,
     /// Name of a topic in the same namespace, or `namespace/name`. A pattern such as `orders.*`
     /// selects several topics of one namespace: `*` matches one word between dots, `#` any number
     /// of words. Topics created later are read from their beginning. Cannot change.

@@ -17,9 +17,10 @@ pub struct SubjectRef {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 317), regex(pattern = NAME_PATTERN))]
     pub user: Option<String>,
-    /// A Subscription: `namespace/name`, or a name in the namespace of this resource.
+    /// A Subscription: `namespace/name`, or a name in the namespace of this resource. Use its
+    /// `subscriptionName` if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 317), regex(pattern = NAME_PATTERN))]
+    #[schemars(length(max = 319), regex(pattern = "^([a-z0-9-]+/)?[^/*#@]+$"))]
     pub subscription: Option<String>,
     /// The members of a group, such as `oidc:corp:sre` or `system:authenticated`.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -62,6 +62,18 @@ pub(crate) fn full_name(meta: &kube::core::ObjectMeta) -> Result<String, Invalid
     Ok(format!("{namespace}/{name}"))
 }
 
+/// Full name of a topic or a subscription: the name in `field`, or else that of its resource.
+fn object_name(
+    meta: &kube::core::ObjectMeta,
+    field: &'static str,
+    name: &Option<String>,
+) -> Result<String, Invalid> {
+    let of_resource = full_name(meta)?;
+    let Some(name) = name else { return Ok(of_resource) };
+    names::check_object(name).map_err(|text| invalid(field, text))?;
+    Ok(format!("{}/{name}", meta.namespace.as_deref().unwrap_or(names::NAMESPACE_DEFAULT)))
+}
+
 /// Parses a duration and checks its bounds, in ms. The error repeats the text of the user.
 pub(crate) fn millis(limit: Limit, text: &Option<String>) -> Result<Option<u64>, Invalid> {
     parse_within(limit, text, duration::millis)
@@ -158,7 +170,7 @@ impl Topic {
         };
         limits::check_topic(&spec)?;
         Ok(ValidatedTopic {
-            name: full_name(&self.metadata)?,
+            name: object_name(&self.metadata, "spec.topicName", &self.spec.topic_name)?,
             spec,
             has_explicit_replicas: self.spec.replicas.is_some(),
         })
@@ -177,8 +189,8 @@ impl Subscription {
 
     /// Validates every field and converts the spec for the brokers, with all defaults.
     pub fn validate(&self) -> Result<ValidatedSubscription, Invalid> {
-        let name = full_name(&self.metadata)?;
         let spec = &self.spec;
+        let name = object_name(&self.metadata, "spec.subscriptionName", &spec.subscription_name)?;
         if spec.topic.is_empty() {
             return Err(invalid("spec.topic", "is empty"));
         }
@@ -245,6 +257,15 @@ impl Subscription {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_resource_names_its_object_but_not_in_another_namespace() {
+        let topic = |spec| Topic::new("t", serde_yaml_ng::from_str(spec).unwrap()).validate();
+        assert_eq!(topic("topicName: My Topic").unwrap().name, "default/My Topic");
+        assert_eq!(topic("topicName: bank/t").unwrap_err().field, "spec.topicName");
+        let spec = serde_yaml_ng::from_str("{topic: t, subscriptionName: S_1}").unwrap();
+        assert_eq!(Subscription::new("s", spec).validate().unwrap().name, "default/S_1");
+    }
 
     #[test]
     fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field_in_the_cluster() {

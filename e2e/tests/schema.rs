@@ -85,7 +85,7 @@ async fn security(server: &ApiServer) -> anyhow::Result<()> {
         (policy, "[Publish]", "[Administer]", "Unsupported value"),
         (policy, "[orders]", "[bank/orders]", "spec.rules[0].topics[0]"),
         (policy, "[orders]", "[]", "at least 1 items"),
-        (policy, "[mail]", "[Mail]", "spec.rules[2].subscriptions[0]"),
+        (policy, "[mail]", "[mail*]", "spec.rules[2].subscriptions[0]"),
         (policy, "{user: erp}", "{user: erp, group: a}", "spec.rules[1].from[1]"),
         (policy, "namespace: weir", "namespace: other", "clusterRef cannot change"),
         (user, "name: default", "name: other", "clusterRef cannot change"),

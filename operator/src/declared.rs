@@ -9,7 +9,8 @@ use crate::cluster::security::bundle;
 use crate::conditions::{ConditionUpdate, alike, figures_are_due, holds, merge, merge_known, own};
 use crate::context::Context;
 use crate::locate::{
-    Blocked, FORCE_DELETE, Located, check_current, deletion_blocked, locate, locate_to_delete,
+    Blocked, FORCE_DELETE, Located, check_current, check_owner_is_deleted, deletion_blocked,
+    locate, locate_to_delete,
 };
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -67,6 +68,11 @@ pub trait Declared:
     /// The objects give access, and are stored by the Security service, outside of snapshots. They
     /// are changed even while partitions have no leader, and withdrawn if their spec is invalid.
     const GIVES_ACCESS: bool = false;
+
+    /// Returns the name of the object in the brokers, if the spec sets one.
+    fn object_name(&self) -> Option<String> {
+        None
+    }
 
     /// Returns the reference to the StreamCluster.
     fn cluster_ref(&self) -> Option<&ClusterRef>;
@@ -356,8 +362,10 @@ async fn apply_to_cluster<K: Declared>(
     if applied != Some(&wanted.spec) || object.lacks_version() {
         check_current(context, object).await?;
         if let Some(before) = existing.filter(|e| !e.owner_uid.is_empty() && e.owner_uid != uid) {
-            // Only one resource can have this name, so the previous owner was deleted. This
-            // resource takes over retained data, but no access.
+            // This resource takes over the retained data of a deleted one, but no access.
+            if !K::GIVES_ACCESS {
+                check_owner_is_deleted(context, object, &before.owner_uid, &wanted.name).await?;
+            }
             let (name, owner_uid) = (wanted.name.clone(), before.owner_uid);
             let request = v1::DeleteRequest { name, owner_uid, release: !K::GIVES_ACCESS };
             delete::<K>(brokers, address, request).await.map_err(blocked)?;
@@ -392,7 +400,7 @@ async fn delete<K: Declared>(
         Ok(_) if K::GIVES_ACCESS => {}
         Ok(_) => brokers.forget(address),
         Err(error) if error.is_absence() => {}
-        Err(BrokerError::Refused { reason, .. }) if reason == "CONFLICT" => {}
+        Err(BrokerError::Refused { reason, .. }) if reason == "CONFLICT" || reason == "NAME" => {}
         Err(error) => return Err(error),
     }
     Ok(())
@@ -415,8 +423,9 @@ async fn withdraw<K: Declared>(object: &K, context: &Context) -> Result<(), Bloc
 }
 
 fn delete_request<K: Declared>(object: &K) -> v1::DeleteRequest {
+    let name = object.object_name().unwrap_or_else(|| object.name_any());
     v1::DeleteRequest {
-        name: format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any()),
+        name: format!("{}/{name}", object.namespace().unwrap_or_default()),
         owner_uid: object.uid().unwrap_or_default(),
         release: object.deletion_policy() == DeletionPolicy::Retain,
     }

@@ -48,6 +48,33 @@ pub fn deletion_blocked(why: &str) -> String {
     format!("deletion blocked: {why}; force it with the annotation {FORCE_DELETE}")
 }
 
+/// Checks that the resource with `uid`, which has declared the object `name`, no longer exists.
+/// Two resources of a namespace can name the same object, and the first one keeps it.
+pub async fn check_owner_is_deleted<K>(
+    context: &Context,
+    object: &K,
+    uid: &str,
+    name: &str,
+) -> Result<(), Blocked>
+where
+    K: Resource<DynamicType = (), Scope = kube::core::NamespaceResourceScope>
+        + Clone
+        + Debug
+        + DeserializeOwned,
+{
+    let api: Api<K> =
+        Api::namespaced(context.client.clone(), &object.namespace().unwrap_or_default());
+    let all = api.list_metadata(&Default::default()).await;
+    let all = all.map_err(|e| Blocked { reason: Reason::Outdated, message: e.to_string() })?;
+    let mut others = all.iter().filter(|other| other.metadata.name != object.meta().name);
+    let Some(owner) = others.find(|other| other.metadata.uid.as_deref() == Some(uid)) else {
+        return Ok(());
+    };
+    let (kind, owner) = (K::kind(&()), owner.name_any());
+    let message = format!("{kind} {owner} already declares {name}; delete one of the resources");
+    Err(Blocked { reason: Reason::Conflict, message })
+}
+
 /// Checks that a resource has not changed since it was read from the cache, which may be stale.
 /// Otherwise the operator could create a topic again that was deleted in the meantime, and nothing
 /// would ever delete it, or it could replace a newer spec by an older one.

@@ -26,6 +26,10 @@ impl Declared for Subscription {
     const EVENTS: &'static [(&'static str, Reason)] =
         &[(DEAD_LETTERS, Reason::DeadLetterTopicMissing)];
 
+    fn object_name(&self) -> Option<String> {
+        self.spec.subscription_name.clone()
+    }
+
     fn cluster_ref(&self) -> Option<&ClusterRef> {
         self.spec.cluster_ref.as_ref()
     }

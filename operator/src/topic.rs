@@ -23,6 +23,10 @@ impl Declared for Topic {
 
     const FINALIZER: &'static str = "weir.dev/topic";
 
+    fn object_name(&self) -> Option<String> {
+        self.spec.topic_name.clone()
+    }
+
     fn cluster_ref(&self) -> Option<&ClusterRef> {
         self.spec.cluster_ref.as_ref()
     }

@@ -3,6 +3,8 @@
 
 #![warn(missing_docs)]
 
+pub mod name;
+
 /// Returns true if a name is a pattern.
 pub fn is_pattern(name: &str) -> bool {
     name.contains(['*', '#'])
@@ -17,7 +19,7 @@ pub fn is_well_formed(pattern: &str) -> bool {
 }
 
 /// Limit for the length of patterns and names, in bytes. Longer ones match nothing, as in AMQP.
-const BYTES_MAX: usize = 255;
+const BYTES_MAX: usize = name::BYTES_MAX;
 
 /// Returns true if a dotted name of at most 255 bytes matches. The time is proportional to the sum
 /// of both lengths in words, or at most to their product if words repeat.

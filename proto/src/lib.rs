@@ -14,6 +14,8 @@ pub mod names;
 pub mod pages;
 mod records;
 
+pub use weir_pattern::is_pattern;
+
 /// Metadata of a publish stream whose client accepts acknowledgements without an outcome. They
 /// report that a batch waits for a quota.
 pub const REPORT_THROTTLING: &str = "weir-report-throttling";
@@ -22,11 +24,6 @@ impl std::fmt::Debug for v1::PushHeader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("PushHeader").field("name", &self.name).finish_non_exhaustive()
     }
-}
-
-/// Returns true if a subscription's `topic` is a pattern that matches several topics.
-pub fn is_pattern(topic: &str) -> bool {
-    topic.contains(['*', '#'])
 }
 
 /// Returns the names of the brokers whose volumes were rolled back to older copies. The id replaces

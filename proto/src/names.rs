@@ -1,21 +1,20 @@
 //! Syntax of the names of topics, subscriptions, snapshots and brokers. Manifests, the command line
 //! and brokers share it.
 
-/// Length of each part of a name in characters, as for Kubernetes resources.
+pub use weir_pattern::name::{BYTES_MAX, decode, encode};
+
+/// Length of a DNS name, such as that of a namespace or a resource, in characters.
 pub const CHARS_MAX: usize = 253;
-/// Length of the name of a topic in Kafka's syntax, in characters.
-const KAFKA_CHARS_MAX: usize = 249;
 /// Namespace of a name without a namespace.
 pub const NAMESPACE_DEFAULT: &str = "default";
-/// Syntax of a name, for error messages.
+/// Syntax of a DNS name, for error messages.
 const RULE: &str =
     "names are a-z, 0-9, '-' and '.', begin and end with a letter or digit, at most 253 characters";
-/// Syntax of the name of a topic, for error messages.
-const TOPIC_RULE: &str =
-    "topic names are 1 to 249 characters of A-Z, a-z, 0-9, '.', '_' and '-', but not '.' or '..'";
+/// Syntax of the name of a topic, a subscription or a snapshot, for error messages.
+const OBJECT_RULE: &str = "names have 1 to 255 bytes and are not '.' or '..'; write / % * # @ and \
+    control characters, but no others, as %XX in upper case";
 
-/// Returns true if `part` is a valid part of a name: 1 to 253 characters of `a-z`, `0-9`, `-` and
-/// `.`.
+/// Returns true if `part` is a DNS name: 1 to 253 characters of `a-z`, `0-9`, `-` and `.`.
 pub fn is_part(part: &str) -> bool {
     let letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     (1..=CHARS_MAX).contains(&part.len())
@@ -25,33 +24,21 @@ pub fn is_part(part: &str) -> bool {
         && !part.contains("..")
 }
 
-/// Returns true if `part` is a valid name of a topic without its namespace: a name that Kafka
-/// accepts, or the name of a Topic resource, which may be four characters longer.
-pub fn is_topic_part(part: &str) -> bool {
-    let is_kafka = (1..=KAFKA_CHARS_MAX).contains(&part.len())
-        && part.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'))
-        && !matches!(part, "." | "..");
-    is_kafka || is_part(part)
+/// Validates the name of a topic, a subscription or a snapshot, without a namespace. `.` and `..`
+/// are refused, because HTTP clients remove them from paths.
+pub fn check_object(name: &str) -> Result<(), String> {
+    let is_valid = weir_pattern::name::is_valid(name) && !matches!(name, "." | "..");
+    if is_valid { Ok(()) } else { Err(refusal_by(OBJECT_RULE, name)) }
 }
 
-/// As [`full_name`], for a topic.
-pub fn full_topic_name(name: &str) -> Result<String, String> {
-    full_topic_name_in(NAMESPACE_DEFAULT, name)
+/// Returns true if a text is the name of an object or a pattern of names, without a namespace.
+pub fn is_object_or_pattern(text: &str) -> bool {
+    (!weir_pattern::is_pattern(text) || weir_pattern::is_well_formed(text))
+        && check_object(&text.replace(['*', '#'], "x")).is_ok()
 }
 
-/// As [`full_name_in`], for a topic.
-pub fn full_topic_name_in(namespace: &str, name: &str) -> Result<String, String> {
-    let (namespace, short) = name.split_once('/').unwrap_or((namespace, name));
-    if !is_part(namespace) {
-        Err(refusal_by(&format!("namespace {RULE}"), name))
-    } else if !is_topic_part(short) {
-        Err(refusal_by(TOPIC_RULE, name))
-    } else {
-        Ok(format!("{namespace}/{short}"))
-    }
-}
-
-/// Validates `name` and returns it with its namespace. The error describes the syntax of names.
+/// Validates the name of a topic or a subscription, and returns it with its namespace. The error
+/// describes the syntax of names.
 pub fn full_name(name: &str) -> Result<String, String> {
     full_name_in(NAMESPACE_DEFAULT, name)
 }
@@ -59,14 +46,18 @@ pub fn full_name(name: &str) -> Result<String, String> {
 /// As [`full_name`], with another namespace for a name without one.
 pub fn full_name_in(namespace: &str, name: &str) -> Result<String, String> {
     let (namespace, short) = name.split_once('/').unwrap_or((namespace, name));
-    if is_part(namespace) && is_part(short) {
-        Ok(format!("{namespace}/{short}"))
-    } else {
-        Err(refusal(name))
+    if !is_part(namespace) {
+        return Err(refusal_by(&format!("namespace {RULE}"), namespace));
     }
+    check_object(short).map(|()| format!("{namespace}/{short}"))
 }
 
-/// Returns the error message for an invalid name.
+/// As [`full_name`], for a resource, a policy or a user, which have DNS names.
+pub fn full_dns_name(name: &str) -> Result<String, String> {
+    if name.splitn(2, '/').all(is_part) { full_name(name) } else { Err(refusal(name)) }
+}
+
+/// Returns the error message for an invalid DNS name.
 pub fn refusal(name: &str) -> String {
     refusal_by(RULE, name)
 }
@@ -78,7 +69,7 @@ fn refusal_by(rule: &str, name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{full_name, full_topic_name};
+    use super::{full_dns_name, full_name};
 
     #[test]
     fn names_get_their_namespace_and_invalid_ones_are_refused() {
@@ -88,18 +79,17 @@ mod tests {
         for bad in
             ["", "../x", "a/../b", "a\0b", "A", "a/b/c", "-a", "a-", "a..b", &long, "/", "a/"]
         {
-            assert!(full_name(bad).is_err(), "{bad:?}");
+            assert!(full_dns_name(bad).is_err(), "{bad:?}");
         }
     }
 
     #[test]
-    fn a_topic_has_a_name_of_kafka_or_of_a_resource() {
-        for good in ["Orders_V1", "__a", "-", "a..b", "...", &"X".repeat(249), &"x".repeat(253)] {
-            assert_eq!(full_topic_name(good), Ok(format!("default/{good}")));
+    fn a_topic_or_a_subscription_has_any_text_as_its_name() {
+        for good in ["Orders_V1", "-", "a..b", "...", "a b", "é", "%25DLQ%25g", &"X".repeat(255)] {
+            assert_eq!(full_name(good), Ok(format!("default/{good}")));
         }
-        let (kafka, resource) = ("X".repeat(250), "x".repeat(254));
-        for bad in ["", ".", "..", "a/..", "a b", "é", "a.*", "A/b", "a/b/c", &kafka, &resource] {
-            assert!(full_topic_name(bad).is_err(), "{bad:?}");
+        for bad in ["", ".", "..", "a/..", "a@b", "a\n", "a.*", "A/b", "a/b/c", &"x".repeat(256)] {
+            assert!(full_name(bad).is_err(), "{bad:?}");
         }
     }
 }

@@ -297,7 +297,7 @@ async fn thousands_of_invalid_requests_are_refused_and_counted_and_use_no_memory
         refused += 1;
     }
     assert_eq!(refused, 4_000);
-    for name in ["", "../x", "a\0b", &"x".repeat(300), "a b", "a/b/c"] {
+    for name in ["", "../x", "a\0b", &"x".repeat(300), "a@b", "a/b/c"] {
         for _ in 0..100 {
             let messages = vec![v1::Message::default()];
             let request = v1::PublishRequest {

@@ -137,7 +137,7 @@ async fn a_pattern_reads_topics_that_come_later_from_their_beginning_and_routing
     let left =
         |said: &serde_json::Value| said["partitions"].as_array().is_some_and(|p| p.len() == 2);
     until(&cluster, &["subscription", "describe", "all", "-o", "json"], left).await;
-    for (bad, reason) in [("orders.*x", "PATTERN"), ("or ders.#", "NAME")] {
+    for (bad, reason) in [("orders.*x", "PATTERN"), ("or@ders.#", "NAME")] {
         let refused =
             subscribe(&client, "bad", spec(bad, v1::SubscriptionMode::Shared)).await.unwrap_err();
         assert!(matches!(&refused, Error::Refused { reason: r, .. } if r == reason), "{refused:?}");

@@ -17,7 +17,7 @@ use weir_proto::limits::{self, OutOfBounds};
 use weir_proto::v1;
 
 /// Longest full name, in characters.
-const NAME_CHARS_MAX: usize = 2 * weir_proto::names::CHARS_MAX + 1;
+const NAME_CHARS_MAX: usize = weir_proto::names::CHARS_MAX + 1 + weir_proto::names::BYTES_MAX;
 
 // the core checks requests of consumers as well: both limits must be equal
 const _: () = assert!(limits::WAIT_MS_MAX == weir_core::delivery::WAIT_MS_MAX);
@@ -233,7 +233,7 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
         }
         Some(CommandKind::TakeSnapshot(change)) => {
             full_name(&change.subscription)?;
-            part(&change.name)
+            snapshot_name(&change.name)
         }
         Some(CommandKind::OpenRedrive(change)) => full_name(&change.subscription).map(drop),
         Some(CommandKind::SetPhase(_) | CommandKind::RaiseFeatureLevel(_)) => Ok(()),
@@ -273,7 +273,12 @@ pub fn broker_name(name: String) -> Result<String, Error> {
     part(&name).map(|()| name)
 }
 
-/// Checks one part of a full name.
+/// Checks the name of a snapshot.
+pub fn snapshot_name(name: &str) -> Result<(), Error> {
+    weir_proto::names::check_object(name).map_err(|text| Error::new(ErrorKind::InvalidName, text))
+}
+
+/// Checks a DNS name.
 pub fn part(name: &str) -> Result<(), Error> {
     let refusal = || Error::new(ErrorKind::InvalidName, weir_proto::names::refusal(name));
     if weir_proto::names::is_part(name) { Ok(()) } else { Err(refusal()) }

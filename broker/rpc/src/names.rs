@@ -2,7 +2,7 @@
 
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::names::check_not_internal;
-use weir_proto::names::{NAMESPACE_DEFAULT, full_name_in, full_topic_name_in};
+use weir_proto::names::{BYTES_MAX, NAMESPACE_DEFAULT, encode, full_name_in};
 use weir_proto::v1;
 
 /// Checks the names of a caller, and adds this namespace to those without one.
@@ -10,7 +10,7 @@ use weir_proto::v1;
 pub struct Names<'a>(pub &'a str);
 
 impl Names<'_> {
-    /// Returns the full name of an object other than a topic, also of an internal one.
+    /// Returns the full name of a topic or a subscription, also of an internal one.
     pub fn any(self, name: &str) -> Result<String, Error> {
         full_name_in(self.0, name).map_err(|e| Error::new(ErrorKind::InvalidName, e))
     }
@@ -21,15 +21,20 @@ impl Names<'_> {
         check_not_internal(&name).map(|()| name)
     }
 
-    /// Returns the full name of a topic, also of an internal one.
+    /// As [`Self::any`].
     pub fn any_topic(self, name: &str) -> Result<String, Error> {
-        full_topic_name_in(self.0, name).map_err(|e| Error::new(ErrorKind::InvalidName, e))
+        self.any(name)
     }
 
-    /// As [`Self::any_topic`], but refuses internal names.
+    /// As [`Self::full`].
     pub fn topic(self, name: &str) -> Result<String, Error> {
-        let name = self.any_topic(name)?;
-        check_not_internal(&name).map(|()| name)
+        self.full(name)
+    }
+
+    /// As [`Self::full`], for a name of another protocol, whose reserved characters it encodes.
+    pub fn foreign(self, text: &str) -> Result<String, Error> {
+        // a longer text is refused as well, and is not copied
+        self.full(&encode(&text[..text.ceil_char_boundary(BYTES_MAX + 1)]))
     }
 
     /// Adds the namespace to the topics in a spec. The conversion of the spec checks them.
@@ -56,6 +61,13 @@ pub fn topic_name(name: &str) -> Result<String, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_foreign_name_stays_in_its_namespace_and_is_never_a_pattern() {
+        assert_eq!(Names("a").foreign("b/#").unwrap(), "a/b%2F%23");
+        assert!(Names("a").foreign(&"é".repeat(999)).is_err());
+        assert!(Names("weir-system").foreign("x").is_err());
+    }
 
     #[test]
     fn internal_names_are_known_by_their_namespace_alone() {

@@ -89,8 +89,10 @@ impl Principal {
                 return pair(SERVICE_ACCOUNT, ':').map(|(n, m)| Self::service_account(n, m));
             }
             Some(("user", _)) => return pair("user:", '/').map(|(n, m)| Self::user(n, m)),
-            Some(("subscription", _)) => {
-                return pair("subscription:", '/').map(|(n, m)| Self::subscription(n, m));
+            Some(("subscription", full)) => {
+                let (namespace, name) = full.split_once('/')?;
+                let is_valid = [namespace, name].into_iter().all(weir_pattern::name::is_valid);
+                return is_valid.then(|| Self::subscription(namespace, name));
             }
             Some(("oidc", _)) => PrincipalKind::Oidc,
             Some(("cert" | "spiffe", _)) => PrincipalKind::Certificate,

@@ -36,7 +36,7 @@ impl Wanted {
             (_, Some(Object::Subscription(name))) => ("subscriptions", name),
         };
         // Callers choose the names, and one that is a pattern would allow more.
-        let full = weir_proto::names::full_topic_name(&full)?;
+        let full = weir_proto::names::full_name(&full)?;
         let (namespace, name) = full.split_once('/').expect("a full name");
         Principal::parse(&principal).ok_or_else(|| format!("no rule can name {principal}"))?;
         let grants = self.0.entry(namespace.to_owned()).or_default();

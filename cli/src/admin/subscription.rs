@@ -43,7 +43,7 @@ A time in the future is refused, because all messages would be skipped.")]
         #[arg(long, value_parser = args::to, allow_hyphen_values = true)]
         to: Option<weir_client::consumer::From>,
         /// Snapshot whose position and acknowledgements are restored.
-        #[arg(long, value_parser = args::part)]
+        #[arg(long, value_parser = args::snapshot)]
         to_snapshot: Option<String>,
     },
     /// Stores the current position and acknowledgements of a subscription under a name, for a later
@@ -53,7 +53,7 @@ A time in the future is refused, because all messages would be skipped.")]
         #[command(flatten)]
         of: SubscriptionName,
         /// Name of the snapshot.
-        #[arg(value_parser = args::part)]
+        #[arg(value_parser = args::snapshot)]
         snapshot: String,
         /// Delete the snapshot instead.
         #[arg(long)]

@@ -2,8 +2,9 @@
 //! and all other changes are carried out.
 
 use crate::api::Server;
-use crate::reconcile_cluster;
+use crate::brokers::Scripted;
 use crate::world::{CLUSTER, World, cluster_object, condition};
+use crate::{TOPIC, cache_cluster, context, delete, reconcile, reconcile_cluster, topic_object};
 use serde_json::{Value, json};
 
 const CLAIMS: &str = "/api/v1/namespaces/shop/persistentvolumeclaims";
@@ -100,4 +101,28 @@ async fn pull_secrets_that_a_platform_adds_to_the_account_are_kept() {
     server.change(|o| o.get_mut(ACCOUNT).unwrap()["imagePullSecrets"] = added.clone());
     reconcile_cluster(&server).await;
     assert_eq!(server.get(ACCOUNT).unwrap()["imagePullSecrets"], added);
+}
+
+#[tokio::test]
+async fn a_second_resource_for_a_topic_gets_it_only_after_the_first_is_deleted() {
+    let (path, mut second) = (&format!("{TOPIC}-2"), topic_object("Delete"));
+    second["metadata"]["name"] = json!("orders-2");
+    second["metadata"]["uid"] = json!("second");
+    second["metadata"]["finalizers"] = json!(["weir.dev/topic"]);
+    second["spec"]["topicName"] = json!("orders");
+    let server = Server::with(&[(TOPIC, topic_object("Retain")), (path, second)]);
+    let (scripted, brokers) = Scripted::lonely(&server).await;
+    let context = context(&server, brokers);
+    cache_cluster(&context, true);
+    let owner_after = async |path: &str| {
+        reconcile(server.get(path).unwrap(), &context).await.unwrap();
+        scripted.state().topics.get("shop/orders").map(|topic| topic.owner_uid.clone())
+    };
+    owner_after(TOPIC).await;
+    assert_eq!(owner_after(path).await.unwrap(), "t-uid");
+    assert!(server.notes("Conflict")[0].starts_with("Topic orders already declares shop/orders"));
+    server.change(|objects| objects.remove(TOPIC));
+    assert_eq!(owner_after(path).await.unwrap(), "second");
+    delete(&server, path);
+    assert_eq!(owner_after(path).await, None);
 }

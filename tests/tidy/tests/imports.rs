@@ -21,7 +21,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("system-tests", ""),
     ("tidy", ""),
     ("tls", ""),
-    ("proto", "records"),
+    ("proto", "pattern records"),
     ("store", "core"),
     ("engine", "core records security stderr"),
     ("rpc", "core engine proto security"),

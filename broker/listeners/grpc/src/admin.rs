@@ -21,13 +21,7 @@ pub(crate) fn delete(
 
 fn snapshot(session: &Session, request: v1::SnapshotRequest) -> Result<TakeSnapshot, Error> {
     let subscription = Names(&session.namespace).full(&request.subscription)?;
-    if request.name.contains('/') {
-        return Err(Error::new(
-            ErrorKind::InvalidName,
-            "the name of a snapshot cannot contain '/'",
-        ));
-    }
-    declare::part(&request.name)?;
+    declare::snapshot_name(&request.name)?;
     Ok(TakeSnapshot { subscription, name: request.name })
 }
 

@@ -97,23 +97,26 @@ pub(super) enum Behind {
 
 impl Behind {
     pub(super) fn parse(token: &str) -> Result<Self, Error> {
+        // names may contain spaces, which a token has as the reserved character `@`
+        let read = |name: &str| name.replace('@', " ");
         match *bounded(token)?.split(' ').collect::<Vec<_>>().as_slice() {
             [""] => Ok(Self::Nothing),
-            ["topic", name] => Ok(Self::Topic(name.to_owned())),
-            ["subscription", name] => Ok(Self::Subscription(name.to_owned(), None)),
-            ["subscription", name, topic] => {
-                Ok(Self::Subscription(name.to_owned(), Some(topic.to_owned())))
-            }
+            ["topic", name] => Ok(Self::Topic(read(name))),
+            ["subscription", name] => Ok(Self::Subscription(read(name), None)),
+            ["subscription", name, topic] => Ok(Self::Subscription(read(name), Some(read(topic)))),
             _ => Err(wrong(token)),
         }
     }
 
     fn token(&self) -> String {
+        let word = |name: &str| name.replace(' ', "@");
         match self {
             Self::Nothing => String::new(),
-            Self::Topic(name) => format!("topic {name}"),
-            Self::Subscription(name, None) => format!("subscription {name}"),
-            Self::Subscription(name, Some(topic)) => format!("subscription {name} {topic}"),
+            Self::Topic(name) => format!("topic {}", word(name)),
+            Self::Subscription(name, None) => format!("subscription {}", word(name)),
+            Self::Subscription(name, Some(topic)) => {
+                format!("subscription {} {}", word(name), word(topic))
+            }
         }
     }
 }
@@ -255,7 +258,7 @@ mod tests {
             Behind::Nothing,
             Behind::Topic("a/b".into()),
             Behind::Subscription("a/b".into(), None),
-            Behind::Subscription("a/b".into(), Some("a/c".into())),
+            Behind::Subscription("a/b b".into(), Some("a/c c".into())),
         ] {
             assert_eq!(Behind::parse(&behind.token()).unwrap(), behind);
         }
@@ -283,7 +286,7 @@ mod tests {
 
     #[test]
     fn the_longest_token_is_taken_and_a_longer_one_refused() {
-        let full = |letter: &str| format!("{0}/{0}", letter.repeat(weir_proto::names::CHARS_MAX));
+        let full = |letter: &str| format!("{0}/{0}", letter.repeat(weir_proto::names::BYTES_MAX));
         let longest = Behind::Subscription(full("s"), Some(full("t")));
         assert_eq!(Behind::parse(&longest.token()).unwrap(), longest);
         let long = "x".repeat(3 << 20);

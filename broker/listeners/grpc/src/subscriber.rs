@@ -423,7 +423,7 @@ impl Subscriber for GrpcContext {
         let to = to.ok_or_else(nowhere)?;
         let target = match to {
             To::Snapshot(snapshot) => {
-                declare::part(&snapshot).or_status()?;
+                declare::snapshot_name(&snapshot).or_status()?;
                 Target::Snapshot(snapshot)
             }
             To::Offset(offset) => Target::Offset(offset),

@@ -8,7 +8,6 @@ use weir_core::machine::metadata::security::{
     Issuer, IssuerKey, IssuerKind, OBJECT_BYTES_MAX, Policy, REVOKED_BYTES_MAX, Revoked, Rule,
     RuleAction, User, Verifier,
 };
-use weir_core::pattern;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::names::check_not_internal;
 use weir_proto::{names, v1};
@@ -41,7 +40,8 @@ fn count(what: &str, count: usize, accepted: RangeInclusive<usize>) -> Result<()
 /// Checks the name of a policy or a user. It has no default namespace, because the namespace
 /// decides which objects a policy opens.
 pub fn owned_name(name: &str) -> Result<String, Error> {
-    let full = names::full_name(name).map_err(|text| Error::new(ErrorKind::InvalidName, text))?;
+    let full =
+        names::full_dns_name(name).map_err(|text| Error::new(ErrorKind::InvalidName, text))?;
     if full != name {
         let text = format!("'{name}' has no namespace; use NAMESPACE/{name}");
         return Err(Error::new(ErrorKind::InvalidName, text));
@@ -85,14 +85,12 @@ fn rule(rule: v1::AccessRule) -> Result<Rule, Error> {
         count("the bytes of a subject", subject.len(), 1..=SUBJECT_BYTES_MAX)?;
         Subject::try_from(subject.clone()).map_err(invalid)?;
     }
-    topics.iter().try_for_each(|name| name_or_pattern(name, names::is_topic_part))?;
-    subscriptions.iter().try_for_each(|name| name_or_pattern(name, names::is_part))?;
+    topics.iter().chain(&subscriptions).try_for_each(|name| name_or_pattern(name))?;
     Ok(Rule { subjects, actions, topics, subscriptions })
 }
 
-fn name_or_pattern(text: &str, is_name: fn(&str) -> bool) -> Result<(), Error> {
-    let is_well_formed = !pattern::is_pattern(text) || pattern::is_well_formed(text);
-    if is_well_formed && is_name(&text.replace(['*', '#'], "x")) {
+fn name_or_pattern(text: &str) -> Result<(), Error> {
+    if names::is_object_or_pattern(text) {
         return Ok(());
     }
     Err(invalid(format!(

@@ -28,7 +28,9 @@ pub(super) fn check(kind: &CommandKind) -> Result<(), MetadataError> {
         },
         CommandKind::ApplyTopic(change) => topic(change),
         CommandKind::ApplySubscription(change) => subscription(change),
-        CommandKind::TakeSnapshot(change) => part(&change.name),
+        CommandKind::TakeSnapshot(change) if !pattern::name::is_valid(&change.name) => {
+            Err(not_a_name(&change.name))
+        }
         CommandKind::Reassign(change) => distinct(&change.brokers),
         CommandKind::ApplyPolicy(policy) => full_name(&policy.name).and_then(|()| size(policy)),
         CommandKind::ApplyUser(user) => full_name(&user.name).and_then(|()| size(user)),
@@ -71,8 +73,8 @@ fn full_name(name: &str) -> Result<(), MetadataError> {
     if names::is_full(name) { Ok(()) } else { Err(not_a_name(name)) }
 }
 
-fn topic_name(name: &str) -> Result<(), MetadataError> {
-    if names::is_full_topic(name) { Ok(()) } else { Err(not_a_name(name)) }
+fn object_name(name: &str) -> Result<(), MetadataError> {
+    if names::is_full_object(name) { Ok(()) } else { Err(not_a_name(name)) }
 }
 
 fn not_a_name(name: &str) -> MetadataError {
@@ -91,7 +93,7 @@ fn texts(broker: &Broker) -> Result<(), MetadataError> {
 }
 
 fn topic(change: &ApplyTopic) -> Result<(), MetadataError> {
-    topic_name(&change.name)?;
+    object_name(&change.name)?;
     let (partitions, replicas) = (change.spec.partitions, change.spec.replicas);
     if partitions == 0 || replicas == 0 {
         return Err(invalid(format!(
@@ -122,20 +124,20 @@ fn distinct(brokers: &[u64]) -> Result<(), MetadataError> {
 }
 
 fn subscription(change: &ApplySubscription) -> Result<(), MetadataError> {
-    full_name(&change.name)?;
+    object_name(&change.name)?;
     let (topic, dead) = (&change.spec.topic, &change.spec.dead_letter_topic);
     if !dead.is_empty() {
-        topic_name(dead)?;
+        object_name(dead)?;
     }
     if !pattern::is_pattern(topic) {
-        return topic_name(topic);
+        return object_name(topic);
     }
     let (namespace, words) = topic.split_once('/').unwrap_or(("", topic));
     if !pattern::is_well_formed(words) {
         return Err(not_a_name(topic));
     }
     // A wildcard must be replaceable by a word.
-    topic_name(&format!("{namespace}/{}", words.replace(['*', '#'], "x")))
+    object_name(&format!("{namespace}/{}", words.replace(['*', '#'], "x")))
 }
 
 #[cfg(test)]
@@ -208,7 +210,7 @@ mod tests {
     fn forged_commands_are_refused_and_change_nothing() {
         let mut state = state();
         let group = state.topics["default/t"].groups[0];
-        let long = "x".repeat(254);
+        let long = "x".repeat(256);
         let huge = "x".repeat(TEXT_BYTES_MAX + 1);
         let words = format!("default/#.{}", "*.".repeat(130));
         let mut forged = vec![
@@ -229,9 +231,9 @@ mod tests {
             phase(4, Phase::Active.into(), false),
             phase(5, 0, true),
             subscription("default/new", "default/a.b*", ""),
-            subscription("default/new", "default/a b.*", ""),
+            subscription("default/new", "default/a@b.*", ""),
             subscription("default/new", "*", ""),
-            subscription("default/New", "default/t", ""),
+            subscription("default/%4Eew", "default/t", ""),
             subscription("default/new", "*/t", ""),
             subscription("default/new", words.trim_end_matches('.'), ""),
             subscription("default/new", "default/t", "no name"),
@@ -246,7 +248,7 @@ mod tests {
             "t",
             "default/",
             "/t",
-            "default/two words",
+            "default/two\nlines",
             "Default/t",
             "a/b/c",
             &format!("default/{long}"),
@@ -254,7 +256,7 @@ mod tests {
             forged.push(topic(name, (1, 1), &[&[1]]));
             forged.push(subscription(name, "default/t", ""));
         }
-        for name in ["", "a b", "a/b", &long] {
+        for name in ["", "a*", "a/b", &long] {
             let (subscription, name) = ("default/s".to_owned(), name.to_owned());
             forged.push(CommandKind::TakeSnapshot(TakeSnapshot { subscription, name }));
         }

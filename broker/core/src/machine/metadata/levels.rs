@@ -4,7 +4,7 @@
 use super::command::*;
 use super::security::*;
 use super::state::{Broker, Push, SubscriptionSpec, TopicSpec};
-use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA_NAMES, LEVEL_SECURITY};
+use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA_NAMES, LEVEL_REACH, LEVEL_SECURITY};
 
 impl CommandKind {
     /// The lowest feature level at which brokers apply this command as meant.
@@ -19,15 +19,15 @@ impl CommandKind {
                 placements.fold(of_topic(spec).max(of_topic_name(name)), Ord::max)
             }
             Self::ApplySubscription(change) => {
-                let ApplySubscription { name: _, spec, owner_uid: _, generation: _ } = change;
-                of_subscription(spec)
+                let ApplySubscription { name, spec, owner_uid: _, generation: _ } = change;
+                of_subscription(spec).max(of_name(name))
             }
+            Self::TakeSnapshot(TakeSnapshot { subscription: _, name }) => of_name(name),
             Self::AllocateProducers(_)
             | Self::DeleteTopic(Delete { name: _, owner_uid: _, release: _ })
             | Self::DeleteSubscription(Delete { name: _, owner_uid: _, release: _ })
             | Self::SetPhase(SetPhase { broker: _, phase: _, removed: _ })
             | Self::Settled(Settled { group: _, epoch: _ })
-            | Self::TakeSnapshot(TakeSnapshot { subscription: _, name: _ })
             | Self::SetIncarnation(SetIncarnation { broker: _, incarnation: _ })
             | Self::OpenRedrive(OpenRedrive { subscription: _ })
             | Self::RaiseFeatureLevel(RaiseFeatureLevel { to: _ })
@@ -157,8 +157,18 @@ fn of_push(push: &Push) -> FeatureLevel {
     if headers.is_empty() { LEVEL_BASE } else { LEVEL_SECURITY }
 }
 
-/// Older brokers refuse these characters when they apply a command.
+/// Older brokers refuse these characters when they apply a command. The name may be a pattern.
 fn of_topic_name(name: &str) -> FeatureLevel {
-    let is_newer = name.bytes().any(|b| b.is_ascii_uppercase() || b == b'_');
-    if is_newer { LEVEL_KAFKA_NAMES } else { LEVEL_BASE }
+    let of_byte = |byte| match byte {
+        b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'/' | b'*' | b'#' => LEVEL_BASE,
+        b'A'..=b'Z' | b'_' => LEVEL_KAFKA_NAMES,
+        _ => LEVEL_REACH,
+    };
+    let is_long = name.split('/').any(|part| part.len() > super::names::PART_BYTES_MAX);
+    name.bytes().map(of_byte).fold(if is_long { LEVEL_REACH } else { LEVEL_BASE }, Ord::max)
+}
+
+/// Subscriptions and snapshots have DNS names at lower levels.
+fn of_name(name: &str) -> FeatureLevel {
+    if of_topic_name(name) == LEVEL_BASE { LEVEL_BASE } else { LEVEL_REACH }
 }

@@ -179,3 +179,23 @@ fn a_schedule_that_was_decided_for_a_deleted_topic_is_not_given_to_its_successor
     topic(&mut state, 1, "").unwrap();
     assert_eq!(apply(&mut state, decided), Err(MetadataError::Stale));
 }
+
+#[test]
+fn wide_names_need_feature_level_4() {
+    for name in ["a b", "é", "%25g", &"x".repeat(254)] {
+        let mut state = MetadataState::form("c", &[broker(1)]);
+        let full = format!("default/{name}");
+        let CommandKind::ApplyTopic(topic) = replicated(1, &[1]) else { unreachable!() };
+        let snapshot = TakeSnapshot { subscription: full.clone(), name: name.into() };
+        for kind in [
+            CommandKind::ApplyTopic(ApplyTopic { name: full.clone(), ..topic }),
+            subscribe(&full, "default/#", ""),
+            subscribe("default/Mail", "default/#", ""),
+            subscribe("default/s", &full, ""),
+            CommandKind::TakeSnapshot(snapshot),
+        ] {
+            assert_eq!(kind.required_level().number(), 4, "{kind:?}");
+            apply(&mut state, kind).unwrap();
+        }
+    }
+}

@@ -91,6 +91,9 @@ mutate "a slow disk keeps leadership" $core/node/sync_times.rs 'self.slow |= now
 mutate "publishers are not slowed for a replica that falls behind" $core/node/pace.rs 'self.share = (self.share + STEP).min(SHARE_MAX);' 'self.share = 0;'
 mutate "a leader is still reported after its broker has stopped" $core/node/mod.rs 'self.out.leaders.extend(self.liveness.forget_leaders(|l| l.broker == broker));' ''
 mutate "messages for a group that is being created are dropped" $core/node/messages.rs 'self.early.push_back((from, Envelope { group: id, message }));' ''
+mutate "a name is a pattern" $core/machine/metadata/names.rs 'crate::pattern::name::is_valid(name)' '!name.is_empty()'
+mutate "a second creation replaces a subscription" $core/machine/metadata/command.rs 'id != self.applied_id(kind)' 'id > self.applied_id(kind)'
+mutate "a subscription reads the successor of its deleted topic" $core/machine/metadata/topics.rs 'topic: String::new(), push: None' 'push: None'
 mutate "a client changes an internal object" $core/machine/metadata/command.rs '    if names::is_internal(name) {
         return Err(MetadataError::Invalid(' '    if name.is_empty() {
         return Err(MetadataError::Invalid('

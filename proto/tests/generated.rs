@@ -1,23 +1,30 @@
 //! The committed code matches the .proto file. `make generate` updates it.
 
-use std::path::PathBuf;
+use std::path::Path;
+use tonic_prost_build::{Builder, configure};
 
 #[test]
 fn the_generated_code_is_current() {
-    let root = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("run by cargo"));
+    let files = ["weir/v1/weir.proto", "weir/v1/security.proto"];
+    check(".".as_ref(), &files, "weir.v1", configure().skip_debug([".weir.v1.PushHeader"]));
+    foreign("pubsub", "google.pubsub.v1");
+}
+
+/// Checks the servers of a listener for the API of another system. They are generated here, because
+/// the listener does not compile without them.
+fn foreign(listener: &str, package: &str) {
+    let root = Path::new("../broker/listeners").join(listener);
+    check(&root, &[&format!("{listener}.proto")], package, configure().build_client(false));
+}
+
+fn check(root: &Path, files: &[&str], package: &str, builder: Builder) {
     let out = tempfile::tempdir().unwrap();
-    let set =
-        protox::compile(["weir/v1/weir.proto", "weir/v1/security.proto"], [root.join("proto")])
-            .expect("the .proto compiles");
+    let set = protox::compile(files, [root.join("proto")]).expect("the .proto compiles");
     let descriptor = prost::Message::encode_to_vec(&set);
-    tonic_prost_build::configure()
-        .bytes(".")
-        .skip_debug([".weir.v1.PushHeader"])
-        .out_dir(out.path())
-        .compile_fds(set)
-        .expect("code is generated");
-    let code = std::fs::read(out.path().join("weir.v1.rs")).unwrap();
-    for (name, fresh) in [("weir.v1.rs", code), ("descriptor.bin", descriptor)] {
+    builder.bytes(".").out_dir(out.path()).compile_fds(set).expect("code is generated");
+    let file = format!("{package}.rs");
+    let code = std::fs::read(out.path().join(&file)).unwrap();
+    for (name, fresh) in [(&*file, code), ("descriptor.bin", descriptor)] {
         let path = root.join("src/gen").join(name);
         if std::env::var_os("WEIR_BLESS").is_some() {
             std::fs::write(&path, fresh).unwrap();

@@ -80,7 +80,7 @@ impl Broker {
         })
     }
 
-    async fn change(&self, change: CommandKind) -> Result<u64, Error> {
+    async fn change(&self, change: impl Into<Command>) -> Result<u64, Error> {
         self.engine.propose(change).await?;
         Ok(self.engine.view.metadata().version)
     }
@@ -95,6 +95,17 @@ impl Broker {
 
     /// Creates or changes a topic; chooses the brokers of new partitions.
     pub async fn apply_topic(&self, session: &Session, change: ApplyTopic) -> Result<u64, Error> {
+        self.apply_topic_if(session, change, None).await
+    }
+
+    /// As [`Self::apply_topic`], but fails with [`ErrorKind::Stale`] unless the topic has the
+    /// expected id. A topic that does not exist has id 0.
+    pub async fn apply_topic_if(
+        &self,
+        session: &Session,
+        change: ApplyTopic,
+        expected_id: Option<u64>,
+    ) -> Result<u64, Error> {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         let object = declare::Object::Topic { partitions: change.spec.partitions };
         let _turn =
@@ -104,7 +115,8 @@ impl Broker {
             // also without new partitions, so that more replicas than brokers are refused and not
             // waited for
             let placements = placements(meta, &change.name, &change.spec)?;
-            Ok(CommandKind::ApplyTopic(ApplyTopic { placements, ..change.clone() }).into())
+            let kind = CommandKind::ApplyTopic(ApplyTopic { placements, ..change.clone() });
+            Ok(Command { expected_id, ..kind.into() })
         });
         act.end(changed.await)
     }
@@ -125,6 +137,16 @@ impl Broker {
         session: &Session,
         change: ApplySubscription,
     ) -> Result<u64, Error> {
+        self.apply_subscription_if(session, change, None).await
+    }
+
+    /// As [`Self::apply_subscription`], with the condition of [`Self::apply_topic_if`].
+    pub async fn apply_subscription_if(
+        &self,
+        session: &Session,
+        change: ApplySubscription,
+        expected_id: Option<u64>,
+    ) -> Result<u64, Error> {
         let (spec, access) = (&change.spec, &self.engine.access);
         access.settle().await; // a manifest may have declared the policy a moment ago
         self.authorize_owner(session, Resource::Subscription(&change.name), &change.owner_uid)?;
@@ -136,7 +158,8 @@ impl Broker {
         let object = declare::Object::Subscription;
         let turn = self.admit_declaration(session, (&name, &change.owner_uid), object).await?;
         let act = self.act(session, "ApplySubscription", &name);
-        let version = act.end(self.change(CommandKind::ApplySubscription(change)).await)?;
+        let command = Command { expected_id, ..CommandKind::ApplySubscription(change).into() };
+        let version = act.end(self.change(command).await)?;
         drop(turn);
         self.engine.await_positions(&name).await?;
         Ok(version)

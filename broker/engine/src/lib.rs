@@ -25,6 +25,7 @@ pub mod forward;
 pub mod grants;
 pub mod inbox;
 pub mod login;
+mod lookup;
 pub mod messages;
 pub mod metrics;
 pub mod model;

@@ -16,6 +16,8 @@ use weir_engine::subscribe::filter::Filters;
 use weir_proto::limits::{self, OutOfBounds};
 use weir_proto::v1;
 
+/// Largest annotation, in bytes.
+const ANNOTATION_BYTES_MAX: usize = 4 << 10;
 /// Longest full name, in characters.
 const NAME_CHARS_MAX: usize = weir_proto::names::CHARS_MAX + 1 + weir_proto::names::BYTES_MAX;
 
@@ -49,6 +51,7 @@ pub fn topic(spec: Option<v1::TopicSpec>) -> Result<core::TopicSpec, Error> {
         message_bytes_max: spec.message_bytes_max.unwrap_or(0),
         quorum_memory: spec.quorum_memory,
         schedule_for: String::new(),
+        annotation: Default::default(),
         publish_bytes_per_second: spec.publish_bytes_per_second.unwrap_or(0),
     })
 }
@@ -66,6 +69,8 @@ pub fn subscription(spec: Option<v1::SubscriptionSpec>) -> Result<core::Subscrip
     // in the metadata 0 means "not set", as for topics
     let whole = core::SubscriptionSpec {
         topic: topic_or_pattern(&spec.topic)?,
+        outlives_topic: false,
+        annotation: Default::default(),
         start: start.into(),
         ack_deadline_ms: spec.ack_deadline_ms.unwrap_or(0),
         mode: mode.into(),
@@ -198,6 +203,7 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
         Some(CommandKind::ApplyTopic(change)) => {
             owner_uid(change.owner_uid.clone())?;
             let mut declared = change.spec.clone();
+            annotation(std::mem::take(&mut declared.annotation))?;
             if declared.schedule_for.is_empty() {
                 topic_name(&change.name)?;
             } else {
@@ -211,7 +217,9 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
             full_name(&change.name)?;
             owner_uid(change.owner_uid.clone())?;
             filters.get(&change.spec.filter).await?;
-            let declared = subscription(Some(subscription_declared(&change.spec)))?;
+            let mut declared = subscription(Some(subscription_declared(&change.spec)))?;
+            declared.annotation = annotation(change.spec.annotation.clone())?;
+            declared.outlives_topic = change.spec.outlives_topic;
             spec_of(&change.name, declared == change.spec)
         }
         Some(CommandKind::AllocateProducers(count)) => bounds::producer_ids(*count).map(drop),
@@ -271,6 +279,15 @@ fn spec_of(name: &str, is_right: bool) -> Result<(), Error> {
 /// Checks the name of a broker.
 pub fn broker_name(name: String) -> Result<String, Error> {
     part(&name).map(|()| name)
+}
+
+/// Checks the size of the annotation of a topic or a subscription.
+pub fn annotation(encoded: bytes::Bytes) -> Result<bytes::Bytes, Error> {
+    if encoded.len() <= ANNOTATION_BYTES_MAX {
+        return Ok(encoded);
+    }
+    let text = format!("labels need more than {ANNOTATION_BYTES_MAX} bytes; remove some");
+    Err(Error::new(ErrorKind::InvalidSpec, text))
 }
 
 /// Checks the name of a snapshot.

@@ -8,7 +8,7 @@ use weir_core::effects::DiskSpace;
 use weir_core::features::LEVEL_MAX;
 use weir_core::hash::mix;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
-use weir_core::machine::metadata::command::{CommandKind, SetPhase};
+use weir_core::machine::metadata::command::{Command, CommandKind, SetPhase};
 use weir_core::machine::metadata::plan::replace_replica;
 use weir_core::machine::metadata::state::{Broker, Phase};
 use weir_core::storage::{Store as _, StoreError, StoredGroup};
@@ -415,10 +415,10 @@ impl World {
         self.draining = None;
     }
 
-    pub(crate) fn propose(&mut self, at: BrokerId, asked: Asked, kind: CommandKind) {
+    pub(crate) fn propose(&mut self, at: BrokerId, asked: Asked, command: impl Into<Command>) {
         let ticket = self.ticket(at, asked);
         if let Some(node) = self.node(at) {
-            node.command(ticket, &kind.into());
+            node.command(ticket, &command.into());
         }
         self.pump(at);
     }

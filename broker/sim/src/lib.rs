@@ -11,6 +11,7 @@
 //! | `specs.rs` | arbitrary topics and subscriptions on one broker |
 
 mod clients;
+mod creations;
 mod faults;
 mod host;
 mod inspect;

@@ -32,7 +32,7 @@ impl World {
     pub fn write_newer_command(&mut self) {
         // The command changes nothing.
         let kind = CommandKind::Settled(Settled { group: METADATA_GROUP.0, epoch: u64::MAX });
-        self.propose_newer(&Command { kind: Some(kind), level: NEWER });
+        self.propose_newer(&Command { level: NEWER, ..kind.into() });
     }
 
     fn is_raised(&self) -> bool {

@@ -2081,6 +2081,25 @@ fn a_restarted_broker_decides_nothing_until_it_has_the_newest_policies() {
 }
 
 #[test]
+fn one_of_several_creations_wins_at_all_brokers_and_none_before_level_4() {
+    for (seed, level) in [(1, LEVEL_MAX), (2, LEVEL_MAX), (3, LEVEL_MAX), (4, LEVEL_BASE)] {
+        let mut world = World::with_short_logs(seed, 3, 3, level);
+        let mut creators = std::collections::BTreeSet::new();
+        for client in 0..20 {
+            world.create_subscription_as(client);
+            world.run(300, if level == LEVEL_MAX { Faults::Crashes } else { Faults::None });
+            creators.extend(world.creators());
+        }
+        world.settle();
+        world.create_subscription_as(20);
+        world.run(1_000, Faults::None);
+        creators.extend(world.creators());
+        let expected = if level == LEVEL_MAX { (1, 3) } else { (0, 0) };
+        assert_eq!((creators.len(), world.creators().count()), expected, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_broker_that_joins_by_a_checkpoint_has_the_policies_before_it_decides() {
     let mut world = World::with_short_logs(1, 3, 3, LEVEL_MAX);
     world.run(2_000, Faults::None);

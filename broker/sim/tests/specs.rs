@@ -30,7 +30,7 @@ prop_compose! {
     ) -> TopicSpec {
         TopicSpec {
             partitions, replicas, retention_ms, retention_bytes, message_bytes_max, quorum_memory,
-            schedule_for: String::new(), publish_bytes_per_second,
+            publish_bytes_per_second, ..Default::default()
         }
     }
 }

@@ -25,9 +25,10 @@ pub fn files(endings: &[&str]) -> Vec<String> {
         .output()
         .expect("git is installed");
     assert!(list.status.success(), "git ls-files failed");
-    let generated = ["proto/src/gen/", "charts/weir/crds/", "charts/weir/golden/", "crds/"];
+    let generated = ["charts/weir/crds/", "charts/weir/golden/", "crds/"];
     let is_generated = |f: &str| {
-        generated.iter().any(|g| f.starts_with(g)) && (!f.ends_with(".rs") || f.contains("/gen/"))
+        f.contains("/src/gen/")
+            || (generated.iter().any(|g| f.starts_with(g)) && !f.ends_with(".rs"))
     };
     let text = String::from_utf8(list.stdout).expect("names are UTF-8");
     let wanted = text.lines().filter(|f| endings.iter().any(|e| f.ends_with(e)));

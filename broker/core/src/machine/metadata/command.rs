@@ -6,7 +6,7 @@ use super::names;
 use super::placement::PlacementError;
 use super::security::*;
 use super::state::*;
-use crate::features::{FeatureLevel, LEVEL_BASE, UnknownRecord};
+use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_REACH, UnknownRecord};
 use crate::machine::partition::producer::OWN_PRODUCERS;
 use bytes::Bytes;
 use prost::Message as _;
@@ -169,6 +169,10 @@ pub struct Command {
     /// ignore new fields of a command that it knows.
     #[prost(uint32, tag = "15")]
     pub level: u32,
+    /// Id that the topic or the subscription to apply must have, or 0 if it must not exist;
+    /// otherwise the command is stale. Feature level 4.
+    #[prost(uint64, optional, tag = "45")]
+    pub expected_id: Option<u64>,
 }
 
 /// Kinds of commands.
@@ -256,7 +260,8 @@ impl Command {
     /// The lowest feature level at which brokers apply this command correctly.
     pub fn required_level(&self) -> FeatureLevel {
         let kind = self.kind.as_ref().map_or(LEVEL_BASE, CommandKind::required_level);
-        kind.max(FeatureLevel::new(self.level))
+        let condition = self.expected_id.map_or(LEVEL_BASE, |_| LEVEL_REACH);
+        kind.max(condition).max(FeatureLevel::new(self.level))
     }
 
     /// Returns true if the command may be replicated in a cluster of feature level `level`. It must
@@ -269,7 +274,7 @@ impl Command {
     /// Encodes the command with its level.
     pub fn to_bytes(&self) -> Bytes {
         let level = self.required_level().stored();
-        Self { level, kind: self.kind.clone() }.encode_to_vec().into()
+        Self { level, ..self.clone() }.encode_to_vec().into()
     }
 
     /// Decodes a command that a broker of `supported` levels can apply.
@@ -334,7 +339,7 @@ pub(super) fn check_owner(name: &str, owner: &str, uid: &str) -> Result<(), Meta
 
 impl From<CommandKind> for Command {
     fn from(kind: CommandKind) -> Self {
-        Self { kind: Some(kind), level: 0 }
+        Self { kind: Some(kind), level: 0, expected_id: None }
     }
 }
 
@@ -344,10 +349,24 @@ impl MetadataState {
         let before = self.version;
         let answer = match &command.kind {
             None => Err(MetadataError::Invalid("the command is empty".to_owned())),
+            Some(kind) if command.expected_id.is_some_and(|id| id != self.applied_id(kind)) => {
+                Err(MetadataError::Stale)
+            }
             Some(kind) => check(kind).and_then(|()| self.carry_out(kind)),
         };
         self.version = before + 1;
         answer
+    }
+
+    /// Id of the topic or the subscription that a command applies; 0 if it does not exist.
+    fn applied_id(&self, kind: &CommandKind) -> u64 {
+        match kind {
+            CommandKind::ApplyTopic(c) => self.topics.get(&c.name).map_or(0, |t| t.id),
+            CommandKind::ApplySubscription(c) => {
+                self.subscriptions.get(&c.name).map_or(0, |s| s.id)
+            }
+            _ => 0,
+        }
     }
 
     fn carry_out(&mut self, kind: &CommandKind) -> Result<Answer, MetadataError> {

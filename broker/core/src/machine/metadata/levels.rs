@@ -123,13 +123,19 @@ fn of_topic(spec: &TopicSpec) -> FeatureLevel {
         quorum_memory: _,
         schedule_for: _,
         publish_bytes_per_second,
+        annotation,
     } = spec;
+    if !annotation.is_empty() {
+        return LEVEL_REACH;
+    }
     if *publish_bytes_per_second == 0 { LEVEL_BASE } else { LEVEL_SECURITY }
 }
 
 fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
     let SubscriptionSpec {
         topic,
+        outlives_topic,
+        annotation,
         start: _,
         ack_deadline_ms: _,
         mode: _,
@@ -148,6 +154,9 @@ fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
         push,
         start_ms: _,
     } = spec;
+    if *outlives_topic || !annotation.is_empty() {
+        return LEVEL_REACH;
+    }
     let names = of_topic_name(topic).max(of_topic_name(dead_letter_topic));
     names.max(push.as_ref().map_or(LEVEL_BASE, of_push))
 }

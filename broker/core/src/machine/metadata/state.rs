@@ -106,6 +106,9 @@ pub struct TopicSpec {
     /// Bytes that clients may publish each second; 0 for no limit.
     #[prost(uint64, tag = "8")]
     pub publish_bytes_per_second: u64,
+    /// Settings that only the listener reads which declared the topic; feature level 4.
+    #[prost(bytes = "bytes", tag = "45")]
+    pub annotation: bytes::Bytes,
 }
 
 /// A topic.
@@ -244,6 +247,12 @@ pub struct SubscriptionSpec {
     /// Full name or pattern of its topics.
     #[prost(string, tag = "1")]
     pub topic: String,
+    /// Whether it remains, with an empty `topic`, when its topic is deleted; feature level 4.
+    #[prost(bool, tag = "46")]
+    pub outlives_topic: bool,
+    /// Settings that only the listener reads which declared the subscription; feature level 4.
+    #[prost(bytes = "bytes", tag = "45")]
+    pub annotation: bytes::Bytes,
     /// Start of the subscription.
     #[prost(enumeration = "Start", tag = "2")]
     pub start: i32,

@@ -27,6 +27,9 @@ impl MetadataState {
                 .ok_or_else(|| not_found("topic", &change.spec.topic))?
                 .id
         };
+        if self.subscriptions.get(&change.name).is_some_and(|old| old.spec.topic.is_empty()) {
+            self.remove_subscription(&change.name); // it has outlived its topic
+        }
         let existing = self.subscriptions.get(&change.name).cloned();
         if let Some(old) = &existing {
             check_owner(&change.name, &old.owner_uid, &change.owner_uid)?;

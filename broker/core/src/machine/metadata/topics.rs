@@ -135,8 +135,15 @@ impl MetadataState {
             self.deleted_groups.insert(group, true);
         }
         let readers = self.subscriptions.values().filter(|s| s.topic_id == topic.id);
-        let readers: Vec<String> = readers.map(|s| s.name.clone()).collect();
-        readers.iter().for_each(|name| self.remove_subscription(name));
+        for reader in readers.cloned().collect::<Vec<_>>() {
+            self.remove_subscription(&reader.name);
+            if reader.spec.outlives_topic && reader.snapshot_of == 0 {
+                // The new id ends its streams, and no later topic has its `topic_id`.
+                let spec = SubscriptionSpec { topic: String::new(), push: None, ..reader.spec };
+                let left = Subscription { id: self.take_id(), spec, ..reader };
+                self.subscriptions.insert(left.name.clone(), left);
+            }
+        }
     }
 
     pub(super) fn reassign(&mut self, change: &Reassign) -> Result<Answer, MetadataError> {

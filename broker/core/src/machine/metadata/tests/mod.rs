@@ -2,6 +2,7 @@
 
 mod access;
 mod brokers;
+mod conditions;
 mod subscriptions;
 mod topics;
 

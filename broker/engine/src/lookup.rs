@@ -1,0 +1,54 @@
+//! Single topics and subscriptions, for protocols in which an object that the caller may not
+//! describe does not exist.
+
+use crate::broker::Broker;
+use crate::error::{Error, ErrorKind};
+use crate::model::{Subscription, Topic};
+use weir_security::{Action, Resource, Session};
+
+impl Broker {
+    /// Fails with [`ErrorKind::NotFound`] unless the session may describe an object, which need not
+    /// exist. That is audited as a denial of `intent`. Success does not authorize `intent`.
+    pub fn check_visible(
+        &self,
+        session: &Session,
+        intent: Action,
+        on: Resource<'_>,
+    ) -> Result<(), Error> {
+        if intent != Action::Describe && self.engine.access.shows(session, Action::Describe, on) {
+            return Ok(());
+        }
+        self.engine.authorize(session, intent, on).map_err(|error| match error.kind {
+            ErrorKind::Denied => Error { kind: ErrorKind::NotFound, ..error },
+            _ => error,
+        })
+    }
+
+    /// Returns a topic after [`Self::check_visible`], or [`ErrorKind::UnknownTopic`].
+    pub fn visible_topic(
+        &self,
+        session: &Session,
+        intent: Action,
+        name: &str,
+    ) -> Result<Topic, Error> {
+        self.check_visible(session, intent, Resource::Topic(name))?;
+        self.engine.view.metadata().topics.get(name).cloned().ok_or_else(|| {
+            self.engine.not_found(ErrorKind::UnknownTopic, format!("topic {name} does not exist"))
+        })
+    }
+
+    /// Returns a subscription after [`Self::check_visible`], or [`ErrorKind::UnknownSubscription`].
+    /// Its push configuration has secrets.
+    pub fn visible_subscription(
+        &self,
+        session: &Session,
+        intent: Action,
+        name: &str,
+    ) -> Result<Subscription, Error> {
+        self.check_visible(session, intent, Resource::Subscription(name))?;
+        self.engine.view.metadata().subscriptions.get(name).cloned().ok_or_else(|| {
+            let text = format!("subscription {name} does not exist");
+            self.engine.not_found(ErrorKind::UnknownSubscription, text)
+        })
+    }
+}

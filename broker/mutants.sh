@@ -15,7 +15,7 @@ survived=0
 # tests of the crate that a mutation changes
 suite() {
   local tests=(-p weir-core -p weir-sim)
-  [[ $1 != broker/engine/* ]] || tests=(-p weir-engine --lib -- subscribe::tests::simulation access::tests)
+  [[ $1 != broker/engine/* ]] || tests=(-p weir-engine --lib -- subscribe::tests access::tests)
   (cd "$scratch" && timeout 900 cargo test --locked --offline "${@:2}" "${tests[@]}")
 }
 check=${1:-}
@@ -68,7 +68,7 @@ mutate "high watermark from the leader's own log" $core/replica/mod.rs 'let next
         self.log().tail().set_high_watermark(next);'
 mutate "a new leader serves before its own first entry is committed" $core/replica/leader.rs 'l.term == self.term() && l.term_start_index <= self.applied.index)' 'l.term == self.term())'
 mutate "a new leader ignores the times of records that it has not applied" $core/replica/leader.rs 'stamps.fold(' 'stamps.take(0).fold('
-mutate "lease not checked on ack" $core/delivery/mod.rs 'self.finish(range, |slot| slot.delivered)' 'self.finish(range, |_| true)'
+mutate "lease not checked on ack" $core/delivery/mod.rs 'self.finish(range, |slot| slot.leases > 0)' 'self.finish(range, |_| true)'
 mutate "messages of a consumer that closes its stream count as failed" $core/delivery/mod.rs 'self.remove(id, Return::Uncounted);' 'self.remove(id, Return::Failed { delay_ms: Some(0) });'
 mutate "retention above the smallest cursor" $core/node/maintenance.rs 'now_ms, keep);' 'now_ms, keep.and(None));'
 mutate "positions of redrives hold back retention of dead letters" $core/node/maintenance.rs 'positions.filter(|(id, _)| !redrives.contains(id))' 'positions'
@@ -129,7 +129,13 @@ dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
 mutate "a negative acknowledgement does not end the lease" $dispatcher/acks.rs 'self.delivery.give_back(nacks, now_ms);' 'drop(nacks);'
 mutate "messages that never left the broker count as failed deliveries" $dispatcher/consumers.rs 'self.delivery.take_back(id, &to.withdraw());' 'to.withdraw();'
-mutate "failed deliveries are forgotten at a failover" $dispatcher/acks.rs 'self.unwritten_failed.extend(self.delivery.take_failed());' 'self.delivery.take_failed();'
+mutate "a rejection is forgotten at a failover" $dispatcher/acks.rs 'update.rejected.extend(self.delivery.take_rejected());' 'self.delivery.take_rejected();'
+mutate "any lease of a message settles it" $dispatcher/settle.rs 'self.lease_of(item.offset) != Some(item.lease)' 'self.lease_of(item.offset).is_none()'
+mutate "a full backlog loses leased messages" $core/delivery/removal.rs 'matches!(slot.state, State::Ready | State::Waiting { .. })' 'slot.state != State::Finished'
+mutate "a message is delivered at its expiry" $core/delivery/removal.rs '*at <= log_ms' '*at < log_ms'
+mutate "a subscription expires although it was used" $core/machine/metadata/expiry.rs '*at_ms < due_ms' '*at_ms < due_ms / 2'
+mutate "a backlog quota ignores proposed batches" $core/replica/backlog.rs 'end: lead.next_offset' 'end: self.machine().next_offset()'
+mutate "failed deliveries are forgotten at a failover" $dispatcher/acks.rs 'update.failed.extend(self.delivery.take_failed());' 'self.delivery.take_failed();'
 mutate "a stream still publishes after its grant has ended" broker/engine/src/access/mod.rs 'last.generation != generation || last.topic != topic' 'last.topic != topic'
 mutate "a consumer stays attached after its grant has ended" $dispatcher.rs 'self.check_grants(&meta, found)?;' ''
 exit $survived

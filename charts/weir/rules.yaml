@@ -126,6 +126,33 @@ groups:
           summary: "Weir subscription is behind"
           description: "{{ $labels.subscription }} is {{ $value | humanizeDuration }} behind; its topic's records are kept until it acknowledges them."
           runbook_url: docs/runbook.md#weirsubscriptionbehind
+      - alert: WeirSubscriptionHasNoConsumers
+        expr: sum by (namespace, subscription) (weir_subscription_backlog_messages) * (sum by (namespace, subscription) (weir_subscription_consumers) == bool 0) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir subscription has a backlog and no consumers"
+          description: "{{ $labels.subscription }} has had no consumers for 15 minutes. Its topic keeps all records that it has not acknowledged."
+          runbook_url: docs/runbook.md#weirsubscriptionhasnoconsumers
+      - alert: WeirSubscriptionBacklogFull
+        expr: max by (namespace, subscription) (weir_subscription_backlog_full) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir subscription has reached its backlog quota"
+          description: "The backlog of {{ $labels.subscription }} is nearly full. Beyond its quota, publishes are refused or old messages are removed."
+          runbook_url: docs/runbook.md#weirsubscriptionbacklogfull
+      - alert: WeirSubscriptionDropsMessages
+        expr: sum by (namespace, subscription) (increase(weir_subscription_dropped_messages_total{reason=~"maxlen|unused"}[1h])) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir subscription has lost messages"
+          description: "{{ $labels.subscription }} has lost messages in the last hour, because its backlog was full or it has expired."
+          runbook_url: docs/runbook.md#weirsubscriptiondropsmessages
       - alert: WeirClientsThrottled
         expr: max by (namespace, quota) (rate(weir_throttled_seconds_total[5m])) > 0.5
         for: 15m

@@ -428,3 +428,42 @@ tests:
               summary: "Weir clients wait for a quota"
               description: "Clients have waited for a quota of the kind principal_publish for most of the last 15 minutes."
               runbook_url: docs/runbook.md#weirclientsthrottled
+  - interval: 1m
+    input_series:
+      - {series: 'weir_subscription_backlog_messages{namespace="shop", subscription="shop/forgotten"}', values: '1+9x30'}
+      - {series: 'weir_subscription_consumers{namespace="shop", subscription="shop/forgotten"}', values: '0x30'}
+      - {series: 'weir_subscription_backlog_full{namespace="shop", subscription="shop/forgotten"}', values: '0x10 1x20'}
+      - {series: 'weir_subscription_dropped_messages_total{namespace="shop", subscription="shop/forgotten", reason="maxlen"}', values: '0x12 0+9x18'}
+      - {series: 'weir_subscription_backlog_messages{namespace="shop", subscription="shop/busy"}', values: '9x30'}
+      - {series: 'weir_subscription_consumers{namespace="shop", subscription="shop/busy"}', values: '2x30'}
+      - {series: 'weir_subscription_dropped_messages_total{namespace="shop", subscription="shop/busy", reason="expired"}', values: '0+9x30'}
+      - {series: 'weir_subscription_backlog_messages{namespace="shop", subscription="shop/idle"}', values: '0x30'}
+      - {series: 'weir_subscription_consumers{namespace="shop", subscription="shop/idle"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: WeirSubscriptionHasNoConsumers}
+      - eval_time: 25m
+        alertname: WeirSubscriptionHasNoConsumers
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, subscription: shop/forgotten}
+            exp_annotations:
+              summary: "Weir subscription has a backlog and no consumers"
+              description: "shop/forgotten has had no consumers for 15 minutes. Its topic keeps all records that it has not acknowledged."
+              runbook_url: docs/runbook.md#weirsubscriptionhasnoconsumers
+      - {eval_time: 10m, alertname: WeirSubscriptionBacklogFull}
+      - eval_time: 25m
+        alertname: WeirSubscriptionBacklogFull
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, subscription: shop/forgotten}
+            exp_annotations:
+              summary: "Weir subscription has reached its backlog quota"
+              description: "The backlog of shop/forgotten is nearly full. Beyond its quota, publishes are refused or old messages are removed."
+              runbook_url: docs/runbook.md#weirsubscriptionbacklogfull
+      - {eval_time: 10m, alertname: WeirSubscriptionDropsMessages}
+      - eval_time: 25m
+        alertname: WeirSubscriptionDropsMessages
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, subscription: shop/forgotten}
+            exp_annotations:
+              summary: "Weir subscription has lost messages"
+              description: "shop/forgotten has lost messages in the last hour, because its backlog was full or it has expired."
+              runbook_url: docs/runbook.md#weirsubscriptiondropsmessages

@@ -32,6 +32,8 @@ cluster:
   finalizeUpgrade: ""
   # How long the cluster must be healthy before the operator finalizes an upgrade, from 0s to 30d. Empty: 1h.
   finalizeAfter: ""
+  # Limits of Subscriptions that set none, such as {backlogQuota: {bytes: 1Gi}, expireAfter: 30d}. Empty: no limits.
+  subscriptionDefaults: {}
   # Clients that may connect to the brokers: {enabled: false} for no NetworkPolicy, {from: [...]} for these clients only. Empty: those in the release's namespace and in allowedNamespaces.
   # `helm test` is one of the clients: its pod has the label app.kubernetes.io/name: weir-test.
   networkPolicy: {}

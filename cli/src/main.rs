@@ -313,6 +313,7 @@ mod tests {
         "max",
         "id",
         "delay",
+        "expires-in",
         "from",
         "records",
         "size",

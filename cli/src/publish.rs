@@ -44,6 +44,26 @@ pub(crate) struct Publish {
     /// output has the arguments of `weir scheduled cancel` for each message.
     #[arg(long, value_parser = args::delay, allow_hyphen_values = true)]
     delay: Option<Duration>,
+    /// Let each message expire this long after it is due, such as 10m. Subscriptions in the modes
+    /// exclusive and failover need a `messageTtl` of their own to observe this.
+    #[arg(long, value_parser = args::delay, allow_hyphen_values = true)]
+    expires_in: Option<Duration>,
+}
+
+impl Publish {
+    fn record(&self, key: Option<Bytes>, value: Bytes) -> Record {
+        let mut record = Record {
+            key,
+            value: Some(value),
+            headers: self.header.clone(),
+            timestamp_ms: now_ms(),
+        };
+        if let Some(lifetime) = self.expires_in {
+            let ms = (self.delay.unwrap_or_default() + lifetime).as_millis() as i64;
+            record.set_header("weir-expires-ms", (record.timestamp_ms + ms).to_string());
+        }
+        record
+    }
 }
 
 /// Returns the current time in ms since the epoch.
@@ -124,14 +144,8 @@ impl Input {
 }
 
 pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> anyhow::Result<()> {
-    let headers = args.header.clone();
     let key = args.key.clone().map(|key| Bytes::from(key.into_vec()));
-    let record = |value: Bytes| Record {
-        key: key.clone(),
-        value: Some(value),
-        headers: headers.clone(),
-        timestamp_ms: now_ms(),
-    };
+    let record = |value: Bytes| args.record(key.clone(), value);
     let mut input = Input::open(args.file.as_deref())?;
     if let Some(delay) = args.delay {
         return publish_later(client, &args.topic, input, record, delay, output).await;

@@ -127,6 +127,9 @@ pub struct StreamClusterSpec {
     /// Values for Topics that do not set them.
     #[serde(default)]
     pub topic_defaults: TopicDefaults,
+    /// Limits of Subscriptions that set none of their own. A change applies to existing ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subscription_defaults: Option<crate::backlog::SubscriptionDefaults>,
     /// What happens to the volumes when the StreamCluster is deleted. `Retain` (the default) keeps
     /// them, and a new StreamCluster of the same name takes them over.
     #[serde(default)]

@@ -7,6 +7,7 @@
 #![allow(clippy::duplicated_attributes)] // printer columns repeat attributes
 
 pub mod access;
+pub mod backlog;
 pub mod cluster;
 pub mod duration;
 #[cfg(feature = "wire")]
@@ -31,6 +32,7 @@ pub use {
     wire::{Invalid, REPLICAS_DEFAULT, ValidatedSubscription, ValidatedTopic},
 };
 
+use backlog::{BacklogQuota, HOUR_RULE};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
@@ -384,6 +386,20 @@ pub struct SubscriptionSpec {
     /// What happens to a message whose delivery fails repeatedly. Default: unlimited redelivery.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetter>,
+    /// Age at which a message is moved to the dead-letter topic or dropped, such as `7d`. Default:
+    /// `subscriptionDefaults` of the cluster, or else no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_SET_PATTERN))]
+    pub message_ttl: Option<String>,
+    /// Limits of the backlog in each partition. Default: `subscriptionDefaults` of the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backlog_quota: Option<BacklogQuota>,
+    /// Time without a consumer or a seek after which the brokers delete the subscription with its
+    /// backlog, at least `1h`. The resource then shows `Expired` until its spec changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_SET_PATTERN))]
+    #[x_kube(validation = Rule::new(HOUR_RULE).message("expireAfter must be at least 1h"))]
+    pub expire_after: Option<String>,
     /// StreamCluster that holds the topic. Default: the one named `default` in the subscription's
     /// namespace. Cannot change.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -441,9 +457,10 @@ pub struct Rate {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct DeadLetter {
     /// Delivery attempts that may fail: the message was refused or not acknowledged in time, or the
-    /// consumer disconnected.
+    /// consumer disconnected. Default: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000))]
-    pub max_deliveries: u32,
+    pub max_deliveries: Option<u32>,
     /// Topic that receives dead letters, with their origin and the reason in headers: a name in the
     /// same namespace, or `namespace/name`. `weir subscription redrive` moves them back. Default:
     /// the message is dropped.
@@ -459,6 +476,7 @@ pub struct SubscriptionStatus {
     /// Latest generation of the spec that the operator has processed.
     pub observed_generation: Option<i64>,
     /// `Ready`: consumers can connect. `DeadLetterTopicMissing`: that topic does not exist.
+    /// `BacklogFull`, `QuotaLowered`, `Expiring` and `Expired` report the effects of limits.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -469,6 +487,10 @@ pub struct SubscriptionStatus {
     pub backlog_size: Option<String>,
     /// Age of the oldest unacknowledged message, in seconds.
     pub oldest_unacked_seconds: Option<i64>,
+    /// Messages that have expired since the subscription was created.
+    pub expired_messages: Option<i64>,
+    /// Messages that a full backlog has lost since the subscription was created.
+    pub overflowed_messages: Option<i64>,
     /// Time at which the backlog was measured: at most every five minutes, or when another field of
     /// the status changes.
     pub measured_at: Option<Time>,

@@ -1,13 +1,18 @@
 //! Validates resources and converts their specs to `weir.v1`, for the operator and for manifests
 //! that the command line applies.
 
+use crate::backlog::{SubscriptionDefaults, WhenFull};
 use crate::cluster::{StreamClusterSpec, TopicDefaults};
-use crate::{Durability, Mode, Push, StartPosition, Subscription, Topic, duration, quantity};
+use crate::{
+    DeletionPolicy, Durability, Mode, Push, StartPosition, Subscription, Topic, duration, quantity,
+};
 use weir_proto::limits::{self, Limit, OutOfBounds};
 use weir_proto::{log_filter, names, v1};
 
 /// Replicas of each partition if neither the topic nor its cluster sets a number.
 pub const REPLICAS_DEFAULT: u32 = 3;
+/// Shortest `expireAfter` of a resource, one hour.
+const EXPIRE_AFTER_MS_MIN: u64 = 3_600_000;
 /// Longest `spec.finalizeAfter`, 30 days.
 const FINALIZE_AFTER_MS_MAX: u64 = 30 * 86_400_000;
 
@@ -121,6 +126,12 @@ impl StreamClusterSpec {
     /// definitions do not check.
     pub fn validate(&self) -> Result<(), Invalid> {
         self.topic_defaults.validate()?;
+        if let Some(defaults) = &self.subscription_defaults {
+            let rename = |e: Invalid| {
+                invalid("spec.subscriptionDefaults", e.to_string().replace("spec.", ""))
+            };
+            defaults.to_wire().map_err(rename)?;
+        }
         self.finalize_after_ms()?;
         self.settings(names::NAMESPACE_DEFAULT)?;
         self.outage_grace_ms()?;
@@ -151,6 +162,27 @@ impl TopicDefaults {
     }
 }
 
+impl SubscriptionDefaults {
+    /// Validates the limits. Returns a spec that has nothing else.
+    fn to_wire(&self) -> Result<v1::SubscriptionSpec, Invalid> {
+        let unused = Limit { min: EXPIRE_AFTER_MS_MIN, ..limits::EXPIRE_AFTER };
+        let mut spec = v1::SubscriptionSpec {
+            message_ttl_ms: millis(limits::MESSAGE_TTL, &self.message_ttl)?,
+            expire_after_ms: millis(unused, &self.expire_after)?,
+            ..Default::default()
+        };
+        if let Some(quota) = &self.backlog_quota {
+            spec.backlog_quota = Some(v1::BacklogQuota {
+                messages: quota.messages,
+                bytes: bytes(limits::BACKLOG_BYTES, &quota.bytes)?,
+                refuse_publish: quota.when_full == WhenFull::RefusePublish,
+            });
+        }
+        limits::check_subscription(&spec)?;
+        Ok(spec)
+    }
+}
+
 impl Topic {
     /// Validates every field and converts the spec for the brokers.
     pub fn validate(&self) -> Result<ValidatedTopic, Invalid> {
@@ -178,6 +210,26 @@ impl Topic {
 }
 
 impl Subscription {
+    /// Returns the resource with the limits of its cluster where it sets none.
+    pub fn with_defaults(&self, cluster: &StreamClusterSpec) -> Self {
+        let defaults = cluster.subscription_defaults.clone().unwrap_or_default();
+        let mut whole = self.clone();
+        whole.spec.message_ttl = whole.spec.message_ttl.or(defaults.message_ttl);
+        whole.spec.backlog_quota = whole.spec.backlog_quota.or(defaults.backlog_quota);
+        if self.spec.deletion_policy != DeletionPolicy::Retain {
+            whole.spec.expire_after = whole.spec.expire_after.or(defaults.expire_after);
+        }
+        whole
+    }
+
+    fn limits(&self) -> SubscriptionDefaults {
+        SubscriptionDefaults {
+            message_ttl: self.spec.message_ttl.clone(),
+            backlog_quota: self.spec.backlog_quota.clone(),
+            expire_after: self.spec.expire_after.clone(),
+        }
+    }
+
     /// As [`Self::validate`], for a manifest outside of Kubernetes, where there are no Secrets.
     pub(crate) fn validate_without_secrets(&self) -> Result<ValidatedSubscription, Invalid> {
         if self.spec.push.as_ref().is_some_and(|push| push.headers_secret_ref.is_some()) {
@@ -238,7 +290,7 @@ impl Subscription {
             backoff_min_ms: millis(limits::BACKOFF_MIN, &redelivery.min_backoff)?.unwrap_or(0),
             backoff_max_ms: millis(limits::BACKOFF_MAX, &redelivery.max_backoff)?,
             in_flight_max: spec.max_in_flight,
-            deliveries_max: dead_letter.map(|d| d.max_deliveries),
+            deliveries_max: dead_letter.and_then(|d| d.max_deliveries),
             dead_letter_topic,
             filter: spec.filter.clone().unwrap_or_default(),
             messages_per_second: rate.messages_per_second,
@@ -248,6 +300,7 @@ impl Subscription {
             priorities: spec.priorities,
             routing_keys: spec.routing_keys.clone(),
             push: spec.push.as_ref().map(push).transpose()?,
+            ..self.limits().to_wire()?
         };
         limits::check_subscription(&wire)?;
         Ok(ValidatedSubscription { name, spec: limits::with_defaults(wire) })

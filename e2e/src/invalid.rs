@@ -70,6 +70,9 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (cluster("other", "logLevel: inof"), "spec.logLevel"),
         (cluster("other", "logLevel: 'info,weir_core'"), "spec.logLevel"),
         (subscription("bad", "mode: shared"), "spec.topic"),
+        (subscription("bad", "topic: load, expireAfter: 59m"), "at least 1h"),
+        (subscription("bad", "topic: load, backlogQuota: {}"), "needs messages or bytes"),
+        (subscription("bad", "topic: load, backlogQuota: {bytes: 1Ki}"), "1Mi to 1024Ti"),
         (subscription("bad", "topic: load, mode: fair"), "Unsupported value"),
         (
             subscription("bad", "topic: load, deadLetter: {maxDeliveries: 0}"),

@@ -16,6 +16,10 @@ pub const KINDS: &[&str] = &[
     "Secured",
     "CertificateInvalid",
     "DeadLetterTopicMissing",
+    "BacklogFull",
+    "QuotaLowered",
+    "Expiring",
+    "Expired",
 ];
 
 /// New value of one condition.

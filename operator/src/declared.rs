@@ -99,9 +99,14 @@ pub trait Declared:
         lookup: Lookup<'_>,
     ) -> impl Future<Output = Result<Option<Existing<Self::Spec>>, BrokerError>> + Send;
 
-    /// Returns true if the object must be applied again because the status needs its version.
-    fn lacks_version(&self) -> bool {
+    /// Returns true if the object must be applied again although its spec is unchanged.
+    fn must_apply(&self, _name: &str, _snapshot: &Snapshot) -> bool {
         false
+    }
+
+    /// Returns the conditions other than `Ready` that change while the resource is blocked.
+    fn while_blocked(_why: &Blocked) -> Vec<ConditionUpdate> {
+        Vec::new()
     }
 
     /// Creates or changes the object in the brokers.
@@ -275,9 +280,10 @@ async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, Rec
             (status, updates)
         }
         Err(Blocked { reason: Reason::Outdated, .. }) => return Ok(Action::requeue(BUSY)),
-        Err(Blocked { reason, message }) => {
+        Err(why @ Blocked { reason, message }) => {
             let ready = ConditionUpdate::new("Ready", false, *reason, message.clone());
-            (if is_withdrawn { Default::default() } else { before.clone() }, vec![ready])
+            let updates = [vec![ready], K::while_blocked(why)].concat();
+            (if is_withdrawn { Default::default() } else { before.clone() }, updates)
         }
     };
     if let Err(Blocked { reason, message }) = &outcome
@@ -293,7 +299,7 @@ async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, Rec
         }
     }
     let is_settled = updates.iter().all(|update| match update.kind {
-        "Ready" => update.holds,
+        "Ready" => update.holds || update.reason == Reason::Expired,
         "Degraded" => !update.holds,
         _ => true,
     });
@@ -359,7 +365,7 @@ async fn apply_to_cluster<K: Declared>(
     let applied = existing.as_ref().filter(|e| e.owner_uid == uid).and_then(|e| e.spec.as_ref());
     object.dereference(context, &mut wanted.spec, applied).await?;
     let mut version = None;
-    if applied != Some(&wanted.spec) || object.lacks_version() {
+    if applied != Some(&wanted.spec) || object.must_apply(&wanted.name, &snapshot) {
         check_current(context, object).await?;
         if let Some(before) = existing.filter(|e| !e.owner_uid.is_empty() && e.owner_uid != uid) {
             // This resource takes over the retained data of a deleted one, but no access.
@@ -444,6 +450,7 @@ fn blocked(error: BrokerError) -> Blocked {
             Reason::FeatureLevelTooLow
         }
         BrokerError::Refused { reason, .. } if reason == "DENIED" => Reason::AccessDenied,
+        BrokerError::Refused { reason, .. } if reason == "SUBSCRIPTION_EXPIRED" => Reason::Expired,
         BrokerError::Refused { .. } => Reason::Refused,
     };
     Blocked { reason, message: error.to_string() }

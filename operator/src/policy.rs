@@ -39,7 +39,8 @@ impl Declared for AccessPolicy {
         Ok(found.await?.map(|p| Existing { spec: Some(p.rules), owner_uid: p.owner_uid }))
     }
 
-    fn lacks_version(&self) -> bool {
+    /// The status needs the version of the change.
+    fn must_apply(&self, _: &str, _: &Snapshot) -> bool {
         self.status.as_ref().is_none_or(|s| s.applied_generation != self.metadata.generation)
     }
 

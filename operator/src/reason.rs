@@ -150,6 +150,14 @@ reasons! {
     DeadLetterTopicMissing => "WeirDeadLetterTopicMissing",
     /// The brokers do not connect to a Subscription's push endpoint.
     PushRefused => "PushRefused",
+    /// The backlog of a Subscription has nearly reached its quota.
+    BacklogFull => "WeirSubscriptionBacklogFull",
+    /// A lower quota that drops messages is applied after a minute.
+    QuotaLowered => "QuotaLowered",
+    /// A Subscription was not used for 80% of `expireAfter`.
+    Expiring => "Expired",
+    /// The brokers have deleted a subscription that was not used for `expireAfter`.
+    Expired => "Expired",
     /// The brokers have not confirmed a deletion yet.
     DeletionWaits => "DeletionWaits",
 }

@@ -1,5 +1,7 @@
 //! The resource kind Subscription, see [`Declared`].
 
+mod limits;
+
 use crate::brokers::{BrokerError, Snapshot};
 use crate::cluster::status::human_bytes;
 use crate::conditions::ConditionUpdate;
@@ -23,8 +25,11 @@ impl Declared for Subscription {
 
     const FINALIZER: &'static str = "weir.dev/subscription";
     const READS_SECRETS: bool = true;
-    const EVENTS: &'static [(&'static str, Reason)] =
-        &[(DEAD_LETTERS, Reason::DeadLetterTopicMissing)];
+    const EVENTS: &'static [(&'static str, Reason)] = &[
+        (DEAD_LETTERS, Reason::DeadLetterTopicMissing),
+        ("BacklogFull", Reason::BacklogFull),
+        ("Expiring", Reason::Expiring),
+    ];
 
     fn object_name(&self) -> Option<String> {
         self.spec.subscription_name.clone()
@@ -38,8 +43,9 @@ impl Declared for Subscription {
         self.spec.deletion_policy
     }
 
-    fn validate_in(&self, _: &StreamCluster) -> Result<Named<v1::SubscriptionSpec>, Blocked> {
+    fn validate_in(&self, cluster: &StreamCluster) -> Result<Named<v1::SubscriptionSpec>, Blocked> {
         let valid = self
+            .with_defaults(&cluster.spec)
             .validate()
             .map_err(|e| Blocked { reason: Reason::Invalid, message: e.to_string() })?;
         Ok(Named { name: valid.name, spec: valid.spec })
@@ -49,8 +55,12 @@ impl Declared for Subscription {
         &self,
         context: &Context,
         wanted: &mut v1::SubscriptionSpec,
-        _: Option<&v1::SubscriptionSpec>,
+        applied: Option<&v1::SubscriptionSpec>,
     ) -> Result<(), Blocked> {
+        if let Some(applied) = applied {
+            let known = self.status.as_ref().map_or(&[][..], |status| &status.conditions);
+            limits::check_lowered(applied, wanted, known, Timestamp::now())?;
+        }
         let named = self.spec.push.as_ref().and_then(|push| push.headers_secret_ref.as_ref());
         let Some((named, push)) = named.zip(wanted.push.as_mut()) else { return Ok(()) };
         let secret = context.secret(&self.namespace().unwrap_or_default(), &named.name).await?;
@@ -68,6 +78,19 @@ impl Declared for Subscription {
     async fn find(lookup: Lookup<'_>) -> Result<Option<Existing<Self::Spec>>, BrokerError> {
         let found = lookup.snapshot.metadata.subscriptions.iter().find(|s| s.name == lookup.name);
         Ok(found.map(|s| Existing { spec: s.spec.clone(), owner_uid: s.owner_uid.clone() }))
+    }
+
+    /// The brokers must know the current generation, because a later one ends an expiry.
+    fn must_apply(&self, name: &str, snapshot: &Snapshot) -> bool {
+        let found = snapshot.metadata.subscriptions.iter().find(|s| s.name == name);
+        let expires = |s: &v1::Subscription| {
+            s.spec.as_ref().is_some_and(|spec| spec.expire_after_ms.is_some())
+        };
+        found.is_some_and(|s| expires(s) && Some(s.generation as i64) < self.metadata.generation)
+    }
+
+    fn while_blocked(why: &Blocked) -> Vec<ConditionUpdate> {
+        limits::while_blocked(why)
     }
 
     async fn apply(
@@ -105,6 +128,9 @@ impl Declared for Subscription {
         let status = SubscriptionStatus {
             backlog: Some(mine.iter().map(|s| s.backlog as i64).sum()),
             backlog_size: Some(human_bytes(mine.iter().map(|s| s.backlog_bytes).sum())),
+            expired_messages: Some(mine.iter().map(|s| s.expired as i64).sum()).filter(|n| *n > 0),
+            overflowed_messages: Some(mine.iter().map(|s| s.overflowed as i64).sum())
+                .filter(|n| *n > 0),
             // rounded to ten seconds, so that the status does not change with every reconciliation
             oldest_unacked_seconds: Some(oldest.unwrap_or(0).max(0) / 10_000 * 10),
             ..Default::default()
@@ -136,7 +162,12 @@ impl Declared for Subscription {
             let text = format!("{} of {} partitions store its position", mine.len(), groups.len());
             ConditionUpdate::new("Ready", false, Reason::Creating, text)
         };
-        (status, std::iter::once(ready).chain(dead_letters(applied, snapshot)).collect())
+        let others = [
+            dead_letters(applied, snapshot),
+            limits::full(&applied.spec, &mine),
+            existing.and_then(|found| limits::expiring(found, now_ms)),
+        ];
+        (status, std::iter::once(ready).chain(others.into_iter().flatten()).collect())
     }
 }
 
@@ -151,6 +182,8 @@ impl DeclaredStatus for SubscriptionStatus {
 
     fn copy_figures(&mut self, from: &Self) {
         self.backlog = from.backlog;
+        self.expired_messages = from.expired_messages;
+        self.overflowed_messages = from.overflowed_messages;
         self.backlog_size.clone_from(&from.backlog_size);
         self.oldest_unacked_seconds = from.oldest_unacked_seconds;
     }

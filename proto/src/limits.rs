@@ -91,6 +91,17 @@ limits! {
         "in_flight_consumer_max", "spec.maxInFlightPerConsumer", "IN_FLIGHT", 1, 1_000_000, Count;
     /// Number of failed deliveries after which a message is a dead letter.
     DELIVERIES = "deliveries_max", "spec.deadLetter.maxDeliveries", "DELIVERIES", 1, 1_000, Count;
+    /// Age at which a message expires.
+    MESSAGE_TTL = "message_ttl_ms", "spec.messageTtl", "BACKLOG", 1, 36_500 * DAY_MS, Millis;
+    /// Number of unacknowledged messages in a partition.
+    BACKLOG_MESSAGES =
+        "backlog_quota.messages", "spec.backlogQuota.messages", "BACKLOG", 1, 10_u64.pow(12), Count;
+    /// Size of a backlog in a partition.
+    BACKLOG_BYTES =
+        "backlog_quota.bytes", "spec.backlogQuota.bytes", "BACKLOG", 1 << 20, 1_024 * TIB, Bytes;
+    /// Time after which a subscription that is not used is deleted. Resources need an hour.
+    EXPIRE_AFTER =
+        "expire_after_ms", "spec.expireAfter", "BACKLOG", SECOND_MS, 36_500 * DAY_MS, Millis;
     /// Messages delivered per second.
     MESSAGE_RATE =
         "messages_per_second", "spec.rate.messagesPerSecond", "RATE", 1, 1_000_000_000, Count;
@@ -283,6 +294,15 @@ pub fn check_subscription(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds
     IN_FLIGHT.check_set(spec.in_flight_max)?;
     IN_FLIGHT_CONSUMER.check_set(spec.in_flight_consumer_max)?;
     DELIVERIES.check_set(spec.deliveries_max)?;
+    MESSAGE_TTL.check_set(spec.message_ttl_ms)?;
+    EXPIRE_AFTER.check_set(spec.expire_after_ms)?;
+    if let Some(quota) = spec.backlog_quota {
+        BACKLOG_MESSAGES.check_set(quota.messages)?;
+        BACKLOG_BYTES.check_set(quota.bytes)?;
+        if quota.messages.or(quota.bytes).is_none() {
+            return Err(BACKLOG_MESSAGES.refuse("must be set unless the quota has bytes"));
+        }
+    }
     MESSAGE_RATE.check_set(spec.messages_per_second)?;
     BYTE_RATE.check_set(spec.bytes_per_second)?;
     BURST.check_set(spec.burst_messages)?;

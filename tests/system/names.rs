@@ -461,7 +461,7 @@ async fn answers_to_the_earlier_subscription_do_not_affect_a_re_created_one() {
         partition: Some(0),
         ..Default::default()
     };
-    let again = v1::Nacked { start: 0, end: 1, delay_ms: Some(0), uncounted: false };
+    let again = v1::Nacked { start: 0, end: 1, delay_ms: Some(0), uncounted: false, reject: None };
     let nack = v1::NackRequest {
         subscription: "s".into(),
         offsets: vec![again],

@@ -251,7 +251,8 @@ async fn messages_are_taken_refused_extended_and_acknowledged_one_call_at_a_time
         r.into_inner().messages.iter().map(|m| (m.offset, m.delivery_attempt)).collect()
     };
     assert_eq!(offsets(subscriber.pull(pull(3, 30_000)).await.unwrap()), [(0, 1), (1, 1), (2, 1)]);
-    let nacked = v1::Nacked { start: 1, end: 2, delay_ms: Some(5_000), uncounted: false };
+    let nacked =
+        v1::Nacked { start: 1, end: 2, delay_ms: Some(5_000), uncounted: false, reject: None };
     let nack = v1::NackRequest {
         subscription: "s".into(),
         partition: Some(0),

@@ -172,6 +172,12 @@ pub enum Refusal {
          make room, or give them larger volumes"
     )]
     DiskFull,
+    /// The backlog of a subscription has reached its quota.
+    #[error(
+        "the backlog of a subscription of this partition is full; \
+         retry once its consumers have caught up, or raise its backlog quota"
+    )]
+    BacklogFull,
     /// No such group here.
     #[error("this broker holds no replica of the partition")]
     UnknownGroup,

@@ -10,7 +10,7 @@
 //! | 9..13 | record count |
 //! | 13..21 | append time, ms since the epoch by the leader's clock |
 
-use crate::features::{FeatureLevel, LEVEL_BASE, UnknownRecord};
+use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_REACH, UnknownRecord};
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
@@ -143,6 +143,28 @@ pub struct Failed {
     pub deliveries: u32,
 }
 
+/// A message that a consumer has rejected, and that is not a dead letter yet.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Rejected {
+    /// Offset of the message.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// Text of the consumer.
+    #[prost(string, tag = "2")]
+    pub reason: String,
+}
+
+/// Numbers of messages that the limits of a subscription have removed from it.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Losses {
+    /// Messages whose lifetime was over.
+    #[prost(uint64, tag = "1")]
+    pub expired: u64,
+    /// Oldest messages of a full backlog.
+    #[prost(uint64, tag = "2")]
+    pub overflowed: u64,
+}
+
 /// Messages that a scheduler is about to publish to another partition. The plan is written first.
 /// After a failover the same messages are published again under the same producer and sequence, and
 /// the other partition recognizes those that it already has.
@@ -191,6 +213,12 @@ pub struct CursorUpdate {
     /// Replaces the cursor by a copy of this subscription's, if that exists. 0 for none.
     #[prost(uint64, tag = "8")]
     pub return_to: u64,
+    /// Rejected messages; feature level 4.
+    #[prost(message, repeated, tag = "9")]
+    pub rejected: Vec<Rejected>,
+    /// New totals of the losses; feature level 4.
+    #[prost(message, optional, tag = "10")]
+    pub losses: Option<Losses>,
 }
 
 impl CursorUpdate {
@@ -205,9 +233,13 @@ impl CursorUpdate {
             plan: None | Some(PublishIntent { producer: _, sequence: _, offsets: _, renews: _ }),
             snapshot_of: _,
             return_to: _,
+            rejected,
+            losses,
         } = self;
         let failed = failed.iter().map(|Failed { offset: _, deliveries: _ }| LEVEL_BASE);
-        failed.fold(LEVEL_BASE, Ord::max)
+        let rejected = rejected.iter().map(|Rejected { offset: _, reason: _ }| LEVEL_REACH);
+        let losses = losses.map(|Losses { expired: _, overflowed: _ }| LEVEL_REACH);
+        failed.chain(rejected).chain(losses).fold(LEVEL_BASE, Ord::max)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The parts of a broker that its tasks and requests share, and the checks that they use.
 
 use crate::access::Access;
+use crate::attendance::Attendance;
 use crate::budget::Budget;
 use crate::driver::Driver;
 use crate::error::{Error, ErrorKind};
@@ -54,6 +55,8 @@ pub struct Engine {
     pub settings: watch::Receiver<Arc<Settings>>,
     /// Grants in force; `grants.rs` updates them.
     pub(crate) access: Arc<Access>,
+    /// Consumers of the partitions led here.
+    pub(crate) attendance: Arc<Attendance>,
 }
 
 /// Position of a published batch.
@@ -166,6 +169,7 @@ impl Engine {
             remote,
             settings,
             access,
+            attendance: Arc::default(),
             budget: Budget::default(),
             unpacker: Unpacker::default(),
         }

@@ -113,6 +113,8 @@ kinds! {
     Throttled = "QUOTA" => Later,
     /// The disks of a majority of the partition's replicas are full.
     DiskFull = "DISK_FULL" => Later,
+    /// The backlog of a subscription that refuses publishes has reached its quota.
+    BacklogFull = "BACKLOG_FULL" => Later,
     /// The requester does not read its replies.
     InboxFull = "INBOX_FULL" => Later,
 
@@ -122,6 +124,12 @@ kinds! {
     Exclusive = "EXCLUSIVE",
     /// The message is not outstanding at this leader.
     NotDelivered = "NOT_DELIVERED",
+    /// The lease has ended. Unless the message was settled before, it is redelivered.
+    AckIdExpired = "ACK_ID_EXPIRED",
+    /// The consumer held a message for longer than it had declared, and was detached.
+    LeaseTooLong = "LEASE_TOO_LONG",
+    /// The subscription was deleted because it was not used, and its resource is unchanged.
+    SubscriptionExpired = "SUBSCRIPTION_EXPIRED",
     /// The message is not a dead letter of this topic.
     NotADeadLetter = "NOT_A_DEAD_LETTER",
     /// The dead letter contains a batch that cannot be decoded.
@@ -235,6 +243,8 @@ kinds! {
     InvalidDeliveries = "DELIVERIES",
     /// The dead-letter topic is a topic that the subscription reads.
     InvalidDeadLetterTopic = "DEAD_LETTER_TOPIC",
+    /// The lifetime of messages or of the subscription, or the backlog quota, is out of bounds.
+    InvalidBacklog = "BACKLOG",
     /// The rate is out of bounds.
     InvalidRate = "RATE",
     /// The start time is out of bounds.
@@ -357,6 +367,7 @@ impl From<Refusal> for Error {
             Refusal::NotLeader | Refusal::UnknownGroup => return Self::not_leader(None),
             Refusal::LeadershipLost => ErrorKind::LeadershipLost,
             Refusal::Overloaded => ErrorKind::Overloaded,
+            Refusal::BacklogFull => ErrorKind::BacklogFull,
             Refusal::DiskFull => ErrorKind::DiskFull,
             Refusal::Sequence(SequenceError::OutOfOrder { .. }) => ErrorKind::OutOfOrder,
             Refusal::Sequence(SequenceError::Fenced { .. }) => ErrorKind::Fenced,
@@ -387,6 +398,7 @@ impl From<MetadataError> for Error {
             MetadataError::Conflict { .. } => ErrorKind::Conflict,
             MetadataError::Invalid(_) => ErrorKind::Invalid,
             MetadataError::Placement(error) => return error.into(),
+            MetadataError::Expired(_) => ErrorKind::SubscriptionExpired,
             MetadataError::Stale => ErrorKind::Stale,
         };
         Self::new(kind, error.to_string())

@@ -6,6 +6,7 @@
 
 pub mod access;
 mod admin;
+mod attendance;
 pub mod audit;
 pub mod authenticate;
 mod blocking;

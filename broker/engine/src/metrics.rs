@@ -2,6 +2,7 @@
 
 mod access;
 mod authentication;
+mod backlogs;
 mod credentials;
 mod limits;
 mod listeners;
@@ -66,6 +67,7 @@ pub struct Metrics {
     /// Connections open now.
     pub connections: IntGauge,
     partitions: PartitionGauges,
+    pub(crate) backlogs: backlogs::BacklogMetrics,
     /// Bytes of the write-ahead log's torn tail that were left out at start.
     pub torn_bytes: IntGauge,
     /// Replicas here that sleep.
@@ -224,7 +226,7 @@ impl Default for Metrics {
             dead_letters: counters(
                 &r,
                 "weir_dead_letters_total",
-                "Messages that failed too often: moved, dropped, or failed to be moved",
+                "Dead letters of any cause: moved, dropped, or failed to be moved",
                 &["topic", "outcome"],
             ),
             undecodable: undecodable_counters(&r),
@@ -249,6 +251,7 @@ impl Default for Metrics {
             open_streams: gauge(&r, "weir_open_streams", "Streams open"),
             connections: gauge(&r, "weir_connections", "Open connections of all listeners"),
             partitions: PartitionGauges::new(&r),
+            backlogs: backlogs::BacklogMetrics::new(&r),
             torn_bytes: gauge(
                 &r,
                 "weir_torn_tail_bytes",
@@ -387,6 +390,7 @@ impl Metrics {
     pub fn render(&self, status: &BrokerStatus) -> String {
         self.set_clocks(status);
         self.partitions.set(status);
+        self.backlogs.set(status);
         self.credentials.set(&status.metadata.security);
         self.set_missing_topics(&status.metadata);
         self.series.keep_existing(&status.metadata);

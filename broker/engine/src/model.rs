@@ -1,14 +1,14 @@
 //! The types of the core that occur in requests and answers of a [`Broker`](crate::Broker). They
 //! are plain data, and all that listeners know of the core.
 
-pub use weir_core::delivery::Return;
+pub use weir_core::delivery::{Lease, Outstanding, Return};
 pub use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId};
 pub use weir_core::machine::metadata::command::{
     ApplySubscription, ApplyTopic, Delete, TakeSnapshot,
 };
 pub use weir_core::machine::metadata::security::{Issuer, Policy, Revoked, Security, User};
 pub use weir_core::machine::metadata::state::{
-    Assignment, Broker, Push, Subscription, SubscriptionSpec, Topic, TopicSpec,
+    Assignment, BacklogQuota, Broker, Push, Subscription, SubscriptionSpec, Topic, TopicSpec,
 };
 pub use weir_core::machine::partition::cursor::OffsetRange;
 pub use weir_core::node::status::{CursorStatus, GroupStatus, ReplicaStatus};

@@ -30,9 +30,13 @@ impl Engine {
         let messages = group.high_watermark.saturating_sub(cursor.position + cursor.acked_above);
         let kept = group.high_watermark.saturating_sub(group.start_offset).max(1);
         let bytes = u128::from(group.log_bytes) * u128::from(messages) / u128::from(kept);
+        let quota = subscription.spec.backlog_quota;
         Some(Backlog {
             subscription: subscription.name.clone(),
             messages,
+            consumers: self.attendance.consumers((group.group, SubscriptionId(subscription.id))),
+            is_full: quota
+                .is_some_and(|quota| quota.is_nearly_reached(messages, cursor.held_bytes)),
             bytes: u64::try_from(bytes).unwrap_or(u64::MAX),
             oldest_ms: self.append_time_ms(group.group, cursor.position).await,
         })

@@ -27,6 +27,10 @@ pub struct Backlog {
     pub bytes: u64,
     /// Append time of the oldest one, in ms since the epoch; `None` if it cannot be read.
     pub oldest_ms: Option<u64>,
+    /// Number of attached consumers.
+    pub consumers: usize,
+    /// True if the backlog has at least nine tenths of its quota.
+    pub is_full: bool,
 }
 
 /// Status of a broker for its metrics.

@@ -161,12 +161,13 @@ fn carry(source: &Source, record: Record, compression: Compression) {
         source,
         record.clone(),
         Failed { offset: 5, deliveries: 3 },
+        &weir_core::delivery::Cause::Exhausted,
         compression,
     );
     let mut moved =
         decode(&encode(&[letter.record().clone()], compression, None).expect("a record"))
             .expect("a record");
-    let own = |name: &str| name.starts_with(dead_letter::PREFIX);
+    let own = |name: &str| name.starts_with(dead_letter::PREFIX) || name == dead_letter::EXPIRES;
     moved[0].headers.retain(|(name, _)| !own(name));
     let mut kept = record;
     kept.headers.retain(|(name, _)| !own(name));

@@ -7,6 +7,7 @@ use weir_engine::budget::ANSWER_BYTES_MAX;
 use weir_engine::error::{Error, ErrorKind};
 use weir_proto::limits::{CONSUMER_CHARS_MAX, DELAY_MS_MAX, TOPICS_ASKED_MAX, WAIT_MS_MAX};
 use weir_proto::v1;
+use weir_proto::v1::lease_duration::Kind;
 
 /// Limit of messages in one Pull.
 pub const MESSAGES_MAX: u32 = 1_000;
@@ -115,13 +116,16 @@ fn number_of_ranges(ranges: usize) -> Result<(), Error> {
 
 /// Checks a request of a stream that is already open.
 pub fn pull(request: &v1::PullRequest) -> Result<(), Error> {
-    let v1::PullRequest { open, credit_messages: _, acks, nacks, extensions, unreadable } = request;
+    let v1::PullRequest { open, acks, nacks, extensions, unreadable, lease, .. } = request;
     if open.is_some() {
         let text = "the stream is already open; \
                     use another stream for another partition or consumer";
         return Err(Error::new(ErrorKind::InvalidOpen, text));
     }
     number_of_ranges(acks.len() + nacks.len() + extensions.len() + unreadable.len())?;
+    if let Some(Kind::DeadlineMs(ms) | Kind::LastingMs(ms)) = lease.and_then(|lease| lease.kind) {
+        deadline(ms)?;
+    }
     unreadable.iter().try_for_each(|r| range(r.start, r.end))?;
     settlement(acks, nacks, extensions)
 }
@@ -143,15 +147,18 @@ pub fn settlement(
     }
     for extension in extensions {
         range(extension.start, extension.end)?;
-        if !(1..=WAIT_MS_MAX).contains(&extension.deadline_ms) {
-            let text = format!(
-                "deadline_ms must be 1 to {WAIT_MS_MAX}, a day, not {}",
-                extension.deadline_ms
-            );
-            return Err(Error::new(ErrorKind::InvalidDeadline, text));
-        }
+        deadline(extension.deadline_ms)?;
     }
     Ok(())
+}
+
+/// Checks the duration of a lease.
+pub fn deadline(ms: u64) -> Result<u64, Error> {
+    if (1..=WAIT_MS_MAX).contains(&ms) {
+        return Ok(ms);
+    }
+    let text = format!("deadline_ms must be 1 to {WAIT_MS_MAX}, a day, not {ms}");
+    Err(Error::new(ErrorKind::InvalidDeadline, text))
 }
 
 /// As [`settlement`], and refuses empty requests.
@@ -244,7 +251,11 @@ mod tests {
     #[test]
     fn delays_and_deadlines_are_a_day_at_most() {
         let nack = |delay_ms| {
-            settlement(&[], &[v1::Nacked { start: 0, end: 1, delay_ms, uncounted: false }], &[])
+            settlement(
+                &[],
+                &[v1::Nacked { start: 0, end: 1, delay_ms, uncounted: false, reject: None }],
+                &[],
+            )
         };
         assert!(nack(None).is_ok() && nack(Some(0)).is_ok() && nack(Some(WAIT_MS_MAX)).is_ok());
         assert!(nack(Some(u64::MAX)).unwrap_err().message.contains("86400000 at most"));

@@ -90,6 +90,13 @@ pub fn subscription(spec: Option<v1::SubscriptionSpec>) -> Result<core::Subscrip
         priorities: spec.priorities,
         routing_keys: routing_keys(spec.routing_keys)?,
         push: spec.push.map(push),
+        message_ttl_ms: spec.message_ttl_ms.unwrap_or(0),
+        backlog_quota: spec.backlog_quota.map(|quota| core::BacklogQuota {
+            messages: quota.messages.unwrap_or(0),
+            bytes: quota.bytes.unwrap_or(0),
+            refuse_publish: quota.refuse_publish,
+        }),
+        expire_after_ms: spec.expire_after_ms.unwrap_or(0),
         start_ms: spec.start_ms,
     };
     let reads = |topic: &str| topic == whole.topic || pattern::matches_topic(&whole.topic, topic);
@@ -142,6 +149,13 @@ pub fn subscription_declared(spec: &core::SubscriptionSpec) -> v1::SubscriptionS
         in_flight_consumer_max: set(spec.in_flight_consumer_max),
         priorities: spec.priorities,
         routing_keys: spec.routing_keys.clone(),
+        message_ttl_ms: set(spec.message_ttl_ms),
+        backlog_quota: spec.backlog_quota.map(|quota| v1::BacklogQuota {
+            messages: set(quota.messages),
+            bytes: set(quota.bytes),
+            refuse_publish: quota.refuse_publish,
+        }),
+        expire_after_ms: set(spec.expire_after_ms),
         push: spec.push.as_ref().map(|p| v1::Push {
             endpoint: p.endpoint.clone(),
             concurrency: set(p.concurrency),
@@ -244,6 +258,7 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
             snapshot_name(&change.name)
         }
         Some(CommandKind::OpenRedrive(change)) => full_name(&change.subscription).map(drop),
+        Some(CommandKind::RecordUse(c)) => c.names.iter().try_for_each(|n| full_name(n).map(drop)),
         Some(CommandKind::SetPhase(_) | CommandKind::RaiseFeatureLevel(_)) => Ok(()),
         Some(CommandKind::ApplyPolicy(p)) => {
             spec_of(&p.name, security::policy(security::policy_declared(p))? == *p)
@@ -263,6 +278,7 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
             CommandKind::Register(_)
             | CommandKind::Reassign(_)
             | CommandKind::Settled(_)
+            | CommandKind::ExpireSubscription(_)
             | CommandKind::SetIncarnation(_),
         ) => Err(Error::new(
             ErrorKind::CommandNotForwarded,

@@ -17,7 +17,8 @@ pub fn code(kind: ErrorKind) -> Code {
         | InboxUnreachable | NoCursor | UnderWay | NotRead | Busy => Code::Unavailable,
         NoAnswer => Code::DeadlineExceeded,
         Restarted | Stale | Replaced => Code::Aborted,
-        Overloaded | Throttled | DiskFull | InboxFull => Code::ResourceExhausted,
+        Overloaded | Throttled | DiskFull | BacklogFull | InboxFull => Code::ResourceExhausted,
+        AckIdExpired | LeaseTooLong | SubscriptionExpired => Code::FailedPrecondition,
         NotLeader | Exclusive | NotDelivered | NotADeadLetter | Undecodable | TopicRecreated
         | SubscriptionRecreated | OutOfOrder | Fenced | UnknownProducer | TooFewBrokers
         | NotDeclarable
@@ -38,7 +39,7 @@ pub fn code(kind: ErrorKind) -> Code {
         | InvalidPageToken | TooManyTopics | InvalidName | InternalName | InvalidSpec | Invalid
         | InvalidPartitions | InvalidReplicas | InvalidRetention | InvalidMessageBytes
         | InvalidMode | InvalidAckDeadline | InvalidBackoff | InvalidInFlight
-        | InvalidDeliveries | InvalidDeadLetterTopic | InvalidRate | InvalidStart
+        | InvalidDeliveries | InvalidDeadLetterTopic | InvalidRate | InvalidStart | InvalidBacklog
         | InvalidPriorities | InvalidPattern | InvalidRoutingKeys | InvalidFilter
         | InvalidEndpoint | InvalidPush | InvalidOwnerUid | InvalidRack | InvalidHello
         | InvalidCommand | InvalidPlan | InvalidRequest => Code::InvalidArgument,
@@ -109,7 +110,8 @@ mod tests {
         ),
         (Code::DeadlineExceeded, "NO_ANSWER"),
         (Code::Aborted, "AGAIN STALE REPLACED"),
-        (Code::ResourceExhausted, "OVERLOADED QUOTA DISK_FULL INBOX_FULL"),
+        (Code::ResourceExhausted, "OVERLOADED QUOTA DISK_FULL BACKLOG_FULL INBOX_FULL"),
+        (Code::FailedPrecondition, "ACK_ID_EXPIRED LEASE_TOO_LONG SUBSCRIPTION_EXPIRED"),
         (
             Code::FailedPrecondition,
             "NOT_LEADER EXCLUSIVE NOT_DELIVERED NOT_A_DEAD_LETTER UNDECODABLE TOPIC_RECREATED \
@@ -130,7 +132,7 @@ mod tests {
              PAGE_TOKEN TOPICS NAME INTERNAL SPEC INVALID PARTITIONS REPLICAS RETENTION \
              MESSAGE_BYTES MODE ACK_DEADLINE BACKOFF IN_FLIGHT DELIVERIES DEAD_LETTER_TOPIC RATE \
              START PRIORITIES PATTERN ROUTING_KEYS FILTER ENDPOINT PUSH OWNER_UID RACK HELLO \
-             COMMAND PLAN REQUEST",
+             COMMAND PLAN REQUEST BACKLOG",
         ),
     ];
 

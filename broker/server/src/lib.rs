@@ -243,6 +243,7 @@ fn start_core(
 fn spawn_tasks(engine: &Engine, api: weir_engine::Broker, shares: files::Shares) {
     vital::spawn("the monitor of sessions", api.authenticator.clone().supervise());
     vital::spawn("the scheduler", api.schedules.clone().supervise());
+    vital::spawn("the limits of subscriptions", api.subscriptions.clone().supervise());
     vital::spawn("push", weir_webhook::supervise(api, shares.push));
     vital::spawn("the policy compiler", grants::follow(engine.clone()));
     vital::spawn("the division of quotas", engine.clone().report_demand());

@@ -47,6 +47,9 @@ spec:
   {{- with .Values.cluster.finalizeAfter }}
   finalizeAfter: {{ . }}
   {{- end }}
+  {{- with .Values.cluster.subscriptionDefaults }}
+  subscriptionDefaults: {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with .Values.cluster.networkPolicy }}
   networkPolicy: {{- toYaml . | nindent 4 }}
   {{- end }}

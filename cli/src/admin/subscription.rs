@@ -195,7 +195,7 @@ async fn list_snapshots(client: &Client, name: &str, output: Output) -> anyhow::
 
 /// Returns the fields of a subscription's spec except the names of topics.
 fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
-    let push = spec.push.as_ref();
+    let (push, quota) = (spec.push.as_ref(), spec.backlog_quota);
     json!({
         "mode": mode_of(spec), "priorities": spec.priorities,
         "filter": (!spec.filter.is_empty()).then_some(&spec.filter),
@@ -207,7 +207,44 @@ fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
         "maxDeliveries": spec.deliveries_max, "pushEndpoint": push.map(|p| &p.endpoint),
         "pushConcurrency": push.and_then(|p| p.concurrency),
         "pushTimeoutMs": push.and_then(|p| p.timeout_ms),
+        "messageTtlMs": spec.message_ttl_ms, "expireAfterMs": spec.expire_after_ms,
+        "maxBacklog": quota.and_then(|q| q.messages),
+        "maxBacklogBytes": quota.and_then(|q| q.bytes), "whenFull": quota.map(when_full),
     })
+}
+
+fn when_full(quota: v1::BacklogQuota) -> &'static str {
+    if quota.refuse_publish { "refusePublish" } else { "dropOldest" }
+}
+
+fn time(ms: u64) -> String {
+    humantime::format_duration(std::time::Duration::from_millis(ms)).to_string()
+}
+
+/// Returns the limits of a subscription and their effects, one line each.
+fn limit_lines(
+    spec: &v1::SubscriptionSpec,
+    rows: &[(v1::PartitionStatus, v1::SubscriptionStatus)],
+) -> Vec<(&'static str, String)> {
+    let sum = |of: fn(&v1::SubscriptionStatus) -> u64| rows.iter().map(|(_, s)| of(s)).sum::<u64>();
+    let quota = spec.backlog_quota.map(|quota| {
+        let limits = [
+            quota.messages.map(|n| counted(n, "message")),
+            quota.bytes.map(|n| indicatif::HumanBytes(n).to_string()),
+        ];
+        let limits = limits.into_iter().flatten().collect::<Vec<_>>().join(" or ");
+        let full = sum(|s| s.backlog_full.into());
+        format!("{limits} in each partition, then {}; full in {full}", when_full(quota))
+    });
+    let (expired, overflowed) = (sum(|s| s.expired), sum(|s| s.overflowed));
+    let removed = format!("{expired} expired, {overflowed} from a full backlog");
+    let lines = [
+        ("message ttl", spec.message_ttl_ms.map(time)),
+        ("quota", quota),
+        ("expires", spec.expire_after_ms.map(|ms| format!("after {} without use", time(ms)))),
+        ("removed", (expired + overflowed > 0).then_some(removed)),
+    ];
+    lines.into_iter().filter_map(|(what, text)| Some((what, text?))).collect()
 }
 
 /// Returns a mode as it is written in manifests.
@@ -223,8 +260,6 @@ fn mode_of(spec: &v1::SubscriptionSpec) -> &'static str {
 /// Returns the fields of a subscription's spec except its topic, one line each. Fields without a
 /// value are omitted.
 fn spec_lines(spec: &v1::SubscriptionSpec) -> Vec<(&'static str, String)> {
-    let time =
-        |ms: u64| humantime::format_duration(std::time::Duration::from_millis(ms)).to_string();
     let bytes = |bytes: u64| indicatif::HumanBytes(bytes).to_string();
     let rate = [
         spec.messages_per_second.map(|n| format!("{n} messages/s")),
@@ -265,8 +300,9 @@ fn spec_lines(spec: &v1::SubscriptionSpec) -> Vec<(&'static str, String)> {
         ("in flight", listed(&in_flight)),
         (
             "dead letters",
-            spec.deliveries_max
-                .map_or(String::new(), |n| format!("after {n} failed deliveries, {dead}")),
+            spec.deliveries_max.map_or(spec.dead_letter_topic.clone(), |n| {
+                format!("after {n} failed deliveries, {dead}")
+            }),
         ),
         ("push", push),
     ];
@@ -303,7 +339,8 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
         let row = |(p, s): &(v1::PartitionStatus, v1::SubscriptionStatus)| {
             json!({"topic": p.topic, "partition": p.partition, "position": s.position,
                 "end": p.high_watermark, "backlog": s.backlog, "backlogBytes": s.backlog_bytes,
-                "ackedAbove": s.acked_above, "oldestUnackedMs": age(s)})
+                "ackedAbove": s.acked_above, "oldestUnackedMs": age(s), "consumers": s.consumers,
+                "backlogFull": s.backlog_full, "expired": s.expired, "overflowed": s.overflowed})
         };
         let partitions: Vec<_> = rows.iter().map(row).collect();
         let mut json = json!({"name": full, "topic": topic, "backlog": backlog,
@@ -323,7 +360,7 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
         counted(backlog, "message"),
         indicatif::HumanBytes(bytes)
     )?;
-    for (what, text) in spec_lines(&spec) {
+    for (what, text) in [spec_lines(&spec), limit_lines(&spec, &rows)].concat() {
         outln!("  {what:<12} {text}")?;
     }
     if dead_missing {

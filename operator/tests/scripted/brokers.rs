@@ -15,6 +15,8 @@ pub(crate) struct State {
     pub(crate) brokers: Vec<v1::Broker>,
     pub(crate) topics: BTreeMap<String, v1::Topic>,
     pub(crate) subscriptions: BTreeMap<String, v1::Subscription>,
+    /// generation up to which subscriptions have expired
+    pub(crate) expired: Option<u64>,
     /// names of brokers that run and whose replicas are in sync
     pub(crate) alive: BTreeSet<String>,
     pub(crate) applied: Vec<v1::ApplyTopicRequest>,
@@ -288,6 +290,9 @@ impl v1::admin_server::Admin for Scripted {
 
     async fn apply_subscription(&self, request: Request<v1::ApplySubscriptionRequest>) -> Applied {
         let asked = request.into_inner();
+        if self.state().expired >= Some(asked.generation) {
+            return Err(refusal(Code::FailedPrecondition, "SUBSCRIPTION_EXPIRED", "not used"));
+        }
         self.changed(true, |state| {
             let subscription = v1::Subscription {
                 name: asked.name.clone(),

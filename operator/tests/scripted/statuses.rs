@@ -204,6 +204,36 @@ async fn a_subscription_reports_a_missing_dead_letter_topic_until_it_exists() {
 }
 
 #[tokio::test]
+async fn an_expired_subscription_is_created_again_only_after_its_spec_has_changed() {
+    let mut object = subscription_object();
+    object["spec"]["expireAfter"] = json!("1h");
+    let server = Server::with(&[(TOPIC, topic_object("Retain")), (SUBSCRIPTION, object)]);
+    let (scripted, brokers) = Scripted::lonely(&server).await;
+    let context = context(&server, brokers);
+    cache_cluster(&context, true);
+    let true_conditions = async |generation: u64| {
+        server.change(|all| {
+            all.get_mut(SUBSCRIPTION).unwrap()["metadata"]["generation"] = json!(generation)
+        });
+        for _ in 0..3 {
+            context.brokers.forget(ADDRESS);
+            reconcile_both(&server, &context).await;
+        }
+        let object = server.get(SUBSCRIPTION).unwrap();
+        let all = object["status"]["conditions"].as_array().unwrap().iter();
+        all.filter(|c| c["status"] == "True").map(|c| c["type"].clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(true_conditions(7).await, ["Ready"]);
+    assert_eq!(true_conditions(8).await, ["Ready"], "a change that does not concern the brokers");
+    scripted.state().subscriptions.values_mut().for_each(|s| s.used_ms = Some(1));
+    assert_eq!(true_conditions(8).await, ["Ready", "Expiring"]);
+    let (_, deleted) = scripted.state().subscriptions.pop_first().unwrap();
+    scripted.state().expired = Some(deleted.generation);
+    assert_eq!(true_conditions(8).await, ["Expired"]);
+    assert_eq!(true_conditions(9).await, ["Ready"]);
+}
+
+#[tokio::test]
 async fn traffic_alone_does_not_change_the_status_of_a_cluster() {
     let world = World::new().await;
     world.until_settled(3, &mut |_| 0).await;

@@ -283,6 +283,9 @@ pub struct PullMessagesRequest {
     /// Topic to read, if the subscription reads several. Default: any of them.
     #[prost(string, tag = "6")]
     pub topic: ::prost::alloc::string::String,
+    /// Duration of the leases, 1 ms to one day. Default: the acknowledgement deadline.
+    #[prost(uint64, optional, tag = "7")]
+    pub lease_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PullMessagesResponse {
@@ -314,6 +317,9 @@ pub struct ReceivedMessage {
     /// Id of the subscription, for later requests about this message.
     #[prost(uint64, tag = "8")]
     pub subscription_id: u64,
+    /// Identifies this lease of the message, for Settle. An extension keeps it.
+    #[prost(fixed64, tag = "9")]
+    pub lease: u64,
     /// Identifies this delivery for AcknowledgeIds, NackIds and ExtendIds at any broker. Pull and
     /// Receive set it.
     #[prost(string, tag = "50")]
@@ -498,8 +504,81 @@ pub struct ExtendDeadlineRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExtendDeadlineResponse {}
-/// A range of negatively acknowledged messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleRequest {
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// 1 to 10000 items.
+    #[prost(message, repeated, tag = "3")]
+    pub leases: ::prost::alloc::vec::Vec<SettledLease>,
+    #[prost(string, tag = "4")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub topic_id: u64,
+    #[prost(uint64, tag = "6")]
+    pub subscription_id: u64,
+}
+/// The end or the extension of a lease.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SettledLease {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// From the ReceivedMessage.
+    #[prost(fixed64, tag = "2")]
+    pub lease: u64,
+    /// Required.
+    #[prost(oneof = "settled_lease::How", tags = "3, 4, 5, 6, 7, 8")]
+    pub how: ::core::option::Option<settled_lease::How>,
+}
+/// Nested message and enum types in `SettledLease`.
+pub mod settled_lease {
+    /// Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum How {
+        #[prost(bool, tag = "3")]
+        Ack(bool),
+        /// Counts a failed delivery.
+        #[prost(message, tag = "4")]
+        Nack(super::Redelivery),
+        /// As Nacked.uncounted.
+        #[prost(bool, tag = "5")]
+        Release(bool),
+        /// As Nacked.reject.
+        #[prost(string, tag = "6")]
+        Reject(::prost::alloc::string::String),
+        /// New deadline, counted from now: 1 ms to one day.
+        #[prost(uint64, tag = "7")]
+        ExtendMs(u64),
+        /// As release, but the message is delivered only after this delay, at most one day.
+        #[prost(uint64, tag = "8")]
+        PostponeMs(u64),
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Redelivery {
+    /// At most one day. Default: the subscription's backoff.
+    #[prost(uint64, optional, tag = "1")]
+    pub delay_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleResponse {
+    /// Items that had no effect. The reason is ACK_ID_EXPIRED if the lease had ended.
+    #[prost(message, repeated, tag = "1")]
+    pub refused: ::prost::alloc::vec::Vec<RefusedLease>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefusedLease {
+    /// Position of the item in the request.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+}
+/// A range of negatively acknowledged messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Nacked {
     /// First offset, inclusive.
     #[prost(uint64, tag = "1")]
@@ -515,6 +594,11 @@ pub struct Nacked {
     /// failed deliveries.
     #[prost(bool, tag = "4")]
     pub uncounted: bool,
+    /// Moves the messages to the dead-letter topic now, or drops them if the subscription has none.
+    /// The first 255 bytes of the text become the header weir-dead-detail. The other fields about
+    /// redelivery are ignored. Requires feature level 4.
+    #[prost(string, optional, tag = "5")]
+    pub reject: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A range of messages with a new acknowledgement deadline.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -553,6 +637,50 @@ pub struct PullRequest {
     /// It skips a batch if that fails, and redelivers it otherwise.
     #[prost(message, repeated, tag = "6")]
     pub unreadable: ::prost::alloc::vec::Vec<OffsetRange>,
+    /// Replaces credit by limits, or changes them. The end of any lease then makes room for another.
+    #[prost(message, optional, tag = "7")]
+    pub outstanding: ::core::option::Option<Outstanding>,
+    /// Duration of the leases; send it before or with the first credit. Default: the acknowledgement
+    /// deadline of the subscription.
+    #[prost(message, optional, tag = "8")]
+    pub lease: ::core::option::Option<LeaseDuration>,
+}
+/// Limits of the messages that a consumer holds at one time.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Outstanding {
+    /// With 0 the consumer receives nothing.
+    #[prost(uint64, tag = "1")]
+    pub messages: u64,
+    /// Size from which it receives no further message; 0 for no limit.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseDuration {
+    #[prost(oneof = "lease_duration::Kind", tags = "1, 2, 3")]
+    pub kind: ::core::option::Option<lease_duration::Kind>,
+}
+/// Nested message and enum types in `LeaseDuration`.
+pub mod lease_duration {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        /// Leases end after 1 ms to one day unless they are extended, and with the stream.
+        #[prost(uint64, tag = "1")]
+        DeadlineMs(u64),
+        /// Leases end with the stream, and extensions do not change them.
+        #[prost(message, tag = "2")]
+        WhileAttached(super::WhileAttached),
+        /// As deadline_ms, but leases outlast the stream, so that Settle still accepts them.
+        #[prost(uint64, tag = "3")]
+        LastingMs(u64),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WhileAttached {
+    /// An older lease counts as a failed delivery and ends the stream with the reason LEASE_TOO_LONG.
+    /// 0 for no limit. Default: 30 minutes.
+    #[prost(uint64, optional, tag = "1")]
+    pub max_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PullOpen {
@@ -770,6 +898,18 @@ pub struct SubscriptionStatus {
     /// Why the leader does not connect to the push endpoint; empty if the endpoint is allowed.
     #[prost(string, tag = "7")]
     pub push_refusal: ::prost::alloc::string::String,
+    /// Number of attached consumers, including those that have pulled lately.
+    #[prost(uint32, tag = "8")]
+    pub consumers: u32,
+    /// True if the backlog has at least nine tenths of its quota.
+    #[prost(bool, tag = "9")]
+    pub backlog_full: bool,
+    /// Number of messages that have expired since the subscription was created.
+    #[prost(uint64, tag = "10")]
+    pub expired: u64,
+    /// Number of messages that a full backlog has lost since then.
+    #[prost(uint64, tag = "11")]
+    pub overflowed: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMetadataRequest {
@@ -951,6 +1091,9 @@ pub struct Subscription {
     /// Why the subscription may not read all its topics or publish its dead letters; otherwise empty.
     #[prost(string, tag = "11")]
     pub access_denied: ::prost::alloc::string::String,
+    /// Last recorded use, if the subscription expires. It lags by up to 5% of expire_after_ms.
+    #[prost(uint64, optional, tag = "12")]
+    pub used_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscriptionSpec {
@@ -1021,6 +1164,32 @@ pub struct SubscriptionSpec {
     /// Default: `from_earliest` determines the start.
     #[prost(uint64, optional, tag = "18")]
     pub start_ms: ::core::option::Option<u64>,
+    /// Time after its publication at which a message expires, 1 ms to 36500 days. The header
+    /// weir-expires-ms can set an earlier time. An expired message is moved to the dead-letter topic,
+    /// or dropped. Default: no limit. This field and the next two require feature level 4.
+    #[prost(uint64, optional, tag = "19")]
+    pub message_ttl_ms: ::core::option::Option<u64>,
+    /// Default: no limit.
+    #[prost(message, optional, tag = "20")]
+    pub backlog_quota: ::core::option::Option<BacklogQuota>,
+    /// Time without a consumer or a seek after which the subscription is deleted, 1 s to 36500 days.
+    /// Default: never.
+    #[prost(uint64, optional, tag = "21")]
+    pub expire_after_ms: ::core::option::Option<u64>,
+}
+/// Limits of the backlog of a subscription in each partition; at least one is required.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BacklogQuota {
+    /// Number of unacknowledged messages, 1 to 10^12.
+    #[prost(uint64, optional, tag = "1")]
+    pub messages: ::core::option::Option<u64>,
+    /// Size of the log from the oldest unacknowledged message on, 1 MiB to 1024 TiB.
+    #[prost(uint64, optional, tag = "2")]
+    pub bytes: ::core::option::Option<u64>,
+    /// Refuses publishes with the reason BACKLOG_FULL. Otherwise the oldest messages that are not
+    /// leased are moved to the dead-letter topic, or dropped.
+    #[prost(bool, tag = "3")]
+    pub refuse_publish: bool,
 }
 /// Delivery as HTTP POST requests, in the binary content mode of CloudEvents 1.0. A response with a
 /// status of 2xx acknowledges the message.
@@ -2975,6 +3144,28 @@ pub mod subscriber_client {
                 .insert(GrpcMethod::new("weir.v1.Subscriber", "ExtendDeadline"));
             self.inner.unary(req, path, codec).await
         }
+        /// Ends or extends leases in one partition, at its leader and from any connection. Each item is
+        /// accepted only while exactly that lease lasts. The response follows once the log has the outcome.
+        pub async fn settle(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/Settle",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Settle"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Moves the position of a subscription in one partition.
         pub async fn seek(
             &mut self,
@@ -3100,6 +3291,12 @@ pub mod subscriber_server {
             tonic::Response<super::ExtendDeadlineResponse>,
             tonic::Status,
         >;
+        /// Ends or extends leases in one partition, at its leader and from any connection. Each item is
+        /// accepted only while exactly that lease lasts. The response follows once the log has the outcome.
+        async fn settle(
+            &self,
+            request: tonic::Request<super::SettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
         /// Moves the position of a subscription in one partition.
         async fn seek(
             &self,
@@ -3619,6 +3816,49 @@ pub mod subscriber_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExtendDeadlineSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Subscriber/Settle" => {
+                    #[allow(non_camel_case_types)]
+                    struct SettleSvc<T: Subscriber>(pub Arc<T>);
+                    impl<T: Subscriber> tonic::server::UnaryService<super::SettleRequest>
+                    for SettleSvc<T> {
+                        type Response = super::SettleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SettleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Subscriber>::settle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SettleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,7 +1,7 @@
 //! Consumers that are attached to one partition of a subscription: their credit, the number of
 //! messages that each holds, and the lanes that each serves next.
 
-use super::policy::{Mode, Policy};
+use super::policy::{Mode, Policy, WAIT_MS_MAX};
 use crate::hash::mix;
 use std::collections::{BTreeMap, VecDeque};
 use thiserror::Error;
@@ -18,6 +18,27 @@ pub struct ExclusiveConflict {
     pub holder: String,
 }
 
+/// Duration of the leases of one consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lease {
+    /// A lease ends after `ms` unless it is extended, and when its consumer detaches.
+    Deadline { ms: u64 },
+    /// A lease ends after `ms` unless it is extended, even if its consumer detaches before.
+    Lasting { ms: u64 },
+    /// A lease ends when its consumer detaches, and extensions do not change it. A lease that is
+    /// older than `max_ms` detaches the consumer; 0 for no limit.
+    WhileAttached { max_ms: u64 },
+}
+
+/// Limits of the messages that a consumer holds at one time. They replace its credit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Outstanding {
+    /// Number of messages; with 0 the consumer receives nothing.
+    pub messages: u64,
+    /// Bytes from which it receives no further message; 0 for no limit.
+    pub bytes: u64,
+}
+
 /// An attached consumer.
 #[derive(Debug)]
 pub(super) struct Consumer {
@@ -29,6 +50,9 @@ pub(super) struct Consumer {
     /// Number of messages leased to the consumer.
     pub(super) leased: u64,
     leased_max: u64,
+    leased_bytes: u64,
+    leased_bytes_max: u64,
+    pub(super) lease: Lease,
     /// Queue of lanes with a ready message for this consumer, each with its ticket. An entry is
     /// outdated if the lane has another ticket now.
     pub(super) lanes: VecDeque<(u64, u64)>,
@@ -37,7 +61,10 @@ pub(super) struct Consumer {
 impl Consumer {
     /// Number of messages that can be leased to the consumer now.
     pub(super) fn room(&self) -> u64 {
-        if self.paused { 0 } else { self.credit.min(self.leased_max.saturating_sub(self.leased)) }
+        if self.paused || self.leased_bytes >= self.leased_bytes_max {
+            return 0;
+        }
+        self.credit.min(self.leased_max.saturating_sub(self.leased))
     }
 }
 
@@ -46,6 +73,7 @@ impl Consumer {
 pub(super) struct Consumers {
     mode: Mode,
     leased_max: u64,
+    ack_deadline_ms: u64,
     by_id: BTreeMap<ConsumerId, Consumer>,
     /// The consumer that received the last message.
     last_served: ConsumerId,
@@ -56,6 +84,7 @@ impl Consumers {
         Self {
             mode: policy.mode,
             leased_max: policy.leased_by_consumer_max,
+            ack_deadline_ms: policy.ack_deadline_ms,
             by_id: BTreeMap::new(),
             last_served: 0,
         }
@@ -68,14 +97,30 @@ impl Consumers {
             paused: false,
             leased: 0,
             leased_max: self.leased_max,
+            leased_bytes: 0,
+            leased_bytes_max: u64::MAX,
+            lease: Lease::Deadline { ms: self.ack_deadline_ms },
             lanes: VecDeque::new(),
         };
         self.by_id.insert(id, consumer);
     }
 
-    /// Removes a consumer. Returns false if it is not attached.
-    pub(super) fn remove(&mut self, id: ConsumerId) -> bool {
-        self.by_id.remove(&id).is_some()
+    /// Removes a consumer. Returns the duration of its leases, or `None` if it is not attached.
+    pub(super) fn remove(&mut self, id: ConsumerId) -> Option<Lease> {
+        self.by_id.remove(&id).map(|consumer| consumer.lease)
+    }
+
+    pub(super) fn set_outstanding(&mut self, id: ConsumerId, limits: Outstanding) {
+        if let Some(consumer) = self.by_id.get_mut(&id) {
+            consumer.credit = u64::MAX;
+            consumer.leased_max = limits.messages.min(self.leased_max);
+            consumer.leased_bytes_max = if limits.bytes == 0 { u64::MAX } else { limits.bytes };
+        }
+    }
+
+    /// Returns true if the leases of a consumer last as long as it is attached.
+    pub(super) fn holds_while_attached(&self, id: ConsumerId) -> bool {
+        self.get(id).is_some_and(|consumer| matches!(consumer.lease, Lease::WhileAttached { .. }))
     }
 
     pub(super) fn get(&self, id: ConsumerId) -> Option<&Consumer> {
@@ -131,18 +176,25 @@ impl Consumers {
         self.by_id.get_mut(&id).filter(|consumer| consumer.room() > 0)?.lanes.pop_front()
     }
 
-    /// Counts a message that is leased to a consumer.
-    pub(super) fn start_lease(&mut self, id: ConsumerId) {
+    /// Counts a message that is leased to a consumer. Returns the duration of the lease, ms.
+    pub(super) fn start_lease(&mut self, id: ConsumerId, bytes: u32) -> u64 {
         let consumer = self.by_id.get_mut(&id).expect("messages are leased to attached consumers");
         consumer.credit -= 1;
         consumer.leased += 1;
+        consumer.leased_bytes += u64::from(bytes);
         self.last_served = id;
+        match consumer.lease {
+            Lease::Deadline { ms } | Lease::Lasting { ms } => ms.min(WAIT_MS_MAX),
+            Lease::WhileAttached { max_ms: 0 } => u64::MAX,
+            Lease::WhileAttached { max_ms } => max_ms,
+        }
     }
 
     /// Counts a message that is no longer leased to a consumer, which may have detached.
-    pub(super) fn end_lease(&mut self, id: ConsumerId) {
+    pub(super) fn end_lease(&mut self, id: ConsumerId, bytes: u32) {
         if let Some(consumer) = self.by_id.get_mut(&id) {
             consumer.leased -= 1;
+            consumer.leased_bytes -= u64::from(bytes);
         }
     }
 

@@ -1,10 +1,10 @@
 //! Leases of messages: their start, their end, and the backoff before a redelivery. All changes of
 //! a message's state pass through this file, so that window, lanes, pool and consumers agree.
 
-use super::consumers::ConsumerId;
+use super::consumers::{ConsumerId, Lease, Outstanding};
 use super::policy::WAIT_MS_MAX;
 use super::window::{Slot, State};
-use super::{Delivery, Grant, Return};
+use super::{Cause, Delivery, Grant, Return};
 use crate::machine::partition::cursor::OffsetRange;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -31,15 +31,14 @@ impl Delivery {
     /// Leases one message in each round to each consumer that can hold another one.
     fn grants_from_pool(&mut self, now_ms: u64, max: usize) -> Vec<Grant> {
         let mut out = Vec::new();
-        let consumers = self.consumers.in_turn().map(|(id, consumer)| (id, consumer.room()));
-        let mut round: VecDeque<(ConsumerId, u64)> =
-            consumers.filter(|(_, room)| *room > 0).collect();
+        let consumers = self.consumers.in_turn().filter(|(_, consumer)| consumer.room() > 0);
+        let mut round: VecDeque<ConsumerId> = consumers.map(|(id, _)| id).collect();
         while out.len() < max && self.window.leased() < self.policy.leased_max {
-            let Some((id, room)) = round.pop_front() else { break };
+            let Some(id) = round.pop_front() else { break };
             let Some(offset) = self.pool.take() else { break };
             out.push(self.lease(id, offset, now_ms));
-            if room > 1 {
-                round.push_back((id, room - 1));
+            if self.consumers.get(id).is_some_and(|consumer| consumer.room() > 0) {
+                round.push_back(id);
             }
         }
         out
@@ -47,11 +46,37 @@ impl Delivery {
 
     /// Leases a message that was removed from its lane or the pool.
     fn lease(&mut self, consumer: ConsumerId, offset: u64, now_ms: u64) -> Grant {
-        let deadline_ms = now_ms.saturating_add(self.policy.ack_deadline_ms.min(WAIT_MS_MAX));
+        let Slot { bytes, failures, .. } = self.window.slot(offset);
+        let deadline_ms = now_ms.saturating_add(self.consumers.start_lease(consumer, bytes));
         self.window.set_state(offset, State::Leased { consumer, deadline_ms });
-        self.consumers.start_lease(consumer);
-        let delivery_attempt = self.window.slot(offset).failures.saturating_add(1);
-        Grant { consumer, offset, delivery_attempt }
+        Grant { consumer, offset, delivery_attempt: failures.saturating_add(1) }
+    }
+
+    /// Number of the lease of a message; `None` if it is not leased. Each lease of a message has
+    /// another number, and an extension keeps it.
+    pub fn lease_of(&self, offset: u64) -> Option<u32> {
+        let slot = self.window.get(offset)?;
+        matches!(slot.state, State::Leased { .. }).then_some(slot.leases)
+    }
+
+    /// Sets the duration of the leases that a consumer receives from now on.
+    pub fn set_lease(&mut self, id: ConsumerId, lease: Lease) {
+        if let Some(consumer) = self.consumers.get_mut(id) {
+            consumer.lease = lease;
+        }
+    }
+
+    /// Duration of a consumer's leases, ms; `None` if they have no deadline.
+    pub fn lease_ms(&self, id: ConsumerId) -> Option<u64> {
+        match self.consumers.get(id)?.lease {
+            Lease::Deadline { ms } | Lease::Lasting { ms } => Some(ms),
+            Lease::WhileAttached { .. } => None,
+        }
+    }
+
+    /// Replaces the credit of a consumer by limits. The end of any of its leases then makes room.
+    pub fn set_outstanding(&mut self, id: ConsumerId, limits: Outstanding) {
+        self.consumers.set_outstanding(id, limits);
     }
 
     /// Sets a new deadline for the leased messages of a range.
@@ -59,27 +84,39 @@ impl Delivery {
         let deadline_ms = now_ms.saturating_add(deadline_in_ms.min(WAIT_MS_MAX));
         for at in self.window.within(range) {
             let slot = self.window.at(at);
-            if let State::Leased { consumer, .. } = slot.state {
+            if let State::Leased { consumer, .. } = slot.state
+                && !self.consumers.holds_while_attached(consumer)
+            {
                 self.window.set_state(slot.offset, State::Leased { consumer, deadline_ms });
             }
         }
     }
 
-    /// Makes messages ready whose backoff is over, and ends expired leases.
-    pub fn tick(&mut self, now_ms: u64) {
+    /// Makes messages ready whose backoff is over, and ends expired leases. Returns the consumers
+    /// that it has detached because a lease [while attached](Lease::WhileAttached) is too old.
+    pub fn tick(&mut self, now_ms: u64) -> BTreeSet<ConsumerId> {
         while let Some(offset) = self.window.next_due(now_ms) {
             self.requeue(offset, 0);
             self.lanes.update(self.window.slot(offset).lane, &mut self.consumers);
         }
         if !self.window.may_have_expired(now_ms) {
-            return;
+            return BTreeSet::new();
         }
+        let holder = |at| match self.window.at(at).state {
+            State::Leased { consumer, deadline_ms } if deadline_ms <= now_ms => Some(consumer),
+            _ => None,
+        };
+        let holders = self.window.all().filter_map(holder);
+        let stuck: BTreeSet<_> =
+            holders.filter(|id| self.consumers.holds_while_attached(*id)).collect();
         let expired = |_, slot: &Slot| {
             matches!(slot.state, State::Leased { deadline_ms, .. } if deadline_ms <= now_ms)
                 .then_some(Return::Failed { delay_ms: None })
         };
         self.end_leases(self.window.all(), expired, now_ms);
+        stuck.iter().for_each(|id| self.leave(*id));
         self.window.update_deadline_min();
+        stuck
     }
 
     /// Ends the leases of those messages at `positions` of the window for which `chosen` returns a
@@ -109,6 +146,7 @@ impl Delivery {
             match how {
                 None => continue,
                 Some(Return::Uncounted) => self.requeue(offset, 0),
+                Some(Return::Postponed { delay_ms }) => self.delay(offset, delay_ms, now_ms),
                 Some(Return::Failed { delay_ms }) => {
                     let delay_ms =
                         delay_ms.unwrap_or_else(|| self.policy.backoff_ms(slot.failures));
@@ -130,8 +168,15 @@ impl Delivery {
         self.failed.insert(offset, failures);
         if self.policy.is_exhausted(failures) {
             self.set_state(offset, State::Finished);
-            self.exhausted.insert(offset, failures);
-        } else if delay_ms == 0 {
+            self.exhausted.insert(offset, (failures, Cause::Exhausted));
+        } else {
+            self.delay(offset, delay_ms, now_ms);
+        }
+    }
+
+    /// Makes a leased message ready after a delay.
+    fn delay(&mut self, offset: u64, delay_ms: u64, now_ms: u64) {
+        if delay_ms == 0 {
             self.requeue(offset, 0);
         } else {
             self.requeue(offset, now_ms.saturating_add(delay_ms.min(WAIT_MS_MAX)));
@@ -165,7 +210,7 @@ impl Delivery {
         match slot.state {
             State::Leased { consumer, .. } => {
                 self.lanes.end_lease(slot.lane);
-                self.consumers.end_lease(consumer);
+                self.consumers.end_lease(consumer, slot.bytes);
             }
             State::Ready if self.is_shared() => self.pool.remove(slot.rank, offset),
             State::Ready | State::Waiting { .. } => self.lanes.remove(slot.lane, offset),

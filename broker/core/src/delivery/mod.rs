@@ -15,14 +15,17 @@ mod lanes;
 mod leases;
 mod policy;
 mod pool;
+mod removal;
 mod window;
 
-pub use consumers::{ConsumerId, ExclusiveConflict};
+pub use consumers::{ConsumerId, ExclusiveConflict, Lease, Outstanding};
 pub use policy::{
     EXHAUSTED_MAX, Mode, OLDEST_EVERY, PRIORITY_AHEAD, PRIORITY_MAX, Policy, WAIT_MS_MAX,
 };
+pub use removal::{Bound, Cause};
+pub use window::NEVER;
 
-use crate::machine::partition::cursor::{Cursor, Failed, OffsetRange};
+use crate::machine::partition::cursor::{Cursor, Failed, OffsetRange, Rejected};
 use consumers::Consumers;
 use lanes::Lanes;
 use pool::Pool;
@@ -40,6 +43,19 @@ pub struct Grant {
     pub delivery_attempt: u32,
 }
 
+/// Properties of a message that decide about its delivery.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival {
+    /// Identifies its key in [`Mode::KeyShared`].
+    pub key_hash: u64,
+    /// 0 to [`PRIORITY_MAX`]; ignored unless the policy has priorities.
+    pub priority: u8,
+    /// Its size, for [`Outstanding::bytes`].
+    pub bytes: u32,
+    /// Log time from which it is not delivered, ms since the epoch, or [`NEVER`].
+    pub expires_ms: u64,
+}
+
 /// How the lease of an unacknowledged message ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Return {
@@ -51,6 +67,8 @@ pub enum Return {
     /// The message was not processed. It is ready again immediately, and no failed delivery is
     /// counted.
     Uncounted,
+    /// As [`Self::Uncounted`], but the message is ready only after a delay.
+    Postponed { delay_ms: u64 },
 }
 
 /// Sorts ranges by offset, and removes overlaps and empty ranges. The work for all of them is then
@@ -90,8 +108,13 @@ pub struct Delivery {
     pool: Pool,
     /// Failed deliveries of each message that failed since the last [`Self::take_failed`].
     failed: BTreeMap<u64, u32>,
-    /// Failed deliveries of each exhausted message. They have left the window.
-    exhausted: BTreeMap<u64, u32>,
+    /// Failed deliveries and cause of each message that becomes a dead letter. These messages have
+    /// left the window.
+    exhausted: BTreeMap<u64, (u32, Cause)>,
+    /// Messages that were rejected since the last [`Self::take_rejected`].
+    rejected: Vec<Rejected>,
+    /// Offset up to which messages are wanted without credit, see [`Self::scan_to`].
+    scan_end: u64,
 }
 
 impl Delivery {
@@ -106,6 +129,8 @@ impl Delivery {
             pool: Pool::new(policy.priorities),
             failed: BTreeMap::new(),
             exhausted: BTreeMap::new(),
+            rejected: Vec::new(),
+            scan_end: 0,
         }
     }
 
@@ -129,12 +154,16 @@ impl Delivery {
         self.window.ready() > 0
     }
 
-    /// Number of messages to [`Self::feed`] now, according to the consumers' credit and the ready
-    /// messages.
+    /// Number of messages to [`Self::feed`] now, according to the consumers' credit, the ready
+    /// messages and [`Self::scan_to`].
     pub fn wants(&self) -> u64 {
         if self.exhausted.len() >= EXHAUSTED_MAX {
             return 0;
         }
+        self.wants_for_consumers().max(self.wants_for_scan())
+    }
+
+    fn wants_for_consumers(&self) -> u64 {
         let credit = self.consumers.room();
         let room = self.policy.leased_max.saturating_sub(self.window.leased());
         let window = self.policy.window_max().saturating_sub(self.window.len());
@@ -188,11 +217,11 @@ impl Delivery {
     }
 
     fn remove(&mut self, id: ConsumerId, how: Return) {
-        if !self.consumers.remove(id) {
-            return;
+        let Some(lease) = self.consumers.remove(id) else { return };
+        if !matches!(lease, Lease::Lasting { .. }) {
+            let held = |_, slot: &Slot| slot.is_leased_to(id).then_some(how);
+            self.end_leases(self.window.all(), held, 0);
         }
-        let held = |_, slot: &Slot| slot.is_leased_to(id).then_some(how);
-        self.end_leases(self.window.all(), held, 0);
         self.lanes.reassign(&mut self.consumers);
     }
 
@@ -228,28 +257,41 @@ impl Delivery {
             return DeliveryStatus::Acked;
         }
         match self.window.get(offset) {
-            Some(slot) if slot.delivered && slot.state != State::Finished => {
+            Some(slot) if slot.leases > 0 && slot.state != State::Finished => {
                 DeliveryStatus::Delivered
             }
             _ => DeliveryStatus::Other,
         }
     }
 
-    /// Adds the message at [`Self::next`] to the window. `key_hash` identifies its key in
-    /// [`Mode::KeyShared`]. `priority` is 0 to [`PRIORITY_MAX`], and ignored unless the policy has
-    /// priorities.
+    /// As [`Self::feed_with`], for a message without size and expiry.
     pub fn feed(&mut self, key_hash: u64, priority: u8) {
+        self.feed_with(Arrival { key_hash, priority, bytes: 0, expires_ms: NEVER });
+    }
+
+    /// Adds the message at [`Self::next`] to the window.
+    pub fn feed_with(&mut self, Arrival { key_hash, priority, bytes, expires_ms }: Arrival) {
         let offset = self.next();
         let (lane, rank) = (self.policy.lane(offset, key_hash), self.policy.rank(priority));
         let failures = self.cursor.deliveries(offset);
-        if self.policy.is_exhausted(failures) {
-            // an earlier leader counted the deliveries but did not move the message
-            self.exhausted.insert(offset, failures);
+        let rejected = self.cursor.rejection(offset).map(|reason| Cause::Rejected(reason.into()));
+        if rejected.is_some() || self.policy.is_exhausted(failures) {
+            // an earlier leader recorded the cause but did not move the message
+            self.exhausted.insert(offset, (failures, rejected.unwrap_or(Cause::Exhausted)));
             self.window.skip_to(offset + 1);
             return self.skip_acked();
         }
         let state = State::Ready;
-        self.window.push(Slot { offset, state, lane, failures, delivered: false, rank });
+        self.window.push(Slot {
+            offset,
+            state,
+            lane,
+            failures,
+            leases: 0,
+            bytes,
+            expires_ms,
+            rank,
+        });
         self.add_ready(offset);
         self.lanes.enqueue(lane, &mut self.consumers);
         self.skip_acked();
@@ -325,12 +367,12 @@ impl Delivery {
         failed.into_iter().map(|(offset, deliveries)| Failed { offset, deliveries }).collect()
     }
 
-    /// Messages from an offset on whose delivery attempts are exhausted. The caller moves each of
-    /// them to the dead-letter topic and then calls [`Self::dead_letter`].
+    /// Messages from an offset on that are not delivered again, for any [`Cause`]. The caller
+    /// moves each of them to the dead-letter topic and then calls [`Self::dead_letter`].
     pub fn exhausted(&self, from: u64) -> impl Iterator<Item = Failed> {
         self.exhausted
             .range(from..)
-            .map(|(offset, deliveries)| Failed { offset: *offset, deliveries: *deliveries })
+            .map(|(offset, (deliveries, _))| Failed { offset: *offset, deliveries: *deliveries })
     }
 
     /// Acknowledges an exhausted message that was moved to the dead-letter topic or dropped.
@@ -346,7 +388,7 @@ impl Delivery {
     /// log, without those that were acknowledged before.
     pub fn ack(&mut self, range: OffsetRange) -> Vec<OffsetRange> {
         // an exhausted message becomes a dead letter, even if its acknowledgement arrives late
-        self.finish(range, |slot| slot.delivered)
+        self.finish(range, |slot| slot.leases > 0)
     }
 
     /// Acknowledges the messages of a range that are in the window and that `chosen` selects.
@@ -379,15 +421,15 @@ impl Delivery {
     }
 
     /// Reduces ranges to the messages that a consumer holds. Another one may have the rest now.
-    pub fn held_by<T: Copy>(
+    pub fn held_by<T: Clone>(
         &self,
         id: ConsumerId,
         ranges: Vec<(OffsetRange, T)>,
     ) -> Vec<(OffsetRange, T)> {
-        let held = |(range, what)| {
+        let held = |(range, what): (OffsetRange, T)| {
             let slots = self.window.within(range).map(|at| self.window.at(at));
             let held = slots.filter(move |slot| slot.is_leased_to(id));
-            held.map(move |slot| (OffsetRange::one(slot.offset), what))
+            held.map(move |slot| (OffsetRange::one(slot.offset), what.clone()))
         };
         disjoint(ranges).into_iter().flat_map(held).collect()
     }

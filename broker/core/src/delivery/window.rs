@@ -2,10 +2,10 @@
 //!
 //! | state | meaning | next states |
 //! |---|---|---|
-//! | ready | can be leased | leased |
+//! | ready | can be leased | leased, finished |
 //! | leased | held by a consumer until a deadline | ready, waiting, finished |
-//! | waiting | becomes ready after its backoff | ready |
-//! | finished | is acknowledged, or has no delivery attempts left; leaves the window soon | – |
+//! | waiting | becomes ready after its backoff | ready, finished |
+//! | finished | is acknowledged, or becomes a dead letter; leaves the window soon | – |
 //!
 //! A message can also be skipped in any state, which acknowledges it. The window has a slot for
 //! each message that is not finished, whatever lies between them: one message that waits for long
@@ -16,6 +16,9 @@ use super::consumers::ConsumerId;
 use crate::machine::partition::cursor::OffsetRange;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
+
+/// Expiry of a message that does not expire.
+pub const NEVER: u64 = u64::MAX;
 
 /// State of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,8 +37,12 @@ pub(super) struct Slot {
     pub(super) lane: u64,
     /// Number of failed deliveries, including those under earlier leaders.
     pub(super) failures: u32,
-    /// True if this leader has delivered the message at least once.
-    pub(super) delivered: bool,
+    /// Number of leases that this window has started, which identifies the newest one.
+    pub(super) leases: u32,
+    /// Size of the message.
+    pub(super) bytes: u32,
+    /// Log time from which it is not delivered, ms since the epoch; [`NEVER`] for no such time.
+    pub(super) expires_ms: u64,
     /// Rank in the pool; 0 is delivered first.
     pub(super) rank: u8,
 }
@@ -58,6 +65,8 @@ pub(super) struct Window {
     end: u64,
     /// Due time in ms and offset of each waiting message.
     waiting: BTreeSet<(u64, u64)>,
+    /// Expiry in ms and offset of each ready or waiting message that expires.
+    expiring: BTreeSet<(u64, u64)>,
     /// Number of leased messages.
     leased: u64,
     /// Number of ready messages.
@@ -74,6 +83,7 @@ impl Window {
             finished: 0,
             end: start,
             waiting: BTreeSet::new(),
+            expiring: BTreeSet::new(),
             leased: 0,
             ready: 0,
             deadline_min_ms: u64::MAX,
@@ -145,6 +155,9 @@ impl Window {
     pub(super) fn push(&mut self, slot: Slot) {
         debug_assert_eq!(slot.offset, self.end, "messages follow each other");
         self.ready += u64::from(slot.state == State::Ready);
+        if slot.expires_ms != NEVER {
+            self.expiring.insert((slot.expires_ms, slot.offset));
+        }
         self.slots.push_back(slot);
         self.end += 1;
     }
@@ -159,6 +172,19 @@ impl Window {
         self.finished += usize::from(state == State::Finished);
         let at = self.position(offset);
         let slot = &mut self.slots[at];
+        if slot.expires_ms != NEVER {
+            match state {
+                State::Ready | State::Waiting { .. } => {
+                    self.expiring.insert((slot.expires_ms, offset))
+                }
+                State::Leased { .. } | State::Finished => {
+                    self.expiring.remove(&(slot.expires_ms, offset))
+                }
+            };
+        }
+        if slot.state == State::Ready && matches!(state, State::Leased { .. }) {
+            slot.leases = slot.leases.checked_add(1).unwrap_or(1);
+        }
         match std::mem::replace(&mut slot.state, state) {
             State::Ready => self.ready -= 1,
             State::Leased { .. } => self.leased -= 1,
@@ -170,7 +196,6 @@ impl Window {
         match state {
             State::Ready => self.ready += 1,
             State::Leased { deadline_ms, .. } => {
-                slot.delivered = true;
                 self.leased += 1;
                 self.deadline_min_ms = self.deadline_min_ms.min(deadline_ms);
             }
@@ -192,6 +217,11 @@ impl Window {
     pub(super) fn next_due(&self, now_ms: u64) -> Option<u64> {
         let (due_ms, offset) = *self.waiting.first()?;
         (due_ms <= now_ms).then_some(offset)
+    }
+
+    /// Expiry in ms and offset of the ready or waiting message that expires first.
+    pub(super) fn first_expiry(&self) -> Option<(u64, u64)> {
+        self.expiring.first().copied()
     }
 
     /// Returns false if no lease has expired.

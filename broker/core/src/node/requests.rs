@@ -47,6 +47,14 @@ impl Node {
         self.disk.refuse_batch(voters.iter().map(|v| assignment.broker_of(ReplicaId(*v))))
     }
 
+    /// Refuses a batch, given as its records and bytes, for which a subscription has no room.
+    fn refuse_for_backlog(&self, id: RaftGroupId, batch: (u32, u64)) -> Option<Refusal> {
+        let is_full = self.meta.any_refusing(id, |subscription, quota| {
+            self.groups.get(&id).is_some_and(|group| group.exceeds(subscription, quota, batch))
+        });
+        is_full.then_some(Refusal::BacklogFull)
+    }
+
     /// Publishes a batch whose header was validated. The reply has the same ticket.
     pub fn publish(&mut self, ticket: Ticket, id: RaftGroupId, data: Bytes, header: &BatchHeader) {
         if header.producer.is_some_and(|stamp| stamp.is_message_id())
@@ -59,7 +67,9 @@ impl Node {
         let (bytes, mut appended) = (data.len() as u64, false);
         self.disk.expect_batch(bytes + ENTRY_BYTES_MORE);
         self.react_to_disk();
-        let space_refusal = self.refuse_for_space(id);
+        let space_refusal = self
+            .refuse_for_space(id)
+            .or_else(|| self.refuse_for_backlog(id, (header.count, bytes)));
         self.with_group(ticket, id, |g| {
             let before = g.last_index();
             let result = g.publish(ticket, data, header, log_ms, space_refusal);

@@ -1,5 +1,6 @@
 //! Status of a node, for the broker, its metrics, and the operator. Nothing here changes the node.
 
+use crate::entry::Losses;
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId, SubscriptionId};
 use crate::machine::metadata::index::Metadata;
 use crate::node::Node;
@@ -58,6 +59,10 @@ pub struct CursorStatus {
     pub position: u64,
     /// Number of acknowledged messages after it.
     pub acked_above: u64,
+    /// Estimated bytes of log from the position on.
+    pub held_bytes: u64,
+    /// Messages that limits have removed.
+    pub losses: Losses,
 }
 
 /// Replicas and metadata.
@@ -196,6 +201,11 @@ impl Node {
         self.clocks.is_skewed()
     }
 
+    /// Log time in ms since the epoch; `None` while no majority of the brokers confirms it.
+    pub fn confirmed_ms(&self) -> Option<u64> {
+        self.clocks.confirmed_ms(self.now.log_ms)
+    }
+
     /// Offsets of other brokers' clocks from this one, ms, of those that have sent messages lately.
     pub fn clock_offsets(&self) -> Vec<(BrokerId, i64)> {
         self.clocks.offsets().filter(|(b, _)| self.has_recent_contact(*b)).collect()
@@ -243,7 +253,13 @@ fn observe(group: &Replica) -> GroupStatus {
     let cursors = group.machine().partition().into_iter().flat_map(|state| state.cursors.iter());
     let cursors = cursors.map(|(subscription, cursor)| {
         let (position, acked_above) = cursor.within(tail.start_offset());
-        CursorStatus { subscription, position, acked_above }
+        CursorStatus {
+            subscription,
+            position,
+            acked_above,
+            held_bytes: group.bytes_from(position),
+            losses: cursor.losses(),
+        }
     });
     GroupStatus {
         group: group.id(),

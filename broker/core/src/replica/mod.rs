@@ -12,6 +12,7 @@
 //! | `membership.rs`, `conf_change.rs` | steps to a new membership, and how each is applied |
 //! | `quiescence.rs` | idle groups without heartbeats |
 
+mod backlog;
 mod checkpoint;
 mod conf_change;
 mod election;

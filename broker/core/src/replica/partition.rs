@@ -24,14 +24,19 @@ pub(super) struct PartitionLeader {
     /// Last index at which a change of a cursor may have been proposed. The cursors are complete
     /// once it is applied.
     cursors_from: u64,
-    /// End offset and index of each batch that is proposed and not applied yet.
-    in_flight: VecDeque<(u64, u64)>,
+    /// End offset, index and bytes of each batch that is proposed and not applied yet.
+    in_flight: VecDeque<(u64, u64, u64)>,
 }
 
 impl PartitionLeader {
+    /// Bytes of the batches that are proposed and not applied yet.
+    pub(super) fn bytes_in_flight(&self) -> u64 {
+        self.in_flight.iter().map(|(.., bytes)| bytes).sum()
+    }
+
     /// Forgets batches up to and including index `applied`.
     pub(super) fn remove_applied(&mut self, applied: u64) {
-        while self.in_flight.front().is_some_and(|(_, index)| *index <= applied) {
+        while self.in_flight.front().is_some_and(|(_, index, _)| *index <= applied) {
             self.in_flight.pop_front();
         }
     }
@@ -39,8 +44,8 @@ impl PartitionLeader {
 
 impl Replica {
     /// Proposes a batch whose header was validated. The reply follows once the batch is committed
-    /// and applied, or once leadership is lost. `space_refusal` is the reason why the disks accept
-    /// no new batch; a batch that is already in the log is acknowledged nevertheless.
+    /// and applied, or once leadership is lost. `space_refusal` is the reason why disks or backlogs
+    /// accept no new batch; a batch that is already in the log is acknowledged nevertheless.
     pub fn publish(
         &mut self,
         ticket: Ticket,
@@ -64,10 +69,11 @@ impl Replica {
         }
         let context = lead.context(EntryKind::Batch, header.count, now_ms);
         let EntryContext { base_offset, append_time_ms, .. } = context;
+        let bytes = data.len() as u64;
         let index = self.propose(&context, data)?;
         let lead = self.partition_lead_mut().expect("still leader");
         lead.next_offset = context.end_offset();
-        lead.in_flight.push_back((context.end_offset(), index));
+        lead.in_flight.push_back((context.end_offset(), index, bytes));
         if let Some(stamp) = &header.producer {
             lead.producers.record(stamp, header.count, base_offset);
         }
@@ -78,10 +84,10 @@ impl Replica {
     fn answer_duplicate(&mut self, ticket: Ticket, base_offset: u64, end_offset: u64) {
         let lead = self.partition_lead().expect("only a leader finds duplicates");
         // A batch that is still in flight is acknowledged with its commit; any other is applied.
-        let at = lead.in_flight.partition_point(|(end, _)| *end < end_offset);
+        let at = lead.in_flight.partition_point(|(end, ..)| *end < end_offset);
         let pending =
             (end_offset > self.machine().next_offset()).then(|| lead.in_flight.get(at)).flatten();
-        let index = pending.map_or(0, |(_, index)| *index);
+        let index = pending.map_or(0, |(_, index, _)| *index);
         let append_time_ms = self.applied.log_totals.append_time_ms;
         self.waiters.add(index, Waiter::Publish { ticket, base_offset, append_time_ms });
     }
@@ -127,7 +133,7 @@ impl Replica {
         for entry in pending {
             end.apply(entry, self.limits.feature_level_max)
                 .map_err(|reason| self.unsupported(entry.index, reason))?;
-            in_flight.push_back((end.next_offset, entry.index));
+            in_flight.push_back((end.next_offset, entry.index, entry.data.len() as u64));
         }
         Ok(Some(PartitionLeader {
             next_offset: self.log().tail().end_offset(),
@@ -138,7 +144,7 @@ impl Replica {
         }))
     }
 
-    fn partition_lead(&self) -> Option<&PartitionLeader> {
+    pub(super) fn partition_lead(&self) -> Option<&PartitionLeader> {
         self.lead.as_ref()?.partition.as_ref()
     }
 

@@ -71,6 +71,8 @@ impl Series {
     pub(super) fn keep_existing(&self, meta: &MetadataState) {
         let keeps = |label: &str, name: &str| match label {
             "topic" => meta.topics.contains_key(name) && !names::is_internal(name),
+            // the loss of its backlog must remain visible
+            "subscription" if meta.expired.contains_key(name) => true,
             "subscription" => meta.subscriptions.contains_key(name) && !names::is_internal(name),
             _ => true,
         };

@@ -1,7 +1,8 @@
 //! Requests of consumers to the dispatcher of a subscription in a partition led here.
 
 use super::dispatcher::{
-    AckOutcome, ConsumerCommand, Extension, Nack, Pulled, Subscriptions, ToPublish, Update,
+    AckOutcome, ConsumerCommand, Extension, Nack, Pulled, Rejection, Settle, Subscriptions,
+    ToPublish, Update, check_rejections,
 };
 use super::outlet::{self, Inlet};
 use super::{Permitted, Resolved};
@@ -118,7 +119,19 @@ impl Subscriptions {
         &self,
         place: &Permitted,
         name: &str,
+        limits: (u64, Duration),
+        answers: &Answers,
+    ) -> Result<Pulled, Error> {
+        self.pull_leased(place, name, limits, None, answers).await
+    }
+
+    /// As [`Self::pull`], with leases of `lease_ms` instead of the acknowledgement deadline.
+    pub async fn pull_leased(
+        &self,
+        place: &Permitted,
+        name: &str,
         (max, wait): (u64, Duration),
+        lease_ms: Option<u64>,
         answers: &Answers,
     ) -> Result<Pulled, Error> {
         let pull = |answer| ConsumerCommand::Pull {
@@ -126,6 +139,7 @@ impl Subscriptions {
             caller: Box::new(place.1.clone()),
             max,
             wait,
+            lease_ms,
             answers: answers.clone(),
             answer,
         };
@@ -144,6 +158,29 @@ impl Subscriptions {
     ) -> Result<u64, Error> {
         let acknowledge = |answer| ConsumerCommand::Acknowledge { ranges: ranges.clone(), answer };
         self.call_dispatcher(place, acknowledge).await
+    }
+
+    /// Ends or extends leases, whichever consumer holds them. Returns the outcome of each item once
+    /// the log contains all of them. An item whose lease has ended is refused with
+    /// [`ErrorKind::AckIdExpired`].
+    pub async fn settle(
+        &self,
+        place: &Permitted,
+        items: Vec<Settle>,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        let settle = |answer| ConsumerCommand::Settle { items: items.clone(), answer };
+        self.call_dispatcher(place, settle).await
+    }
+
+    /// Rejects leased messages. Returns their number once the log contains the rejections.
+    pub async fn reject(
+        &self,
+        place: &Permitted,
+        rejections: Vec<Rejection>,
+    ) -> Result<u64, Error> {
+        check_rejections(&self.engine)?;
+        let reject = |answer| ConsumerCommand::Reject { rejections: rejections.clone(), answer };
+        self.call_dispatcher(place, reject).await
     }
 
     /// Passes on negative acknowledgements and extended deadlines, without waiting for their

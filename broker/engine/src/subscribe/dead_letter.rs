@@ -6,6 +6,7 @@ use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::forward::{self, Limit, Origin, Published, Reason};
 use bytes::Bytes;
+use weir_core::delivery::Cause;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::names;
 use weir_core::machine::metadata::state::Subscription;
@@ -22,6 +23,13 @@ pub const BATCH: &str = "weir-dead-batch-records";
 /// Header of a redriven message with the full name of the only subscription that receives it.
 /// Subscriptions that deliver whole batches ignore it.
 pub const ONLY_FOR: &str = "weir-only-for";
+
+/// Header with the time at which a message expires, in decimal ms since the epoch. Subscriptions
+/// that deliver whole batches ignore it.
+pub const EXPIRES: &str = "weir-expires-ms";
+/// Header with the ids of the subscriptions whose limits have moved a message since a consumer last
+/// decided about it, each followed by a comma.
+const PATH: &str = "weir-dead-path";
 
 /// Origin of dead letters: a subscription in one partition.
 #[derive(Clone, Debug)]
@@ -47,12 +55,19 @@ pub struct Source {
 pub struct DeadLetter {
     record: Record,
     compression: Compression,
+    is_circling: bool,
 }
 
 impl DeadLetter {
     /// The record to publish.
     pub fn record(&self) -> &Record {
         &self.record
+    }
+
+    /// Returns true if limits alone have led the message back to a subscription. It is dropped,
+    /// because it would be moved without end.
+    pub(super) fn is_circling(&self) -> bool {
+        self.is_circling
     }
 
     /// Size of its batch before compression, at most.
@@ -64,6 +79,7 @@ impl DeadLetter {
 fn describe(record: &mut Record, source: &Source, offset: u64, reason: String) {
     // replaces the headers of an earlier move; subscriptions of the dead-letter topic read it too
     record.headers.retain(|(name, _)| !name.starts_with(PREFIX) && name != ONLY_FOR);
+    record.headers.retain(|(name, _)| name != EXPIRES); // a copy starts a new lifetime
     let fields: [(&str, Bytes); 5] = [
         ("reason", reason.into()),
         ("subscription", source.subscription_name.clone().into()),
@@ -76,17 +92,43 @@ fn describe(record: &mut Record, source: &Source, offset: u64, reason: String) {
     }
 }
 
-/// Builds the dead letter of a message whose deliveries are exhausted.
+/// Name of a cause in headers and metrics.
+pub(super) fn label(cause: &Cause) -> &'static str {
+    match cause {
+        Cause::Exhausted => "exhausted",
+        Cause::Rejected(_) => "rejected",
+        Cause::Expired => "expired",
+        Cause::Overflowed => "maxlen",
+    }
+}
+
+/// Builds the dead letter of a message.
 pub fn of_message(
     source: &Source,
     mut record: Record,
     failed: Failed,
+    cause: &Cause,
     compression: Compression,
 ) -> DeadLetter {
     let Failed { offset, deliveries } = failed;
-    describe(&mut record, source, offset, format!("{deliveries} deliveries failed"));
+    let path = record.header(PATH).cloned().unwrap_or_default();
+    let reason = match cause {
+        Cause::Exhausted => format!("{deliveries} deliveries failed"),
+        other => label(other).to_owned(),
+    };
+    describe(&mut record, source, offset, reason);
     record.set_header(&format!("{PREFIX}deliveries"), deliveries.to_string());
-    DeadLetter { record, compression }
+    let mut is_circling = false;
+    match cause {
+        Cause::Exhausted => {}
+        Cause::Rejected(text) => record.set_header(&format!("{PREFIX}detail"), text.to_string()),
+        Cause::Expired | Cause::Overflowed => {
+            let id = source.subscription.0.to_string();
+            is_circling = path.split(|byte| *byte == b',').any(|step| step == id.as_bytes());
+            record.set_header(PATH, [&path[..], id.as_bytes(), b","].concat());
+        }
+    }
+    DeadLetter { record, compression, is_circling }
 }
 
 /// Builds the dead letter of a batch that cannot be decoded; its value is the unchanged batch.
@@ -95,7 +137,7 @@ pub fn of_batch(source: &Source, batch: &LogBatch) -> DeadLetter {
     let mut record = Record { value: Some(batch.data.clone()), timestamp_ms, ..Default::default() };
     describe(&mut record, source, batch.base_offset, "the records cannot be decoded".to_owned());
     record.set_header(BATCH, batch.count.to_string());
-    DeadLetter { record, compression: Compression::None }
+    DeadLetter { record, compression: Compression::None, is_circling: false }
 }
 
 /// Publishes a dead letter to its original topic again, without the headers of this module, for the
@@ -171,7 +213,7 @@ pub async fn publish(
 ) -> Result<(), Error> {
     let Source { subscription, group, seeks, .. } = *source;
     let origin = Origin { subscription, group, offset, seeks, reason: Reason::Dead };
-    let DeadLetter { record, compression } = letter;
+    let DeadLetter { record, compression, .. } = letter;
     forward::publish(
         engine,
         &source.dead_letter_topic,
@@ -205,7 +247,7 @@ mod tests {
             seeks: 0,
         };
         let failed = Failed { offset: 5, deliveries: 2 };
-        let letter = of_message(&source, record, failed, Compression::None);
+        let letter = of_message(&source, record, failed, &Cause::Exhausted, Compression::None);
         assert_eq!(letter.record().header(ONLY_FOR), None);
         assert!(letter.record().header("other").is_some());
     }

@@ -2,19 +2,25 @@
 //! It owns the [`Delivery`], reads the log ahead of its consumers, and writes their
 //! acknowledgements in groups into the log of the partition. It starts with the first consumer. It
 //! ends when it has no consumers, when leadership is lost, or when the subscription changes;
-//! consumers then reopen their streams.
+//! consumers then reopen their streams. If the backlog has limits, it also runs without consumers.
 
 mod acks;
 mod command;
 mod consumers;
 mod dead_letters;
 mod deliver;
+mod handle;
+mod limits;
 mod read_ahead;
+mod settle;
 
-pub use command::{AckOutcome, Extension, Nack, Pulled, Release, ToPublish, Update};
+pub use command::{AckOutcome, Extension, Nack, Pulled, Rejection, Release, ToPublish, Update};
 pub(crate) use command::{ConsumerCommand, SeekTo};
 pub(crate) use deliver::owned;
+pub(super) use limits::has_limits;
 pub use read_ahead::priority;
+pub(super) use settle::check_rejections;
+pub use settle::{Settle, Settlement};
 
 use super::dead_letter::Source;
 use super::filter::Filters;
@@ -30,8 +36,9 @@ use crate::tasks::Tasks;
 use crate::view::PartitionReader;
 use acks::{Confirm, ResultPublished};
 use bytes::Bytes;
-use consumers::{Consumer, Out, Waiting};
+use consumers::Consumer;
 use dead_letters::DeadLetters;
+use limits::Limits;
 use read_ahead::{Ahead, Turns};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::Pin;
@@ -43,7 +50,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 use weir_core::delivery::{ConsumerId, Delivery, Mode, Policy};
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::state::SubscriptionSpec;
-use weir_core::machine::partition::cursor::{Failed, OffsetRange};
+use weir_core::machine::partition::cursor::{CursorUpdate, OffsetRange};
 
 /// Limit of one read from the log and of one response, in bytes.
 const READ_BYTES: usize = 1 << 20;
@@ -74,7 +81,7 @@ pub(super) type Running = Tasks<Key, ConsumerCommand>;
 #[derive(Clone)]
 pub struct Subscriptions {
     pub(super) engine: Engine,
-    running: Running,
+    pub(super) running: Running,
     throttles: Throttles,
     /// Compiled filters.
     pub filters: Filters,
@@ -131,6 +138,8 @@ impl Subscriptions {
             reported: Reported::default(),
             results: JoinSet::new(),
             result_pending: BTreeSet::new(),
+            limits: Limits::new(cursor.losses()),
+            lease_base: settle::lease_base(key, term),
             delivery: Delivery::new(policy, cursor),
             begun: Instant::now(),
             consumers: BTreeMap::new(),
@@ -140,7 +149,6 @@ impl Subscriptions {
             in_flight: Default::default(),
             ticked_at: Instant::now(),
             unwritten: Vec::new(),
-            unwritten_failed: Vec::new(),
             confirm: Vec::new(),
             writing: None,
             idle_since: Instant::now(),
@@ -181,6 +189,9 @@ struct Dispatcher {
     /// offsets of the messages in `results`
     result_pending: BTreeSet<u64>,
     delivery: Delivery,
+    limits: Limits,
+    /// distinguishes the leases of this dispatcher from those of all others
+    lease_base: u64,
     begun: Instant,
     consumers: BTreeMap<ConsumerId, Consumer>,
     last_consumer: ConsumerId,
@@ -188,14 +199,13 @@ struct Dispatcher {
     generation: u64,
     /// batches in memory, by offset
     ahead: VecDeque<Ahead>,
-    /// acknowledgements and failed deliveries in the control record that is being written
-    in_flight: (Vec<OffsetRange>, Vec<Failed>),
+    /// content of the control record that is being written, or that must be repeated
+    in_flight: CursorUpdate,
     /// time of the last call of `on_tick`
     ticked_at: Instant,
     /// acknowledgements for the next control record; `confirm` are their callers, `writing` the
     /// outcome and the callers of the current one
     unwritten: Vec<OffsetRange>,
-    unwritten_failed: Vec<Failed>,
     confirm: Vec<Confirm>,
     writing: Option<(Promise<()>, Vec<Confirm>)>,
     idle_since: Instant,
@@ -212,8 +222,8 @@ struct Dispatcher {
 }
 
 /// Ticks of a dispatcher; a late tick delays the next ones.
-fn ticks() -> Interval {
-    let mut ticks = tokio::time::interval(TICK);
+fn ticks(period: Duration) -> Interval {
+    let mut ticks = tokio::time::interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
 }
@@ -233,6 +243,7 @@ impl Dispatcher {
             }
             Err(failure) => failure,
         };
+        self.engine.attendance.set_consumers((self.group, self.subscription), 0);
         commands.close(); // callers that find the queue closed start another dispatcher
         for (_, mut consumer) in std::mem::take(&mut self.consumers) {
             consumer.fail(failure.clone());
@@ -242,29 +253,14 @@ impl Dispatcher {
             confirm.send(Some(failure.clone()));
         }
         while let Ok(command) = commands.try_recv() {
-            match command {
-                ConsumerCommand::Attach { answer, .. } => drop(answer.send(Err(failure.clone()))),
-                ConsumerCommand::Pull { answer, .. } => drop(answer.send(Err(failure.clone()))),
-                ConsumerCommand::Acknowledge { answer, .. } => {
-                    drop(answer.send(Err(failure.clone())))
-                }
-                ConsumerCommand::Seek { answer, .. } => drop(answer.send(Err(failure.clone()))),
-                ConsumerCommand::AcknowledgeWithPublish { answer, .. } => {
-                    drop(answer.send(Err(failure.clone())))
-                }
-                ConsumerCommand::Update(..)
-                | ConsumerCommand::Detach { .. }
-                | ConsumerCommand::Adjust { .. }
-                | ConsumerCommand::Release(..)
-                | ConsumerCommand::Large(..) => {} // its caller repeats it
-            }
+            command.fail(failure.clone());
         }
     }
 
     async fn serve(&mut self, commands: &mut mpsc::Receiver<ConsumerCommand>) -> Result<(), Error> {
         let mut partition = self.engine.led_partition(self.group).await?;
         self.throttle.adjust(&self.spec, &self.engine.view.metadata(), &self.engine.view);
-        let mut tick = ticks();
+        let mut tick = ticks(TICK);
         loop {
             let (more, outgoing) = self.read_and_dispatch(&partition).await?;
             if (outgoing == TURN_MESSAGES || more)
@@ -288,12 +284,10 @@ impl Dispatcher {
                     if !self.on_tick(&partition)? {
                         return Ok(());
                     }
+                    self.pace(&mut tick);
                 }
                 reply = async { (&mut self.writing.as_mut().expect("guarded").0).await },
-                    if self.writing.is_some() =>
-                {
-                    self.written(reply)?;
-                }
+                    if self.writing.is_some() => self.written(reply)?,
                 Some(done) = self.results.join_next(), if !self.results.is_empty() => {
                     self.on_result_published(done);
                 }
@@ -316,6 +310,7 @@ impl Dispatcher {
                         return Ok(());
                     }
                     self.write_acks();
+                    self.pace(&mut tick);
                     if self.ticked_at.elapsed() >= TICK && !self.on_tick(&partition)? {
                         return Ok(()); // consumers that send many commands do not delay the tick
                     }
@@ -350,72 +345,6 @@ impl Dispatcher {
         self.dead_letter(partition).await
     }
 
-    /// Handles queued commands for one turn. Returns false after a seek: the dispatcher then ends.
-    async fn handle_all(
-        &mut self,
-        mut command: ConsumerCommand,
-        commands: &mut mpsc::Receiver<ConsumerCommand>,
-    ) -> bool {
-        let begun = Instant::now();
-        for _ in 0..TURN_COMMANDS {
-            if let ConsumerCommand::Seek { to, answer } = command {
-                let _ = answer.send(self.seek(to).await);
-                return false;
-            }
-            self.handle(command);
-            if begun.elapsed() > TURN {
-                tokio::task::yield_now().await;
-                break;
-            }
-            match commands.try_recv() {
-                Ok(next) => command = next,
-                Err(_) => break,
-            }
-        }
-        true
-    }
-
-    fn handle(&mut self, command: ConsumerCommand) {
-        let now_ms = self.now_ms();
-        match command {
-            ConsumerCommand::Attach { name, caller, messages, out, answer } => {
-                // whole batches only if no message needs a decision or fields of its own
-                let messages = messages || self.wants_records();
-                let mut to = Box::new(out);
-                to.wakes(self.taken.clone());
-                let _ = answer.send(self.attach(name, *caller, Out::Stream { to, messages }));
-            }
-            ConsumerCommand::Update(id, update) => {
-                if self.consumers.contains_key(&id) {
-                    self.delivery.credit(id, update.credit);
-                    self.ack(&update.acks);
-                    let nacks = self.delivery.held_by(id, update.nacks);
-                    let extensions = self.delivery.held_by(id, update.extensions);
-                    self.adjust(nacks, extensions, now_ms);
-                    self.reported.add(&update.unreadable);
-                }
-            }
-            ConsumerCommand::Detach { consumer, clean } => self.end(consumer, clean),
-            ConsumerCommand::Pull { name, caller, max, wait, answers, answer } => {
-                let until = Instant::now() + wait;
-                self.pull(name, *caller, max, Waiting { answer, answers, until });
-            }
-            ConsumerCommand::Release(consumer, ranges) => {
-                self.delivery.take_back(consumer, &ranges);
-            }
-            ConsumerCommand::Acknowledge { ranges, answer } => {
-                let count = self.ack(&ranges);
-                self.confirm.push(Confirm::Acks(count, answer));
-            }
-            ConsumerCommand::AcknowledgeWithPublish { session, offset, what, answer } => {
-                self.acknowledge_with_publish(session, offset, what, answer);
-            }
-            ConsumerCommand::Adjust { nacks, extensions } => self.adjust(nacks, extensions, now_ms),
-            ConsumerCommand::Seek { .. } => unreachable!("handled by the caller"),
-            ConsumerCommand::Large(command, _permit) => self.handle(*command),
-        }
-    }
-
     /// Checks deadlines, leadership and the subscription; returns false if this task should end.
     fn on_tick(&mut self, partition: &PartitionReader) -> Result<bool, Error> {
         self.ticked_at = Instant::now();
@@ -437,10 +366,14 @@ impl Dispatcher {
             self.ahead.clear(); // others need the memory; the batches can be read again
         }
         self.expire_consumers();
-        self.delivery.tick(self.now_ms());
+        self.expire_leases();
+        self.report_consumers();
+        self.limits.is_due = true;
         self.advance_to(partition.tail.start_offset());
         self.write_acks();
-        if !self.consumers.is_empty() || self.writing.is_some() || !self.unreadable.is_empty() {
+        let is_needed =
+            !self.consumers.is_empty() || self.delivery.leased() > 0 || has_limits(&self.spec);
+        if is_needed || self.writing.is_some() || !self.unreadable.is_empty() {
             self.idle_since = Instant::now();
         }
         Ok(self.idle_since.elapsed() < IDLE)
@@ -460,6 +393,7 @@ impl Dispatcher {
     fn needs_records(&self) -> bool {
         self.selection.filter.is_some()
             || self.policy.deliveries_max > 0
+            || self.spec.message_ttl_ms > 0
             || !self.spec.routing_keys.is_empty()
     }
 
@@ -505,6 +439,7 @@ mod tests {
             caller: Box::new(partition.1.clone()),
             max: 10,
             wait,
+            lease_ms: None,
             answers: subscriptions.engine.budget.answers(Default::default()),
             answer,
         };

@@ -10,6 +10,7 @@ pub mod rate_limit;
 pub mod response;
 pub mod seek;
 pub mod selection;
+mod supervisor;
 mod unreadable;
 
 use crate::access::{Caller, Needs};
@@ -17,7 +18,7 @@ use crate::engine::{Engine, Found, check_id};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
 pub use consumer::{Consumer, Receives};
-pub use dispatcher::Subscriptions;
+pub use dispatcher::{Settle, Settlement, Subscriptions};
 
 use std::time::Duration;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
@@ -206,9 +207,11 @@ impl Subscriptions {
     /// Finds a subscription that clients may read; of internal ones only positions of redrives.
     fn find<'a>(&self, meta: &'a MetadataState, name: &str) -> Result<&'a Subscription, Error> {
         let missing = || {
+            let has_expired = meta.expired.contains_key(name);
+            let why = if has_expired { "; it has expired because it was not used" } else { "" };
             self.engine.not_found(
                 ErrorKind::UnknownSubscription,
-                format!("subscription {name} does not exist"),
+                format!("subscription {name} does not exist{why}"),
             )
         };
         let found = meta.subscriptions.get(name);

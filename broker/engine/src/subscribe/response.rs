@@ -32,6 +32,8 @@ pub struct Message {
     pub append_time_ms: u64,
     /// Id of the subscription.
     pub subscription_id: u64,
+    /// Identifies this lease of the message, see [`Settle`](super::Settle).
+    pub lease: u64,
     /// The message.
     pub record: Record,
 }

@@ -54,6 +54,11 @@ pub struct Limit {
 }
 
 impl Selection {
+    /// Returns true if the subscription has criteria of its own.
+    pub(super) fn is_selective(&self) -> bool {
+        self.filter.is_some() || !self.routing_keys.is_empty()
+    }
+
     fn is_wanted(&self, evaluator: &mut Option<Evaluator<'_>>, record: &Record) -> bool {
         let routed = || {
             let key = record

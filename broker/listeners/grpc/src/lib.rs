@@ -5,6 +5,7 @@ mod admin;
 mod apis;
 mod authentication;
 mod forwarded;
+mod leases;
 mod log;
 mod metadata;
 mod methods;

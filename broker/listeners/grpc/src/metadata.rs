@@ -80,7 +80,18 @@ fn subscription(cluster: &ClusterView<'_>, s: &model::Subscription) -> v1::Subsc
         internal: names::is_internal(&s.name),
         snapshot: s.snapshot_name.clone(),
         redrive_of: s.redrive_of,
+        used_ms: Some(s.used_ms).filter(|ms| *ms > 0),
         access_denied: cluster.access_denied(s).map(|error| error.message).unwrap_or_default(),
+    }
+}
+
+fn replica(r: &ReplicaStatus) -> v1::ReplicaStatus {
+    v1::ReplicaStatus {
+        broker: r.broker.0,
+        in_sync: r.in_sync,
+        voter: r.voter,
+        entries_behind: r.entries_behind,
+        bytes_behind: r.bytes_behind,
     }
 }
 
@@ -104,13 +115,6 @@ async fn describe_page(
         if !topics.is_empty() && !topics.contains(&topic) {
             continue;
         }
-        let replica = |r: &ReplicaStatus| v1::ReplicaStatus {
-            broker: r.broker.0,
-            in_sync: r.in_sync,
-            voter: r.voter,
-            entries_behind: r.entries_behind,
-            bytes_behind: r.bytes_behind,
-        };
         let mut partition = v1::PartitionStatus {
             topic,
             partition: number,
@@ -141,6 +145,10 @@ async fn describe_page(
                 backlog_bytes: backlog.bytes,
                 acked_above: cursor.acked_above,
                 oldest_ms: backlog.oldest_ms,
+                consumers: backlog.consumers as u32,
+                backlog_full: backlog.is_full,
+                expired: cursor.losses.expired,
+                overflowed: cursor.losses.overflowed,
             };
             if !space.take(&position) {
                 out.push(partition);

@@ -1,7 +1,7 @@
 //! Streams and calls of consumers. Their requests are passed to the
 //! [dispatcher](weir_engine::subscribe::dispatcher) of the subscription and partition.
 
-use crate::{GrpcContext, log};
+use crate::{GrpcContext, leases, log};
 use futures::{Stream, StreamExt as _};
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::forward::Published;
-use weir_engine::model::{OffsetRange, Return};
+use weir_engine::model::{OffsetRange, Outstanding, Return};
 use weir_engine::subscribe::dispatcher::{AckOutcome, Extension, Nack, ToPublish, Update};
 use weir_engine::subscribe::outlet::Inlet;
 use weir_engine::subscribe::response::{self as engine, Content, Message};
@@ -50,9 +50,14 @@ fn extensions(extensions: Vec<v1::Extension>) -> Vec<Extension> {
     extensions.into_iter().map(extension).collect()
 }
 
-fn update(request: v1::PullRequest) -> Update {
+fn update(mut request: v1::PullRequest) -> Update {
     Update {
         credit: request.credit_messages.into(),
+        outstanding: request
+            .outstanding
+            .map(|o| Outstanding { messages: o.messages, bytes: o.bytes }),
+        lease: request.lease.and_then(leases::duration),
+        rejections: leases::take_rejections(&mut request.nacks),
         acks: ranges(request.acks),
         nacks: nacks(request.nacks),
         extensions: extensions(request.extensions),
@@ -71,6 +76,7 @@ fn message(message: Message, topic_id: u64) -> v1::ReceivedMessage {
         topic_id,
         subscription_id: message.subscription_id,
         ack_id: String::new(),
+        lease: message.lease,
     }
 }
 
@@ -215,6 +221,7 @@ impl Subscriber for GrpcContext {
         let request = request.into_inner();
         let max = bounds::messages(request.messages_max).or_status()?;
         bounds::consumer(&request.consumer).or_status()?;
+        let lease_ms = request.lease_ms.map(bounds::deadline).transpose().or_status()?;
         let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
         let named = self
             .permit(&session, (&request.subscription, 0), (&request.topic, 0), Some(0))
@@ -246,7 +253,8 @@ impl Subscriber for GrpcContext {
                 };
                 let place = named.at(topic.clone(), *topic_id, *partition);
                 let (name, limits) = (&request.consumer, (max.into(), wait));
-                let pulled = self.subscriptions.pull(&place, name, limits, &answers).await;
+                let pulled =
+                    self.subscriptions.pull_leased(&place, name, limits, lease_ms, &answers).await;
                 let (messages, reserved) = pulled.or_status()?;
                 if let Some((held, release)) = reserved {
                     let messages = messages.into_iter().map(|m| message(m, *topic_id)).collect();
@@ -370,12 +378,22 @@ impl Subscriber for GrpcContext {
         request: Request<v1::NackRequest>,
     ) -> Result<Response<v1::NackResponse>, Status> {
         let session = self.session(&request);
-        let v1::NackRequest { subscription, partition, offsets, topic, topic_id, subscription_id } =
-            request.into_inner();
+        let v1::NackRequest {
+            subscription,
+            partition,
+            mut offsets,
+            topic,
+            topic_id,
+            subscription_id,
+        } = request.into_inner();
         bounds::settlement_call(&[], &offsets, &[]).or_status()?;
         let subscription = (&*subscription, subscription_id);
         let place =
             self.permit(&session, subscription, (&topic, topic_id), partition).or_status()?;
+        let rejections = leases::take_rejections(&mut offsets);
+        if !rejections.is_empty() {
+            self.subscriptions.reject(&place, rejections).await.or_status()?;
+        }
         self.subscriptions.adjust(&place, nacks(offsets), Vec::new()).await.or_status()?;
         Ok(Response::new(v1::NackResponse {}))
     }
@@ -399,6 +417,25 @@ impl Subscriber for GrpcContext {
             self.permit(&session, subscription, (&topic, topic_id), partition).or_status()?;
         self.subscriptions.adjust(&place, Vec::new(), extensions(offsets)).await.or_status()?;
         Ok(Response::new(v1::ExtendDeadlineResponse {}))
+    }
+
+    async fn settle(
+        &self,
+        request: Request<v1::SettleRequest>,
+    ) -> Result<Response<v1::SettleResponse>, Status> {
+        let (session, answers) = (self.session(&request), self.answers(&request));
+        let request = request.into_inner();
+        let items = leases::items(request.leases).or_status()?;
+        let subscription = (&*request.subscription, request.subscription_id);
+        let topic = (&*request.topic, request.topic_id);
+        let place = self.permit(&session, subscription, topic, request.partition).or_status()?;
+        let response =
+            leases::response(self.subscriptions.settle(&place, items).await.or_status()?);
+        if response.refused.is_empty() {
+            return Ok(Response::new(response)); // acknowledgements never wait for memory
+        }
+        let held = answers.take(answer::wire_bytes(&response)).await;
+        Ok(answer::once(Default::default(), EncodedAnswer::new(&response, held)))
     }
 
     async fn seek(
@@ -459,7 +496,8 @@ mod tests {
         ) -> Message {
             let record = Record { key, value, headers, timestamp_ms };
             Message {
-                topic, partition, offset, delivery_attempt, append_time_ms, subscription_id, record
+                topic, partition, offset, delivery_attempt, append_time_ms, subscription_id, record,
+                lease: u64::MAX,
             }
         }
     }

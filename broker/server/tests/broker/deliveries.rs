@@ -182,7 +182,13 @@ async fn only_a_lost_connection_counts_unanswered_messages_as_failed_deliveries(
         // released messages do not count as failed, and are delivered in their original order
         let (requests, mut responses) = open(connect(running.client).await, COUNT as u32).await;
         assert_eq!(take(&mut responses, COUNT as usize).await, all_first(COUNT), "{mode:?}");
-        let released = v1::Nacked { start: 5, end: COUNT, delay_ms: Some(60_000), uncounted: true };
+        let released = v1::Nacked {
+            start: 5,
+            end: COUNT,
+            delay_ms: Some(60_000),
+            uncounted: true,
+            reject: None,
+        };
         let request = v1::PullRequest {
             nacks: vec![released],
             credit_messages: COUNT as u32,
@@ -308,7 +314,8 @@ async fn answers_fit_the_default_limit_of_clients_whatever_the_headers_contain()
     assert_eq!(seen, all_first(COUNT));
     for (messages, subscription) in [(true, "s"), (false, "x"), (true, "x")] {
         if subscription == "s" {
-            let nacked = v1::Nacked { start: 0, end: COUNT, delay_ms: None, uncounted: true };
+            let nacked =
+                v1::Nacked { start: 0, end: COUNT, delay_ms: None, uncounted: true, reject: None };
             let nack = v1::NackRequest {
                 subscription: "s".into(),
                 offsets: vec![nacked],

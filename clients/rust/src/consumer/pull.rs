@@ -242,6 +242,7 @@ impl Pull {
             end: r.end,
             delay_ms: None,
             uncounted: true,
+            reject: None,
         };
         let nacks = runs(offsets).into_iter().map(released).collect();
         let request = v1::PullRequest { nacks, ..Default::default() };
@@ -269,6 +270,7 @@ impl Pull {
             end: offset + 1,
             delay_ms: delay.map(wait_ms),
             uncounted: false,
+            reject: None,
         };
         request.nacks = nacks.iter().map(nacked).collect();
         let extended = |(offset, deadline): &(u64, Duration)| v1::Extension {

@@ -15,6 +15,7 @@ enum Op {
     Nack(u64, u64),
     Extend(u64, u64),
     Wait(u64),
+    Remove(u64),
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -29,6 +30,7 @@ fn op() -> impl Strategy<Value = Op> {
         4 => (0u64..30, 1u64..4).prop_map(|(at, n)| Op::Ack(at, n)),
         2 => (0u64..30, 0u64..80).prop_map(|(at, delay)| Op::Nack(at, delay)),
         1 => (0u64..30, 1u64..200).prop_map(|(at, by)| Op::Extend(at, by)),
+        1 => (0u64..12).prop_map(Op::Remove),
         2 => (1u64..120).prop_map(Op::Wait),
     ]
 }
@@ -103,6 +105,17 @@ impl Model {
         Ok(())
     }
 
+    /// Rejects message `number`, and keeps that many. `limits.rs` checks which are removed.
+    fn remove(&mut self, d: &mut Delivery, number: u64) {
+        d.remove_leased(OffsetRange::one(number), &Cause::Rejected("no".into()));
+        d.limit(Bound { messages_max: number, end: d.next(), keep_from: 0 });
+        for Failed { offset, .. } in exhausted(d) {
+            d.dead_letter(offset);
+            self.acked.insert(offset);
+            self.leased.remove(&offset);
+        }
+    }
+
     /// Applies an operation to the delivery and to the model.
     fn apply(&mut self, d: &mut Delivery, op: &Op, now: &mut u64) -> Result<(), TestCaseError> {
         match *op {
@@ -167,6 +180,7 @@ impl Model {
                     *deadline = *now + by;
                 }
             }
+            Op::Remove(number) => self.remove(d, number),
             Op::Wait(ms) => {
                 *now += ms;
                 d.tick(*now);

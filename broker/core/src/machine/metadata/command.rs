@@ -76,6 +76,28 @@ pub struct OpenRedrive {
     pub subscription: String,
 }
 
+/// Records that subscriptions that expire were used.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct RecordUse {
+    /// Full names of the subscriptions.
+    #[prost(string, repeated, tag = "1")]
+    pub names: Vec<String>,
+    /// Time of the use, ms since the epoch.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+}
+
+/// Deletes a subscription if it is due, according to its recorded use.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ExpireSubscription {
+    /// Full name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Current time, ms since the epoch.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+}
+
 /// Deletes an object.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Delete {
@@ -162,7 +184,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
-                25, 26"
+                25, 26, 27, 28"
     )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
@@ -254,6 +276,12 @@ pub enum CommandKind {
     /// Sets the key of the cluster, unless it has one.
     #[prost(message, tag = "26")]
     SetClusterKey(ClusterKey),
+    /// See [`RecordUse`].
+    #[prost(message, tag = "27")]
+    RecordUse(RecordUse),
+    /// See [`ExpireSubscription`].
+    #[prost(message, tag = "28")]
+    ExpireSubscription(ExpireSubscription),
 }
 
 impl Command {
@@ -305,6 +333,12 @@ pub enum MetadataError {
     /// Another resource declares the object.
     #[error("{name} belongs to another resource (uid {owner})")]
     Conflict { name: String, owner: String },
+    /// The subscription has expired, and its resource has not changed since.
+    #[error(
+        "subscription {0} was deleted with its backlog, because it was not used for expireAfter; \
+         change or re-create its resource to start again"
+    )]
+    Expired(String),
     /// The change is not allowed.
     #[error("{0}")]
     Invalid(String),
@@ -379,6 +413,8 @@ impl MetadataState {
             CommandKind::DeleteTopic(c) => self.delete_topic(c),
             CommandKind::ApplySubscription(c) => self.apply_subscription(c),
             CommandKind::DeleteSubscription(c) => self.delete_subscription(c),
+            CommandKind::RecordUse(c) => Ok(self.record_use(c)),
+            CommandKind::ExpireSubscription(c) => self.expire_subscription(c),
             CommandKind::TakeSnapshot(c) => self.take_snapshot(c),
             CommandKind::SetIncarnation(c) => self.set_incarnation(c),
             CommandKind::OpenRedrive(c) => self.open_redrive(c),

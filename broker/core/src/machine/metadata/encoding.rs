@@ -1,7 +1,7 @@
 //! Encoding of the metadata in checkpoints: a protobuf message, so tags are stable.
 
 use super::security::{Security, StoredSecurity};
-use super::state::{Assignment, Broker, MetadataState, Subscription, Topic};
+use super::state::{Assignment, Broker, Expired, MetadataState, Subscription, Topic};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 
@@ -31,6 +31,8 @@ struct Stored {
     /// Absent while it is empty, as it is below its feature level.
     #[prost(message, optional, tag = "11")]
     security: Option<StoredSecurity>,
+    #[prost(btree_map = "string, message", tag = "12")]
+    expired: BTreeMap<String, Expired>,
 }
 
 impl MetadataState {
@@ -50,6 +52,7 @@ impl MetadataState {
             groups: stored.groups.into(),
             subscriptions: stored.subscriptions.into(),
             deleted_groups: stored.deleted_groups.into(),
+            expired: stored.expired.into(),
             feature_level: stored.feature_level,
             security: stored.security.unwrap_or_default().into(),
         })
@@ -70,6 +73,7 @@ impl MetadataState {
             groups: entries(&self.groups),
             subscriptions: entries(&self.subscriptions),
             deleted_groups: entries(&self.deleted_groups),
+            expired: entries(&self.expired),
             feature_level: self.feature_level,
             security: (self.security != Security::default()).then(|| (&self.security).into()),
         };

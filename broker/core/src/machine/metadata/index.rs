@@ -3,7 +3,7 @@
 //! matched with a topic only once, when one of them is new. The index is not part of the replicated
 //! state.
 
-use super::state::{MetadataState, Subscription, SubscriptionSpec, Topic};
+use super::state::{BacklogQuota, MetadataState, Subscription, SubscriptionSpec, Topic};
 use crate::ids::{RaftGroupId, SubscriptionId, TopicId};
 use crate::pattern;
 use imbl::OrdMap;
@@ -59,14 +59,17 @@ struct Index {
     /// Names of the subscriptions, by id.
     subscriptions: OrdMap<u64, Arc<str>>,
     patterns: OrdMap<Arc<str>, Arc<Matched>>,
+    /// Quotas of the subscriptions that refuse publishes, by id.
+    refusing: OrdMap<u64, BacklogQuota>,
 }
 
 impl Index {
     /// Changes the index of `old` to that of `new`. It visits only what differs between the two.
     fn update(&mut self, old: &MetadataState, new: &MetadataState, matches: Matches<'_>) {
         let (deleted, created) = replaced(&old.topics, &new.topics, |t| t.id);
-        let (left, joined) =
-            replaced(&old.subscriptions, &new.subscriptions, |s| (s.id, s.topic_id, &s.spec.topic));
+        let (left, joined) = replaced(&old.subscriptions, &new.subscriptions, |s| {
+            (s.id, s.topic_id, &s.spec.topic, s.spec.backlog_quota)
+        });
         left.into_iter().for_each(|s| self.set_subscription(s, false));
         for topic in deleted {
             self.set_matches(topic.id, false, |_, matched| {
@@ -127,6 +130,11 @@ impl Index {
                 Arc::make_mut(topic).readers.set(id, is_present);
             }
         }
+        match subscription.spec.backlog_quota.filter(|quota| quota.refuse_publish) {
+            Some(quota) if is_present => _ = self.refusing.insert(id, quota),
+            Some(_) => _ = self.refusing.remove(&id),
+            None => {}
+        }
         if is_present {
             self.subscriptions.insert(id, subscription.name.as_str().into());
         } else {
@@ -182,6 +190,20 @@ impl Metadata {
             .into_iter()
             .flat_map(|t| &t.readers.0)
             .map(|id| SubscriptionId(*id))
+    }
+
+    /// Returns true if `is_full` does for a subscription that refuses publishes to a partition.
+    pub(crate) fn any_refusing(
+        &self,
+        group: RaftGroupId,
+        is_full: impl Fn(SubscriptionId, &BacklogQuota) -> bool,
+    ) -> bool {
+        let refusing = &self.index.refusing;
+        let refuses = |id: SubscriptionId| refusing.get(&id.0).is_some_and(|q| is_full(id, q));
+        !refusing.is_empty()
+            && self
+                .assignment(group)
+                .is_some_and(|a| self.subscriptions_of(TopicId(a.topic)).any(refuses))
     }
 
     /// Topics that a subscription reads, in the order of their creation.

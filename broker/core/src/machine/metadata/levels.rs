@@ -3,7 +3,7 @@
 
 use super::command::*;
 use super::security::*;
-use super::state::{Broker, Push, SubscriptionSpec, TopicSpec};
+use super::state::{BacklogQuota, Broker, Push, SubscriptionSpec, TopicSpec};
 use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA_NAMES, LEVEL_REACH, LEVEL_SECURITY};
 
 impl CommandKind {
@@ -38,6 +38,8 @@ impl CommandKind {
                 voters_max: _,
                 replaced: _,
             }) => LEVEL_BASE,
+            Self::RecordUse(RecordUse { names: _, at_ms: _ })
+            | Self::ExpireSubscription(ExpireSubscription { name: _, at_ms: _ }) => LEVEL_REACH,
             Self::ApplyPolicy(policy) => of_policy(policy),
             Self::ApplyUser(User { name: _, verifiers, owner_uid: _, generation: _ }) => {
                 verifiers.iter().map(of_verifier).fold(LEVEL_SECURITY, Ord::max)
@@ -153,8 +155,13 @@ fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
         routing_keys: _,
         push,
         start_ms: _,
+        message_ttl_ms,
+        backlog_quota:
+            quota @ (None | Some(BacklogQuota { messages: _, bytes: _, refuse_publish: _ })),
+        expire_after_ms,
     } = spec;
-    if *outlives_topic || !annotation.is_empty() {
+    let has_limits = *message_ttl_ms > 0 || quota.is_some() || *expire_after_ms > 0;
+    if has_limits || *outlives_topic || !annotation.is_empty() {
         return LEVEL_REACH;
     }
     let names = of_topic_name(topic).max(of_topic_name(dead_letter_topic));

@@ -17,6 +17,7 @@ mod brokers;
 mod check;
 pub mod command;
 mod encoding;
+mod expiry;
 pub mod index;
 mod levels;
 mod machine;

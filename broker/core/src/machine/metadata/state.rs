@@ -1,8 +1,14 @@
 //! State of the metadata group. A checkpoint contains its parts as protobuf messages, so tags are
 //! stable.
 
+mod assignment;
+mod backlog;
+
+pub use assignment::{Assignment, ReplicaRecord};
+pub use backlog::{BacklogQuota, Expired};
+
 use crate::features::FeatureLevel;
-use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, ReplicaPlacement};
+use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use crate::machine::metadata::names;
 use crate::machine::metadata::security::Security;
 use crate::pattern;
@@ -141,81 +147,6 @@ impl Topic {
     }
 }
 
-/// A replica that is assigned to a group.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct ReplicaRecord {
-    /// Replica id.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// Broker id.
-    #[prost(uint64, tag = "2")]
-    pub broker: u64,
-    /// Whether it is a learner, which never votes.
-    #[prost(bool, tag = "3")]
-    pub learner: bool,
-}
-
-impl From<ReplicaRecord> for ReplicaPlacement {
-    fn from(r: ReplicaRecord) -> Self {
-        Self { id: ReplicaId(r.id), broker: BrokerId(r.broker) }
-    }
-}
-
-/// Assignment of a group's replicas to brokers.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Assignment {
-    /// Topic id; 0 for the metadata group.
-    #[prost(uint64, tag = "1")]
-    pub topic: u64,
-    /// Number of the partition.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// Assigned replicas, the preferred leader first.
-    #[prost(message, repeated, tag = "3")]
-    pub replicas: Vec<ReplicaRecord>,
-    /// Replicas of earlier assignments that may still be members.
-    #[prost(message, repeated, tag = "4")]
-    pub leaving: Vec<ReplicaRecord>,
-    /// Number of the assignment, starting with 0.
-    #[prost(uint64, tag = "5")]
-    pub epoch: u64,
-    /// Last epoch whose membership was reached, as the group's leader has reported.
-    #[prost(uint64, tag = "6")]
-    pub settled_epoch: u64,
-    /// Number of the group's [`MachineKind`](crate::machine::MachineKind); feature level 2.
-    #[prost(uint32, tag = "7")]
-    pub kind: u32,
-    /// Replicas of epoch 0, from the first reassignment until one has settled; feature level 2.
-    #[prost(message, repeated, tag = "8")]
-    pub founders: Vec<ReplicaRecord>,
-}
-
-impl Assignment {
-    /// Broker of a replica, which may also belong to an earlier assignment.
-    pub fn broker_of(&self, replica: ReplicaId) -> Option<BrokerId> {
-        self.replicas
-            .iter()
-            .chain(&self.leaving)
-            .find(|r| r.id == replica.0)
-            .map(|r| BrokerId(r.broker))
-    }
-
-    /// The replica that is assigned to a broker.
-    pub fn replica_on(&self, broker: BrokerId) -> Option<ReplicaRecord> {
-        self.replicas.iter().find(|r| r.broker == broker.0).copied()
-    }
-
-    /// The replicas with which the group begins, as long as it may never have had a leader.
-    pub(crate) fn initial_replicas(&self) -> &[ReplicaRecord] {
-        if self.epoch == 0 { &self.replicas } else { &self.founders }
-    }
-
-    /// Returns true if the group has the assigned membership.
-    pub fn is_settled(&self) -> bool {
-        self.epoch == self.settled_epoch
-    }
-}
-
 /// Start of a new subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
@@ -305,6 +236,15 @@ pub struct SubscriptionSpec {
     /// `None` to start as `start` declares.
     #[prost(uint64, optional, tag = "18")]
     pub start_ms: Option<u64>,
+    /// Age from which a message is not delivered, ms; 0 for no limit.
+    #[prost(uint64, tag = "19")]
+    pub message_ttl_ms: u64,
+    /// Limits of the backlog.
+    #[prost(message, optional, tag = "20")]
+    pub backlog_quota: Option<BacklogQuota>,
+    /// Time without a consumer or a seek after which the subscription is deleted, ms; 0 for never.
+    #[prost(uint64, tag = "21")]
+    pub expire_after_ms: u64,
 }
 
 /// Push delivery.
@@ -373,6 +313,9 @@ pub struct Subscription {
     /// deleted with that subscription, and does not hold back retention.
     #[prost(uint64, tag = "9")]
     pub redrive_of: u64,
+    /// Last recorded use of a subscription that expires, ms since the epoch; otherwise 0.
+    #[prost(uint64, tag = "10")]
+    pub used_ms: u64,
 }
 
 /// Complete state of the metadata group. Its maps are persistent: a clone shares all entries, and a
@@ -401,6 +344,8 @@ pub struct MetadataState {
     pub feature_level: u32,
     /// Policies, users, issuers and revocations; feature level 3.
     pub security: Security,
+    /// Subscriptions that have expired, by full name; feature level 4.
+    pub expired: OrdMap<String, Expired>,
 }
 
 impl MetadataState {

@@ -19,6 +19,7 @@ impl MetadataState {
         for name in [&change.name, &change.spec.topic, &change.spec.dead_letter_topic] {
             check_not_internal(name)?;
         }
+        self.check_not_expired(change)?;
         let topic = if pattern::is_pattern(&change.spec.topic) {
             0 // includes topics that are created later
         } else {
@@ -43,6 +44,11 @@ impl MetadataState {
                 self.add_redrive_position(old);
             }
         }
+        // Another time to expire starts anew.
+        let unchanged =
+            |old: &&Subscription| old.spec.expire_after_ms == change.spec.expire_after_ms;
+        let used_ms = existing.as_ref().filter(unchanged).map_or(0, |old| old.used_ms);
+        self.expired.remove(&change.name);
         let id = existing.map(|s| s.id).unwrap_or_else(|| self.take_id());
         let subscription = Subscription {
             id,
@@ -51,6 +57,7 @@ impl MetadataState {
             topic_id: topic,
             owner_uid: change.owner_uid.clone(),
             generation: change.generation,
+            used_ms,
             ..Default::default()
         };
         self.subscriptions.insert(change.name.clone(), subscription);
@@ -80,6 +87,14 @@ impl MetadataState {
             snapshot_name: change.name.clone(),
             owner_uid: String::new(),
             generation: 0,
+            used_ms: 0,
+            // Limits apply to the subscription only.
+            spec: SubscriptionSpec {
+                message_ttl_ms: 0,
+                backlog_quota: None,
+                expire_after_ms: 0,
+                ..of.spec
+            },
             ..of
         };
         self.subscriptions.insert(name, snapshot);
@@ -127,6 +142,14 @@ impl MetadataState {
     }
 
     pub(super) fn delete_subscription(&mut self, change: &Delete) -> Result<Answer, MetadataError> {
+        if self
+            .expired
+            .get(&change.name)
+            .is_some_and(|e| !e.owner_uid.is_empty() && e.owner_uid == change.owner_uid)
+        {
+            self.expired.remove(&change.name);
+            return Ok(Answer::Done);
+        }
         let old = self
             .subscriptions
             .get(&change.name)

@@ -2,10 +2,14 @@
 //! below which all messages are acknowledged, and a bitmap of acknowledged offsets above it. Only
 //! control records of the partition's own log change it.
 
-pub use crate::entry::{CursorUpdate, Failed, OffsetRange, PublishIntent};
+pub use crate::entry::{CursorUpdate, Failed, Losses, OffsetRange, PublishIntent, Rejected};
 use bytes::Bytes;
 use roaring::RoaringTreemap;
 use std::collections::BTreeMap;
+
+/// Number of rejected messages whose texts a cursor contains. This bounds its checkpoint: further
+/// ones lose their text if the leader changes before they are moved.
+pub(crate) const REASONS_MAX: usize = 1_024;
 
 /// Cursor of one subscription in one partition.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,6 +20,9 @@ pub struct Cursor {
     acked: RoaringTreemap,
     /// Failed delivery attempts, by the offset of the message.
     failed: BTreeMap<u64, u32>,
+    /// Texts of rejected messages, by their offset.
+    rejected: BTreeMap<u64, String>,
+    losses: Option<Losses>,
     plan: Option<PublishIntent>,
     /// Number of times that the position was set, also at the start.
     seeks: u64,
@@ -46,6 +53,12 @@ pub struct CursorRecord {
     /// <https://github.com/RoaringBitmap/RoaringFormatSpec>.
     #[prost(bytes = "bytes", tag = "7")]
     pub bitmap: Bytes,
+    /// Rejected messages that are not dead letters yet.
+    #[prost(message, repeated, tag = "8")]
+    pub rejected: Vec<Rejected>,
+    /// Messages that limits have removed.
+    #[prost(message, optional, tag = "9")]
+    pub losses: Option<Losses>,
 }
 
 impl Cursor {
@@ -70,6 +83,9 @@ impl Cursor {
             done.iter().for_each(|offset| {
                 self.failed.remove(offset);
             });
+        }
+        while let Some((&offset, _)) = self.rejected.range(start..end).next() {
+            self.rejected.remove(&offset);
         }
         if start > self.position {
             self.acked.insert_range(start..end);
@@ -117,6 +133,31 @@ impl Cursor {
         if !self.is_acked(failed.offset) {
             self.failed.insert(failed.offset, failed.deliveries);
         }
+    }
+
+    fn reject(&mut self, Rejected { offset, reason }: &Rejected) {
+        if !self.is_acked(*offset) {
+            let reason = if self.rejected.len() < REASONS_MAX { reason } else { "" };
+            self.rejected.insert(*offset, reason.to_owned());
+        }
+    }
+
+    /// Text with which a message was rejected, until the message is a dead letter.
+    pub fn rejection(&self, offset: u64) -> Option<&str> {
+        self.rejected.get(&offset).map(String::as_str)
+    }
+
+    /// Messages that limits have removed since the subscription was created.
+    pub fn losses(&self) -> Losses {
+        self.losses.unwrap_or_default()
+    }
+
+    /// Number of the offsets of a range that are not acknowledged.
+    pub fn unacked_in(&self, range: OffsetRange) -> u64 {
+        let start = range.start.max(self.position);
+        let end = range.end.max(start);
+        let acked_before = |at: u64| at.checked_sub(1).map_or(0, |last| self.acked.rank(last));
+        end - start - (acked_before(end) - acked_before(start))
     }
 
     /// Number of failed delivery attempts of a message.
@@ -173,11 +214,14 @@ impl Cursors {
         let moved = update.seek.map(Cursor::at).or_else(|| self.0.get(&copied).cloned());
         if let Some(moved) = moved {
             let seeks = seeks.unwrap_or(0) + 1;
-            self.0.insert(update.subscription, Cursor { seeks, plan: None, ..moved });
+            let losses = self.0.get(&update.subscription).and_then(|c| c.losses);
+            self.0.insert(update.subscription, Cursor { seeks, losses, plan: None, ..moved });
         }
         if let Some(cursor) = self.0.get_mut(&update.subscription) {
             update.acked.iter().for_each(|range| cursor.ack(*range));
             update.failed.iter().for_each(|failed| cursor.fail(*failed));
+            update.rejected.iter().for_each(|rejected| cursor.reject(rejected));
+            cursor.losses = update.losses.or(cursor.losses);
             if update.plan.is_some() {
                 cursor.plan.clone_from(&update.plan);
             }
@@ -209,6 +253,12 @@ impl Cursors {
                     .collect(),
                 plan: c.plan.clone(),
                 seeks: c.seeks,
+                rejected: c
+                    .rejected
+                    .iter()
+                    .map(|(offset, reason)| Rejected { offset: *offset, reason: reason.clone() })
+                    .collect(),
+                losses: c.losses,
             })
             .collect()
     }
@@ -223,6 +273,8 @@ impl Cursors {
             r.failed.iter().for_each(|failed| cursor.fail(*failed));
             cursor.plan.clone_from(&r.plan);
             cursor.seeks = r.seeks;
+            cursor.rejected = r.rejected.iter().map(|r| (r.offset, r.reason.clone())).collect();
+            cursor.losses = r.losses;
             (r.subscription, cursor)
         };
         Self(records.iter().map(cursor).collect())

@@ -22,9 +22,13 @@ pub(super) struct ResultPublished {
     pub(super) answer: oneshot::Sender<Result<AckOutcome, Error>>,
 }
 
+/// Outcome of each item of a settlement.
+pub(super) type Outcomes = Vec<Result<(), Error>>;
+
 /// A caller to answer once its acknowledgements are in the log.
 pub(super) enum Confirm {
     Acks(u64, oneshot::Sender<Result<u64, Error>>),
+    Settled(Outcomes, oneshot::Sender<Result<Outcomes, Error>>),
     Result(AckOutcome, oneshot::Sender<Result<AckOutcome, Error>>),
 }
 
@@ -32,6 +36,7 @@ impl Confirm {
     pub(super) fn send(self, failure: Option<Error>) {
         match self {
             Self::Acks(count, answer) => drop(answer.send(failure.map_or(Ok(count), Err))),
+            Self::Settled(each, answer) => drop(answer.send(failure.map_or(Ok(each), Err))),
             Self::Result(outcome, answer) => drop(answer.send(failure.map_or(Ok(outcome), Err))),
         }
     }
@@ -57,7 +62,6 @@ impl Dispatcher {
             confirm.into_iter().for_each(|c| c.send((!written).then(Error::stopping)));
         }
         self.unwritten.clear();
-        self.unwritten_failed.clear();
         // A new snapshot holds the position before the seek. Every partition creates its part
         // within moments; a partition that is added later starts at its beginning, also in the
         // snapshot.
@@ -185,18 +189,19 @@ impl Dispatcher {
     /// Writes one control record at a time; acknowledgements that arrive during a write are batched
     /// into the next.
     pub(super) fn write_acks(&mut self) {
-        self.unwritten_failed.extend(self.delivery.take_failed());
-        let nothing = self.unwritten.is_empty()
-            && self.unwritten_failed.is_empty()
-            && self.confirm.is_empty();
-        if self.writing.is_some() || nothing {
+        if self.writing.is_some() {
             return;
         }
-        let acked = std::mem::take(&mut self.unwritten);
-        let failed = std::mem::take(&mut self.unwritten_failed);
-        self.in_flight = (acked.clone(), failed.clone());
-        let update =
-            CursorUpdate { subscription: self.subscription.0, acked, failed, ..Default::default() };
+        let update = &mut self.in_flight;
+        update.acked.append(&mut self.unwritten);
+        // newer counts of the same messages are higher and must come last
+        update.failed.extend(self.delivery.take_failed());
+        update.rejected.extend(self.delivery.take_rejected());
+        update.losses = self.limits.take_losses().or(update.losses);
+        if *update == CursorUpdate::default() && self.confirm.is_empty() {
+            return;
+        }
+        let update = CursorUpdate { subscription: self.subscription.0, ..update.clone() };
         self.writing = Some((self.write(update), std::mem::take(&mut self.confirm)));
     }
 
@@ -204,13 +209,10 @@ impl Dispatcher {
         let (_, confirm) = self.writing.take().expect("a control record is being written");
         if outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::Overloaded) {
             // the leader is overloaded by publishers: retry with the next control record
-            self.unwritten.append(&mut self.in_flight.0);
-            // newer counts of the same messages are higher and must come last
-            self.in_flight.1.append(&mut self.unwritten_failed);
-            self.unwritten_failed = std::mem::take(&mut self.in_flight.1);
             self.confirm.extend(confirm);
             return Ok(());
         }
+        self.in_flight = CursorUpdate::default();
         confirm.into_iter().for_each(|c| c.send(outcome.clone().err()));
         self.write_acks();
         outcome

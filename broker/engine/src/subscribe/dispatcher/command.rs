@@ -1,5 +1,6 @@
 //! Commands of consumers to the dispatcher of their subscription and partition.
 
+use super::Settle;
 use crate::access::Caller;
 use crate::budget::{Answers, Budget, Held};
 use crate::error::Error;
@@ -9,7 +10,7 @@ use crate::subscribe::response::Message;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
-use weir_core::delivery::{ConsumerId, Return};
+use weir_core::delivery::{ConsumerId, Lease, Outstanding, Return};
 use weir_core::ids::SubscriptionId;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{self as records, Record};
@@ -26,6 +27,8 @@ pub type Pulled = (Vec<Message>, Option<(Held, Release)>);
 pub type Nack = (OffsetRange, Return);
 /// Messages and their new acknowledgement deadline, in ms from now.
 pub type Extension = (OffsetRange, u64);
+/// Messages that become dead letters now, and the reason.
+pub type Rejection = (OffsetRange, String);
 
 /// Request of a consumer with an open stream.
 #[derive(Debug, Default)]
@@ -40,6 +43,12 @@ pub struct Update {
     pub extensions: Vec<Extension>,
     /// First offsets of batches that the consumer cannot decode.
     pub unreadable: Vec<u64>,
+    /// Rejected messages.
+    pub rejections: Vec<Rejection>,
+    /// New limits, which replace the credit.
+    pub outstanding: Option<Outstanding>,
+    /// Duration of the leases; it should not follow the first credit.
+    pub lease: Option<Lease>,
 }
 
 /// Commands accepted by a dispatcher.
@@ -62,6 +71,7 @@ pub(crate) enum ConsumerCommand {
         caller: Box<Caller>,
         max: u64,
         wait: Duration,
+        lease_ms: Option<u64>,
         answers: Answers,
         answer: oneshot::Sender<Result<Pulled, Error>>,
     },
@@ -69,6 +79,10 @@ pub(crate) enum ConsumerCommand {
     Release(ConsumerId, Vec<OffsetRange>),
     /// Acknowledges messages. The answer is their number, sent once the log contains them.
     Acknowledge { ranges: Vec<OffsetRange>, answer: oneshot::Sender<Result<u64, Error>> },
+    /// Settles exact leases. The answer has the outcome of each, once the log contains them.
+    Settle { items: Vec<Settle>, answer: oneshot::Sender<Result<Vec<Result<(), Error>>, Error>> },
+    /// Rejects messages. The answer is their number, sent once the log contains them.
+    Reject { rejections: Vec<Rejection>, answer: oneshot::Sender<Result<u64, Error>> },
     /// Negative acknowledgements and extended deadlines.
     Adjust { nacks: Vec<Nack>, extensions: Vec<Extension> },
     /// Publishes a result of a message and then acknowledges the message. Answered once the log
@@ -98,12 +112,33 @@ impl ConsumerCommand {
         Self::Large(Box::new(self), permit)
     }
 
+    /// Answers a command that is not handled.
+    pub(super) fn fail(self, failure: Error) {
+        match self {
+            Self::Attach { answer, .. }
+            | Self::Acknowledge { answer, .. }
+            | Self::Reject { answer, .. }
+            | Self::Seek { answer, .. } => drop(answer.send(Err(failure))),
+            Self::Pull { answer, .. } => drop(answer.send(Err(failure))),
+            Self::Settle { answer, .. } => drop(answer.send(Err(failure))),
+            Self::AcknowledgeWithPublish { answer, .. } => drop(answer.send(Err(failure))),
+            Self::Large(command, _) => command.fail(failure),
+            Self::Update(..) | Self::Detach { .. } | Self::Adjust { .. } | Self::Release(..) => {}
+        }
+    }
+
     /// Size of the lists that a client sent, in bytes.
     fn bytes(&self) -> usize {
+        let of_rejections = |all: &[Rejection]| -> usize {
+            all.iter().map(|(_, reason)| 1 + reason.len().div_ceil(RANGE_BYTES)).sum()
+        };
         let ranges = match self {
             Self::Update(_, r) => {
-                r.acks.len() + r.nacks.len() + r.extensions.len() + r.unreadable.len()
+                let ranges = r.acks.len() + r.nacks.len() + r.extensions.len() + r.unreadable.len();
+                ranges + of_rejections(&r.rejections)
             }
+            Self::Reject { rejections, .. } => of_rejections(rejections),
+            Self::Settle { items, .. } => return items.iter().map(Settle::bytes).sum(),
             Self::Acknowledge { ranges, .. } => ranges.len(),
             Self::Adjust { nacks, extensions } => nacks.len() + extensions.len(),
             Self::AcknowledgeWithPublish { what, .. } => return what.batch_bytes(),

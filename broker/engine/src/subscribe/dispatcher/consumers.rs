@@ -8,7 +8,7 @@ use crate::subscribe::outlet::Outlet;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use weir_core::delivery::{ConsumerId, Mode};
+use weir_core::delivery::{ConsumerId, Lease, Mode};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::Subscription;
 use weir_core::machine::partition::cursor::OffsetRange;
@@ -119,7 +119,25 @@ impl Dispatcher {
             }
         }
         self.consumers.insert(id, Consumer { name, caller, out });
+        self.report_use();
         Ok(id)
+    }
+
+    /// Removes a consumer with an error; its deliveries do not count as failed.
+    pub(super) fn dismiss(&mut self, id: ConsumerId, failure: Error) {
+        if let Some(consumer) = self.consumers.get_mut(&id) {
+            consumer.fail(failure);
+        }
+        self.end(id, true);
+    }
+
+    /// Ends backoffs and leases whose time is over.
+    pub(super) fn expire_leases(&mut self) {
+        for id in self.delivery.tick(self.now_ms()) {
+            let text = "a message was held for longer than the stream allows; \
+                        settle messages sooner, or raise the limit";
+            self.dismiss(id, Error::new(ErrorKind::LeaseTooLong, text));
+        }
     }
 
     /// Removes a consumer. Messages that its connection has not taken are returned uncounted,
@@ -141,7 +159,13 @@ impl Dispatcher {
         }
     }
 
-    pub(super) fn pull(&mut self, name: String, mut caller: Caller, max: u64, waiting: Waiting) {
+    pub(super) fn pull(
+        &mut self,
+        name: String,
+        mut caller: Caller,
+        (max, lease_ms): (u64, Option<u64>),
+        waiting: Waiting,
+    ) {
         if let Err(failure) = self.confirm_caller(&mut caller) {
             return drop(waiting.answer.send(Err(failure)));
         }
@@ -160,6 +184,8 @@ impl Dispatcher {
                 Err(failure) => return drop(waiting.answer.send(Err(failure))),
             },
         };
+        let ms = lease_ms.unwrap_or(self.policy.ack_deadline_ms);
+        self.delivery.set_lease(id, Lease::Deadline { ms });
         self.delivery.revoke_credit(id);
         self.delivery.credit(id, max);
         let waiting = Some(waiting);
@@ -177,12 +203,14 @@ impl Dispatcher {
     pub(super) fn expire_consumers(&mut self) {
         let (now, deadline) = (Instant::now(), Duration::from_millis(self.policy.ack_deadline_ms));
         // a lease starts when its message is handed out
-        let extend = self.extended.elapsed() > deadline / 4;
+        let shortest = self.consumers.keys().filter_map(|id| self.delivery.lease_ms(*id)).min();
+        let extend =
+            shortest.is_some_and(|ms| self.extended.elapsed() > Duration::from_millis(ms) / 4);
         let mut gone = Vec::new();
         let mut untaken = Vec::new();
         for (id, consumer) in &mut self.consumers {
-            if extend {
-                untaken.extend(consumer.untaken());
+            if extend && let Some(ms) = self.delivery.lease_ms(*id) {
+                untaken.extend(consumer.untaken().into_iter().map(|range| (range, ms)));
             }
             match &mut consumer.out {
                 Out::Stream { to, .. } => {
@@ -214,8 +242,8 @@ impl Dispatcher {
         }
         if extend {
             self.extended = now;
-            let (deadline_ms, now_ms) = (self.policy.ack_deadline_ms, self.now_ms());
-            untaken.into_iter().for_each(|range| self.delivery.extend(range, deadline_ms, now_ms));
+            let now_ms = self.now_ms();
+            untaken.into_iter().for_each(|(range, ms)| self.delivery.extend(range, ms, now_ms));
         }
         gone.into_iter().for_each(|id| self.end(id, false));
     }

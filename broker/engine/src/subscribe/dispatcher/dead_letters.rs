@@ -1,4 +1,4 @@
-//! Moves messages without delivery attempts left to the dead-letter topic. [`Delivery`] keeps them
+//! Moves messages that are not delivered again to the dead-letter topic. [`Delivery`] keeps them
 //! until then. They are tried in turn. After a failure all of them wait, because a topic that is
 //! missing or not available refuses them all.
 
@@ -15,9 +15,9 @@ use weir_core::machine::partition::cursor::Failed;
 use weir_records::Compression;
 
 /// Limit of messages that are moved at one time.
-const MOVING_MAX: usize = 16;
+const MOVING_MAX: usize = 128;
 /// Backoff after a message could not be moved; it doubles until one is moved.
-const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MIN: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// A message, and the outcome of moving it.
@@ -30,7 +30,7 @@ pub(super) struct DeadLetters {
     /// offsets of the messages in `moving`
     offsets: BTreeSet<u64>,
     /// offset from which the next message is chosen
-    next: u64,
+    pub(super) next: u64,
     retry_at: Option<Instant>,
     backoff: Duration,
 }
@@ -91,15 +91,14 @@ impl Dispatcher {
     /// Moves exhausted messages to the dead-letter topic, a limited number at a time. Without a
     /// dead-letter topic they are dropped.
     pub(super) async fn dead_letter(&mut self, partition: &PartitionReader) -> Result<(), Error> {
-        if self.policy.deliveries_max == 0 {
+        if self.delivery.exhausted(0).next().is_none() {
             return Ok(());
         }
         while self.dead_letters.may_start()
             && let Some(failed) = self.dead_letters.choose(&self.delivery, &self.result_pending)
         {
             if self.spec.dead_letter_topic.is_empty() {
-                self.count_dead_letter("dropped");
-                self.unwritten.extend(self.delivery.dead_letter(failed.offset));
+                self.drop_message(failed.offset);
                 continue;
             }
             if !self.ensure_unpacked(failed.offset, partition).await? {
@@ -116,6 +115,10 @@ impl Dispatcher {
                 }
                 continue;
             };
+            if letter.is_circling() {
+                self.drop_message(failed.offset);
+                continue;
+            }
             // For the copy and its encoding. A single dead letter waits in the queue of the budget,
             // so that publishers cannot keep it out forever.
             let bytes = 2 * letter.bytes();
@@ -136,11 +139,22 @@ impl Dispatcher {
         Ok(())
     }
 
+    fn drop_message(&mut self, offset: u64) {
+        let cause = self.delivery.cause(offset).cloned();
+        if let Some((cause, range)) = cause.zip(self.delivery.dead_letter(offset)) {
+            self.count_dropped(&cause, 1);
+            range.push_to(&mut self.unwritten);
+        }
+    }
+
     /// Acknowledges a message that was moved, or reports the failure.
     pub(super) fn on_dead_letter_moved(&mut self, (failed, outcome): Moved) {
         let Err(failure) = outcome else {
             self.dead_letters.resume();
             self.count_dead_letter("moved");
+            if let Some(cause) = self.delivery.cause(failed.offset) {
+                self.limits.count(cause, 1);
+            }
             self.unwritten.extend(self.delivery.dead_letter(failed.offset));
             return self.write_acks();
         };
@@ -173,7 +187,8 @@ impl Dispatcher {
             return Some(dead_letter::of_batch(source, &ahead.batch));
         }
         let record = owned(ahead.record(failed.offset)?.clone());
-        Some(dead_letter::of_message(source, record, failed, compression))
+        let cause = self.delivery.cause(failed.offset)?;
+        Some(dead_letter::of_message(source, record, failed, cause, compression))
     }
 }
 

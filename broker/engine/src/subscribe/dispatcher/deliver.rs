@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_core::batch::HEADER_BYTES;
-use weir_core::delivery::{ConsumerId, DeliveryStatus, Grant, Return};
+use weir_core::delivery::{Cause, ConsumerId, DeliveryStatus, Grant, NEVER, Return};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::pattern;
 use weir_records::{Compression, Record};
@@ -28,6 +28,8 @@ pub(super) struct Outgoing {
     pub(super) messages: Vec<Message>,
     /// grants of messages whose batch cannot be decoded
     pub(super) unreadable: Vec<Grant>,
+    /// offsets of messages that have expired
+    expired: Vec<u64>,
     /// bytes of the batches that the messages keep in memory
     pub(super) pinned: usize,
     pub(super) last_batch: Option<u64>,
@@ -120,7 +122,8 @@ impl Dispatcher {
         let grants =
             if allowed > 0 { self.delivery.grants(self.now_ms(), allowed) } else { Vec::new() };
         let count = grants.len();
-        if count > 0 {
+        if let Some(last) = grants.last() {
+            self.turns.delivered = last.offset;
             let mut each: BTreeMap<ConsumerId, Vec<Grant>> = BTreeMap::new();
             for grant in grants {
                 each.entry(grant.consumer).or_default().push(grant);
@@ -174,6 +177,11 @@ impl Dispatcher {
             self.send(id, responses);
             return Ok(());
         }
+        for offset in &outgoing.expired {
+            self.delivery.remove_leased(OffsetRange::one(*offset), &Cause::Expired);
+            self.delivery.credit(id, 1);
+            self.taken.notify_one(); // another turn uses the credit
+        }
         let passed_over = self.pass_over_leased(&outgoing.unreadable);
         if !passed_over.is_empty() {
             let content = Content::PassedOver(passed_over);
@@ -212,6 +220,11 @@ impl Dispatcher {
             return outgoing.unreadable.push(*grant);
         }
         let Some(record) = ahead.record(grant.offset) else { return };
+        // the exclusive and failover modes may lease a message before they decode it
+        let expiry_ms = self.expiry_ms(record, ahead.batch.append_time_ms);
+        if expiry_ms != NEVER && expiry_ms <= self.engine.view.now().log_ms {
+            return outgoing.expired.push(grant.offset);
+        }
         if outgoing.last_batch != Some(ahead.batch.base_offset) {
             outgoing.last_batch = Some(ahead.batch.base_offset);
             outgoing.pinned += ahead.batch.data.len();
@@ -237,6 +250,7 @@ impl Dispatcher {
             delivery_attempt: grant.delivery_attempt,
             append_time_ms: ahead.batch.append_time_ms,
             subscription_id: self.subscription.0,
+            lease: self.lease_of(grant.offset).unwrap_or(0),
             record,
         });
     }

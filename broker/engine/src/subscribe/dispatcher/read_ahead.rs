@@ -1,6 +1,8 @@
 //! Batches that a dispatcher reads ahead of its consumers, decodes and filters.
 
-use super::{ANNOUNCED_MAX, Dispatcher, KEPT_BYTES_MAX, READ_BYTES, TURN, TURN_MESSAGES};
+use super::{
+    ANNOUNCED_MAX, Dispatcher, KEPT_BYTES_MAX, READ_BYTES, TURN, TURN_MESSAGES, has_limits,
+};
 use crate::budget::Held;
 use crate::error::Error;
 use crate::subscribe::selection::{self, Stopped};
@@ -9,6 +11,7 @@ use crate::view::PartitionReader;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
+use weir_core::delivery::{Arrival, NEVER};
 use weir_core::replica::tail::LogBatch;
 use weir_records as records;
 use weir_records::Record;
@@ -69,6 +72,8 @@ pub(super) struct Turns {
     is_busy: bool,
     /// turns since the last delivery in which messages waited for more urgent ones
     waited: u32,
+    /// offset of the message that was delivered last
+    pub(super) delivered: u64,
 }
 
 impl Dispatcher {
@@ -82,9 +87,10 @@ impl Dispatcher {
             return Ok((false, 0)); // nothing can be decoded without a permit
         }
         let more = self.read_ahead(at).await?;
+        let scans = self.apply_limits(at).await?;
         let outgoing = if self.awaits_choice(more) { 0 } else { self.dispatch(at).await? };
         self.drop_batches();
-        Ok((more && self.permit_request.is_none(), outgoing))
+        Ok(((more || scans) && self.permit_request.is_none(), outgoing))
     }
 
     /// Reads messages until the credit of all consumers is covered or the turn is over. Returns
@@ -136,14 +142,22 @@ impl Dispatcher {
     fn drop_batches(&mut self) {
         let (position, next) = (self.delivery.cursor().position(), self.delivery.next());
         let mut kept = self.bytes_ahead();
+        // Far behind the reading, each message would otherwise cost the decoding of its batch.
+        let dead = self.delivery.exhausted(self.dead_letters.next).next().map(|dead| dead.offset);
+        let is_behind = has_limits(&self.spec) && !self.consumers.is_empty();
+        let needed = [dead, is_behind.then_some(self.turns.delivered + 1)];
+        let mut spared = Vec::new();
         while let Some(first) = self.ahead.front().filter(|a| {
             let end = a.batch.end_offset();
             let many = self.ahead.len() > KEPT_MAX || kept > KEPT_BYTES_MAX;
             end <= position || (end <= next && many)
         }) {
             kept -= first.bytes();
-            self.ahead.pop_front();
+            let offsets = first.batch.base_offset.max(position)..first.batch.end_offset();
+            let is_needed = needed.iter().flatten().any(|offset| offsets.contains(offset));
+            spared.extend(self.ahead.pop_front().filter(|_| is_needed));
         }
+        spared.into_iter().rev().for_each(|ahead| self.ahead.push_front(ahead));
     }
 
     /// Reads at least one batch from an offset on, within the budget; returns the first offset.
@@ -264,6 +278,7 @@ impl Dispatcher {
             return;
         }
         let by_record = self.wants_records();
+        let average = ahead.batch.data.len() / ahead.batch.count.max(1) as usize;
         while wants > 0 {
             let next = self.delivery.next();
             if next >= end {
@@ -281,7 +296,12 @@ impl Dispatcher {
             }
             let key = record.and_then(|r| r.key.as_ref());
             let urgency = if self.policy.priorities { record.map_or(0, priority) } else { 0 };
-            self.delivery.feed(key.map_or(0, |k| records::hash_of(k)), urgency);
+            self.delivery.feed_with(Arrival {
+                key_hash: key.map_or(0, |k| records::hash_of(k)),
+                priority: urgency,
+                bytes: record.map_or(average, size) as u32,
+                expires_ms: record.map_or(NEVER, |r| self.expiry_ms(r, ahead.batch.append_time_ms)),
+            });
             wants -= 1;
         }
     }
@@ -325,6 +345,13 @@ impl Dispatcher {
         let at = self.ahead.partition_point(|a| a.batch.base_offset <= offset).checked_sub(1)?;
         (self.ahead[at].batch.end_offset() > offset).then_some(at)
     }
+}
+
+/// Bytes of the key, the value and the headers of a message.
+fn size(record: &Record) -> usize {
+    let length = |part: &Option<bytes::Bytes>| part.as_ref().map_or(0, |part| part.len());
+    let headers = record.headers.iter().map(|(name, value)| name.len() + length(value));
+    length(&record.key) + length(&record.value) + headers.sum::<usize>()
 }
 
 /// Returns the priority of a message: the digit in its header, or 0 without a valid header.

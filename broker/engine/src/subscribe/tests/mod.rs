@@ -1,5 +1,7 @@
 //! Tests of dispatchers together with their consumers.
 
+mod leases;
+mod limits;
 mod simulation;
 
 use super::dead_letter::PREFIX;

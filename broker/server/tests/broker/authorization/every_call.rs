@@ -110,6 +110,12 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
         partition: Some(0),
         offsets: nacks
     }));
+    let leases = vec![message!(SettledLease { how: Some(v1::settled_lease::How::Ack(true)) })];
+    denied!(subscriber.settle(SettleRequest {
+        subscription: name(),
+        partition: Some(0),
+        leases: leases
+    }));
     let later = vec![message!(Extension { end: 1, deadline_ms: 1 })];
     denied!(subscriber.extend_deadline(ExtendDeadlineRequest {
         subscription: name(),

@@ -1,0 +1,117 @@
+//! Messages that leave a subscription unacknowledged, although they have delivery attempts left:
+//! rejected ones, expired ones, and those beyond the bound of the backlog. They wait with the
+//! [exhausted](Delivery::exhausted) messages until they are dead letters.
+
+use super::Delivery;
+use super::window::State;
+use crate::machine::partition::cursor::{OffsetRange, REASONS_MAX, Rejected};
+use std::sync::Arc;
+
+/// Number of messages up to which the window is filled without credit. They take about 3 MB.
+const SCANNED_MAX: u64 = 20_000;
+
+/// Reason for which a message is not delivered again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Its delivery attempts are exhausted.
+    Exhausted,
+    /// A consumer has rejected it with this text.
+    Rejected(Arc<str>),
+    /// Its lifetime is over.
+    Expired,
+    /// It was the oldest message of a full backlog.
+    Overflowed,
+}
+
+/// Bound of a backlog.
+#[derive(Clone, Copy, Debug)]
+pub struct Bound {
+    /// Limit of the unacknowledged messages before `end`, including leased ones.
+    pub messages_max: u64,
+    /// End of the log.
+    pub end: u64,
+    /// Offset before which only leased messages remain.
+    pub keep_from: u64,
+}
+
+impl Delivery {
+    /// Why an [exhausted](Self::exhausted) message is not delivered again.
+    pub fn cause(&self, offset: u64) -> Option<&Cause> {
+        self.exhausted.get(&offset).map(|(_, cause)| cause)
+    }
+
+    /// Removes the leased messages of a range. Later messages of their lanes remain leased.
+    pub fn remove_leased(&mut self, range: OffsetRange, cause: &Cause) {
+        for at in self.window.within(range) {
+            let slot = self.window.at(at);
+            if matches!(slot.state, State::Leased { .. }) {
+                self.remove_message(slot.offset, cause.clone());
+            }
+        }
+        self.window.trim();
+    }
+
+    /// Returns the messages that were rejected since the last call, for the log.
+    pub fn take_rejected(&mut self) -> Vec<Rejected> {
+        std::mem::take(&mut self.rejected)
+    }
+
+    /// Returns true if a message that is not leased has a limited lifetime.
+    pub fn has_expiring(&self) -> bool {
+        self.window.first_expiry().is_some()
+    }
+
+    /// Removes the messages that have expired at a log time and are not leased. This must precede
+    /// each call of [`Self::grants`].
+    pub fn expire(&mut self, log_ms: u64) {
+        while let Some((_, offset)) = self.window.first_expiry().filter(|(at, _)| *at <= log_ms) {
+            self.remove_message(offset, Cause::Expired);
+        }
+        self.window.trim();
+    }
+
+    /// Removes the oldest messages that are not leased until the backlog is within a bound. Returns
+    /// the offsets after the window that exceed it, too; the caller feeds or skips them.
+    pub fn limit(&mut self, Bound { messages_max, end, keep_from }: Bound) -> OffsetRange {
+        let start = self.next();
+        let backlog = self.window.len() + self.cursor.unacked_in(OffsetRange { start, end });
+        let mut excess = backlog.saturating_sub(messages_max);
+        for at in self.window.all() {
+            let slot = self.window.at(at);
+            if (excess == 0 && slot.offset >= keep_from) || self.window.len() == self.leased() {
+                break;
+            }
+            if matches!(slot.state, State::Ready | State::Waiting { .. }) {
+                self.remove_message(slot.offset, Cause::Overflowed);
+                excess = excess.saturating_sub(1);
+            }
+        }
+        self.window.trim();
+        OffsetRange { start, end: (start + excess).max(keep_from).min(end).max(start) }
+    }
+
+    /// Makes [`Self::wants`] ask for the messages before `end`, also without credit.
+    pub fn scan_to(&mut self, end: u64) {
+        self.scan_end = end;
+    }
+
+    /// Number of further messages that the window takes without credit.
+    pub fn scan_room(&self) -> u64 {
+        SCANNED_MAX.saturating_sub(self.window.len() - self.leased())
+    }
+
+    pub(super) fn wants_for_scan(&self) -> u64 {
+        self.scan_end.saturating_sub(self.next()).min(self.scan_room())
+    }
+
+    fn remove_message(&mut self, offset: u64, cause: Cause) {
+        if let Cause::Rejected(reason) = &cause {
+            let reason = if self.rejected.len() < REASONS_MAX { reason } else { "" };
+            self.rejected.push(Rejected { offset, reason: reason.to_owned() });
+        }
+        let slot = self.window.slot(offset);
+        self.set_state(offset, State::Finished);
+        self.exhausted.insert(offset, (slot.failures, cause));
+        self.lanes.update(slot.lane, &mut self.consumers);
+    }
+}

@@ -1,0 +1,78 @@
+//! Assignment of the replicas of a Raft group to brokers.
+
+use crate::ids::{BrokerId, ReplicaId, ReplicaPlacement};
+
+/// A replica that is assigned to a group.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct ReplicaRecord {
+    /// Replica id.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Broker id.
+    #[prost(uint64, tag = "2")]
+    pub broker: u64,
+    /// Whether it is a learner, which never votes.
+    #[prost(bool, tag = "3")]
+    pub learner: bool,
+}
+
+impl From<ReplicaRecord> for ReplicaPlacement {
+    fn from(r: ReplicaRecord) -> Self {
+        Self { id: ReplicaId(r.id), broker: BrokerId(r.broker) }
+    }
+}
+
+/// Assignment of a group's replicas to brokers.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Assignment {
+    /// Topic id; 0 for the metadata group.
+    #[prost(uint64, tag = "1")]
+    pub topic: u64,
+    /// Number of the partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Assigned replicas, the preferred leader first.
+    #[prost(message, repeated, tag = "3")]
+    pub replicas: Vec<ReplicaRecord>,
+    /// Replicas of earlier assignments that may still be members.
+    #[prost(message, repeated, tag = "4")]
+    pub leaving: Vec<ReplicaRecord>,
+    /// Number of the assignment, starting with 0.
+    #[prost(uint64, tag = "5")]
+    pub epoch: u64,
+    /// Last epoch whose membership was reached, as the group's leader has reported.
+    #[prost(uint64, tag = "6")]
+    pub settled_epoch: u64,
+    /// Number of the group's [`MachineKind`](crate::machine::MachineKind); feature level 2.
+    #[prost(uint32, tag = "7")]
+    pub kind: u32,
+    /// Replicas of epoch 0, from the first reassignment until one has settled; feature level 2.
+    #[prost(message, repeated, tag = "8")]
+    pub founders: Vec<ReplicaRecord>,
+}
+
+impl Assignment {
+    /// Broker of a replica, which may also belong to an earlier assignment.
+    pub fn broker_of(&self, replica: ReplicaId) -> Option<BrokerId> {
+        self.replicas
+            .iter()
+            .chain(&self.leaving)
+            .find(|r| r.id == replica.0)
+            .map(|r| BrokerId(r.broker))
+    }
+
+    /// The replica that is assigned to a broker.
+    pub fn replica_on(&self, broker: BrokerId) -> Option<ReplicaRecord> {
+        self.replicas.iter().find(|r| r.broker == broker.0).copied()
+    }
+
+    /// The replicas with which the group begins, as long as it may never have had a leader.
+    pub(crate) fn initial_replicas(&self) -> &[ReplicaRecord] {
+        if self.epoch == 0 { &self.replicas } else { &self.founders }
+    }
+
+    /// Returns true if the group has the assigned membership.
+    pub fn is_settled(&self) -> bool {
+        self.epoch == self.settled_epoch
+    }
+}

@@ -1,0 +1,73 @@
+//! Sizes of backlogs. The size of a backlog is that of the log from its oldest message on, because
+//! retention can remove nothing of it. It is known at checkpoints, and interpolated between them.
+
+use crate::ids::SubscriptionId;
+use crate::machine::metadata::state::BacklogQuota;
+use crate::machine::partition::cursor::OffsetRange;
+use crate::replica::Replica;
+
+/// Value at `x` of the line through points that ascend in both coordinates. Of several points at
+/// `x`, the last one counts.
+fn interpolate(points: impl Iterator<Item = (u64, u64)>, x: u64) -> u64 {
+    let mut before: Option<(u64, u64)> = None;
+    for (x1, y1) in points {
+        if x1 > x {
+            let Some((x0, y0)) = before else { return y1 };
+            let part = u128::from(y1.saturating_sub(y0)) * u128::from(x - x0) / u128::from(x1 - x0);
+            return y0 + part as u64;
+        }
+        before = Some((x1, y1));
+    }
+    before.map_or(0, |(_, y)| y)
+}
+
+impl Replica {
+    /// Offsets with the bytes of log before them.
+    fn sizes(&self) -> impl Iterator<Item = (u64, u64)> {
+        let checkpoints = self.log().checkpoints().iter().map(|c| (c.next_offset, c.log_bytes));
+        checkpoints.chain([(self.machine().next_offset(), self.total_bytes())])
+    }
+
+    /// Bytes of applied log from an offset on.
+    pub(crate) fn bytes_from(&self, offset: u64) -> u64 {
+        self.total_bytes().saturating_sub(interpolate(self.sizes(), offset))
+    }
+
+    /// Offset of the message at which the last `bytes` of applied log begin; at most that of the
+    /// newest message.
+    pub fn offset_of_last(&self, bytes: u64) -> u64 {
+        let offsets = self.sizes().map(|(offset, bytes)| (bytes, offset));
+        let offset = interpolate(offsets, self.total_bytes().saturating_sub(bytes));
+        offset.min(self.machine().next_offset().saturating_sub(1))
+    }
+
+    /// Returns true if a batch would take a backlog beyond its quota. Proposed batches count, but
+    /// only applied acknowledgements. An empty backlog takes any batch, because a batch that is
+    /// larger than the quota would be repeated without end.
+    pub(crate) fn exceeds(
+        &self,
+        subscription: SubscriptionId,
+        quota: &BacklogQuota,
+        (count, bytes): (u32, u64),
+    ) -> bool {
+        let cursor = self.machine().partition().and_then(|state| state.cursors.get(subscription.0));
+        let (Some(cursor), Some(lead)) = (cursor, self.partition_lead()) else { return false };
+        let start = self.log().tail().start_offset().max(cursor.position());
+        let backlog = cursor.unacked_in(OffsetRange { start, end: lead.next_offset });
+        let has_too_many = quota.messages > 0 && backlog + u64::from(count) > quota.messages;
+        let is_too_large = quota.bytes > 0
+            && self.bytes_from(start) + lead.bytes_in_flight() + bytes > quota.bytes;
+        backlog > 0 && (has_too_many || is_too_large)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_exact_at_checkpoints_and_linear_between_them() {
+        let at = |x| interpolate([(10, 100), (20, 200), (20, 500), (30, 1_500)].into_iter(), x);
+        assert_eq!([0, 10, 15, 20, 21, 30, 99].map(at), [100, 100, 150, 500, 600, 1_500, 1_500]);
+    }
+}

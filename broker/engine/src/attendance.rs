@@ -1,0 +1,40 @@
+//! Consumers of the subscriptions in the partitions led here. Dispatchers report them; status and
+//! the expiry of subscriptions read them.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Mutex, PoisonError};
+use weir_core::ids::{RaftGroupId, SubscriptionId};
+
+type Key = (RaftGroupId, SubscriptionId);
+
+/// Numbers of consumers, and recent uses.
+#[derive(Default)]
+pub(crate) struct Attendance {
+    consumers: Mutex<HashMap<Key, usize>>,
+    used: Mutex<BTreeSet<SubscriptionId>>,
+}
+
+impl Attendance {
+    pub(crate) fn set_consumers(&self, key: Key, count: usize) {
+        let mut all = self.consumers.lock().unwrap_or_else(PoisonError::into_inner);
+        if count == 0 {
+            all.remove(&key)
+        } else {
+            all.insert(key, count)
+        };
+    }
+
+    pub(crate) fn consumers(&self, key: Key) -> usize {
+        self.consumers.lock().unwrap_or_else(PoisonError::into_inner).get(&key).map_or(0, |n| *n)
+    }
+
+    /// Reports a consumer or a seek of a subscription that expires.
+    pub(crate) fn add_use(&self, subscription: SubscriptionId) {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner).insert(subscription);
+    }
+
+    /// Returns the subscriptions that were used since the last call.
+    pub(crate) fn take_uses(&self) -> BTreeSet<SubscriptionId> {
+        std::mem::take(&mut self.used.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}

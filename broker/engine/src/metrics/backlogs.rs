@@ -1,0 +1,56 @@
+//! Metrics of the limits of backlogs.
+
+use super::series::{Series, counters, gauges};
+use crate::status::BrokerStatus;
+use prometheus::{IntCounterVec, IntGaugeVec};
+
+/// Metrics of the limits of backlogs.
+pub(crate) struct BacklogMetrics {
+    /// By subscription and reason.
+    pub(crate) dropped: IntCounterVec,
+    consumers: IntGaugeVec,
+    full: IntGaugeVec,
+}
+
+impl BacklogMetrics {
+    pub(super) fn new(r: &Series) -> Self {
+        let labels = ["subscription", "topic", "partition"];
+        Self {
+            dropped: counters(
+                r,
+                "weir_subscription_dropped_messages_total",
+                "Messages that a subscription has lost without a dead letter: exhausted, rejected, \
+                 expired, maxlen (a full backlog) or unused (the subscription has expired)",
+                &["subscription", "reason"],
+            ),
+            consumers: gauges(
+                r,
+                "weir_subscription_consumers",
+                "Attached consumers, including those that have pulled lately",
+                &labels,
+            ),
+            full: gauges(
+                r,
+                "weir_subscription_backlog_full",
+                "1 while a backlog has at least nine tenths of its quota",
+                &labels,
+            ),
+        }
+    }
+
+    pub(super) fn set(&self, status: &BrokerStatus) {
+        self.consumers.reset();
+        self.full.reset();
+        for (at, backlogs) in &status.partitions {
+            for backlog in backlogs {
+                let labels = [&*backlog.subscription, &at.topic, &at.partition.to_string()];
+                self.consumers.with_label_values(&labels).set(backlog.consumers as i64);
+                self.full.with_label_values(&labels).set(backlog.is_full.into());
+                // an alert sees an increase only in an existing series
+                for reason in ["maxlen", "unused"] {
+                    self.dropped.with_label_values(&[&*backlog.subscription, reason]);
+                }
+            }
+        }
+    }
+}

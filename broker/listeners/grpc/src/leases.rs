@@ -1,0 +1,61 @@
+//! Conversion of the requests that set, end and extend leases.
+
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::model::{Lease, OffsetRange};
+use weir_engine::subscribe::dispatcher::Rejection;
+use weir_engine::subscribe::{Settle, Settlement};
+use weir_proto::v1;
+use weir_proto::v1::lease_duration::Kind;
+use weir_proto::v1::settled_lease::How;
+use weir_rpc::status;
+
+/// Limit of the items of one Settle.
+const ITEMS_MAX: usize = 10_000;
+/// Longest lease of an attached consumer that sets no limit, in ms.
+const ATTACHED_MS_DEFAULT: u64 = 30 * 60_000;
+
+pub(crate) fn duration(duration: v1::LeaseDuration) -> Option<Lease> {
+    Some(match duration.kind? {
+        Kind::DeadlineMs(ms) => Lease::Deadline { ms },
+        Kind::LastingMs(ms) => Lease::Lasting { ms },
+        Kind::WhileAttached(v1::WhileAttached { max_ms }) => {
+            Lease::WhileAttached { max_ms: max_ms.unwrap_or(ATTACHED_MS_DEFAULT) }
+        }
+    })
+}
+
+/// Removes the rejections from negative acknowledgements.
+pub(crate) fn take_rejections(nacks: &mut Vec<v1::Nacked>) -> Vec<Rejection> {
+    let rejected = nacks.extract_if(.., |nack| nack.reject.is_some());
+    rejected.filter_map(|n| Some((OffsetRange { start: n.start, end: n.end }, n.reject?))).collect()
+}
+
+pub(crate) fn items(leases: Vec<v1::SettledLease>) -> Result<Vec<Settle>, Error> {
+    if !(1..=ITEMS_MAX).contains(&leases.len()) {
+        let kind = if leases.is_empty() { ErrorKind::Empty } else { ErrorKind::TooManyRanges };
+        return Err(Error::new(kind, format!("leases must have 1 to {ITEMS_MAX} items")));
+    }
+    let item = |v1::SettledLease { offset, lease, how }| {
+        let how = match how {
+            Some(How::Ack(true)) => Settlement::Ack,
+            Some(How::Nack(v1::Redelivery { delay_ms })) => Settlement::Nack { delay_ms },
+            Some(How::Release(true)) => Settlement::Release,
+            Some(How::PostponeMs(delay_ms)) => Settlement::Postpone { delay_ms },
+            Some(How::Reject(reason)) => Settlement::Reject { reason },
+            Some(How::ExtendMs(deadline_ms)) => Settlement::Extend { deadline_ms },
+            Some(How::Ack(false) | How::Release(false)) | None => {
+                let text = "each lease needs ack, nack, release, postpone_ms, reject or extend_ms";
+                return Err(Error::new(ErrorKind::Empty, text));
+            }
+        };
+        Ok(Settle { offset, lease, how })
+    };
+    leases.into_iter().map(item).collect()
+}
+
+pub(crate) fn response(outcomes: Vec<Result<(), Error>>) -> v1::SettleResponse {
+    let refused = |(index, outcome): (u32, Result<(), Error>)| {
+        Some(v1::RefusedLease { index, error: Some(status::on_stream(outcome.err()?)) })
+    };
+    v1::SettleResponse { refused: (0..).zip(outcomes).filter_map(refused).collect() }
+}

@@ -1,0 +1,63 @@
+//! Limits of the backlog of a subscription, and their defaults in a cluster.
+
+use crate::{DURATION_SET_PATTERN, SIZE_PATTERN, VALUE_CHARS_MAX};
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// CEL rule for a duration of at least one hour. CEL's own durations have neither days nor weeks.
+pub(crate) const HOUR_RULE: &str = "self.matches('[1-9][0-9]*[hdw]') || \
+    (!self.matches('[dw]') && duration(self) >= duration('1h'))";
+const BYTES_RULE: &str = "quantity(self).compareTo(quantity('1Mi')) >= 0 && \
+    quantity(self).compareTo(quantity('1024Ti')) <= 0";
+const LIMIT_RULE: &str = "has(self.messages) || has(self.bytes)";
+
+/// Limits of the backlog in each partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(validation = Rule::new(LIMIT_RULE).message("backlogQuota needs messages or bytes"))]
+pub struct BacklogQuota {
+    /// Unacknowledged messages, including those that consumers hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000_000_000_000_u64))]
+    pub messages: Option<u64>,
+    /// Size of the log from the oldest unacknowledged message on, `1Mi` to `1024Ti`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
+    #[x_kube(validation = Rule::new(BYTES_RULE).message("bytes must be 1Mi to 1024Ti"))]
+    pub bytes: Option<String>,
+    /// `dropOldest` (the default) moves the oldest messages to the dead-letter topic, or drops
+    /// them. `refusePublish` refuses publishes to the partition, also for its other subscriptions.
+    #[serde(default)]
+    pub when_full: WhenFull,
+}
+
+/// What happens when a backlog has reached its quota.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum WhenFull {
+    /// The oldest messages are removed.
+    #[default]
+    DropOldest,
+    /// Publishes are refused.
+    RefusePublish,
+}
+
+/// Limits of Subscriptions that set none of their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct SubscriptionDefaults {
+    /// Age at which a message expires, such as `7d`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_SET_PATTERN))]
+    pub message_ttl: Option<String>,
+    /// Limits of the backlog in each partition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backlog_quota: Option<BacklogQuota>,
+    /// Time without a consumer or a seek after which a subscription is deleted, at least `1h`. It
+    /// does not apply to Subscriptions with `deletionPolicy: Retain`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_SET_PATTERN))]
+    #[x_kube(validation = Rule::new(HOUR_RULE).message("expireAfter must be at least 1h"))]
+    pub expire_after: Option<String>,
+}

@@ -2,7 +2,9 @@
 
 use crate::connection::Client;
 use crate::error::{Error, is_transient};
+use crate::follow::{self, BACKOFF_MAX, Leader, backoff};
 use crate::transport::{Transport, answer_of};
+use futures::FutureExt as _;
 use std::time::Duration;
 use weir_proto::v1::permission::Object;
 use weir_proto::{pages, v1};
@@ -135,32 +137,13 @@ impl Client {
         F: Fn(String) -> R,
         R: Future<Output = Result<T, tonic::Status>>,
     {
-        let started = tokio::time::Instant::now();
-        let mut backoff = backoff();
-        loop {
-            let failed = match self.cluster().leader(topic, partition) {
-                Some(address) => match call(address).await {
-                    Ok(answer) => return Ok(answer),
-                    Err(status) if !is_transient(&status) => return Err(status.into()),
-                    Err(status) => status.message().to_owned(),
-                },
-                None => "the partition has no leader".to_owned(),
-            };
-            if started.elapsed() >= within {
-                return Err(Error::Deadline { after: within, last: failed });
-            }
-            tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
-            match self.refresh().await {
-                Ok(_) => {}
-                Err(error @ (Error::Setup(_) | Error::Refused { .. })) => return Err(error),
-                Err(_) => continue,
-            }
-            let found = self.topic(topic, v1::Action::Describe).await?;
-            if found.partitions.len() <= partition as usize {
-                let message = format!("topic {topic} has no partition {partition}");
-                return Err(Error::missing("NO_PARTITION", message));
-            }
-        }
+        let attempt = move |leader: Leader<String>| {
+            call(leader.broker).map(|answer| match answer {
+                Err(status) if is_transient(&status) => Err(status.message().to_owned()),
+                answer => Ok(answer),
+            })
+        };
+        Ok(follow::at_leader(self, (topic, partition), within, attempt).await??)
     }
 }
 
@@ -171,25 +154,9 @@ fn requested(topics: &[String]) -> impl Iterator<Item = &[String]> {
     all.into_iter().chain(topics.chunks(TOPICS_OF_REQUEST_MAX))
 }
 
-/// Longest pause between two attempts.
-pub(crate) const BACKOFF_MAX: Duration = Duration::from_millis(200);
-
-/// Returns the pauses between attempts: 10 ms, doubled each time up to [`BACKOFF_MAX`], with
-/// jitter. The iterator does not end.
-pub(crate) fn backoff() -> impl Iterator<Item = Duration> {
-    use backon::BackoffBuilder as _;
-    backon::ExponentialBuilder::default()
-        .with_min_delay(Duration::from_millis(10))
-        .with_max_delay(BACKOFF_MAX)
-        .with_jitter()
-        .without_max_times()
-        .build()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures::FutureExt as _;
 
     #[test]
     fn a_list_of_topics_is_split_into_requests_and_an_empty_list_selects_all() {

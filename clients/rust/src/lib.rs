@@ -12,7 +12,10 @@ mod connection;
 pub mod consumer;
 mod credentials;
 mod error;
+#[doc(hidden)] // for the gateway of brokers
+pub mod follow;
 mod keyring;
+mod links;
 pub mod producer;
 pub mod requester;
 pub mod schedule;
@@ -20,7 +23,7 @@ pub mod subscriber;
 pub mod transport;
 
 pub use builder::{Builder, POD_VOLUME};
-pub(crate) use calls::{BACKOFF_MAX, backoff};
+pub(crate) use follow::{BACKOFF_MAX, backoff};
 pub use cluster::Cluster;
 pub use connection::Client;
 pub use credentials::{Credential, Credentials};

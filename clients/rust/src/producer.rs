@@ -7,85 +7,22 @@
 //! the task sends all unacknowledged batches again, starting with the oldest. For batches that it
 //! already has, the broker returns the original offset.
 
-mod partition_buffer;
-mod sender;
+pub use crate::follow::partition_buffer::{Options, Position, Receipt};
 
-use self::partition_buffer::{BatchResult, PartitionBuffer};
-use self::sender::{PartitionSender, ProducerIds};
+use crate::follow::partition_buffer::size;
+use crate::follow::{PartitionBuffer, PartitionSender, ProducerIds};
 use crate::{Client, Error};
-use bytes::Bytes;
-use futures::FutureExt as _;
-use futures::future::Shared;
 use std::collections::HashMap;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::sync::{Semaphore, oneshot};
-use weir_records::{self as records, Compression, Record};
+use tokio::sync::Semaphore;
+use weir_records::{self as records, Record};
 
 /// Interval at which the number of a topic's partitions is checked.
 const GROWTH_INTERVAL: Duration = Duration::from_secs(5);
 /// Unit in which memory is counted, in bytes.
 const MEMORY_UNIT_BYTES: usize = 64;
-
-/// Options of a producer.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Size at which a batch is closed, in bytes.
-    pub batch_bytes: usize,
-    /// Time after which a batch is closed even if it is smaller.
-    pub linger: Duration,
-    /// Limit for the size of all unacknowledged records, in bytes. [`Producer::send`] waits when it
-    /// is reached.
-    pub memory_bytes: usize,
-    /// Time within which a record must be acknowledged. After that it is unknown whether the record
-    /// is stored.
-    pub deadline: Duration,
-    /// Compression of batches.
-    pub compression: Compression,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            batch_bytes: 128 << 10,
-            linger: Duration::from_micros(500),
-            memory_bytes: 64 << 20,
-            deadline: Duration::from_secs(30),
-            compression: Compression::None,
-        }
-    }
-}
-
-/// Position of a stored record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
-    /// Partition.
-    pub partition: u32,
-    /// Offset.
-    pub offset: u64,
-}
-
-/// A future that returns the position of a record once it is acknowledged, or an error. The record
-/// is published even if the receipt is dropped.
-#[derive(Clone, Debug)]
-pub struct Receipt {
-    batch: Shared<oneshot::Receiver<BatchResult>>,
-    /// Index of the record in its batch.
-    index: u32,
-}
-
-impl Future for Receipt {
-    type Output = Result<Position, Error>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let result = ready!(self.batch.poll_unpin(cx)).unwrap_or(Err(Error::Closed));
-        let index = u64::from(self.index);
-        Poll::Ready(result.map(|(partition, base)| Position { partition, offset: base + index }))
-    }
-}
 
 struct Inner {
     client: Client,
@@ -219,9 +156,3 @@ async fn follow_growth(producer: Weak<Inner>) {
     }
 }
 
-/// Estimates the size of a record in a batch.
-fn size(record: &Record) -> usize {
-    let length = |b: &Option<Bytes>| b.as_ref().map_or(0, Bytes::len);
-    let headers: usize = record.headers.iter().map(|(n, v)| n.len() + length(v)).sum();
-    length(&record.key) + length(&record.value) + headers + 24
-}

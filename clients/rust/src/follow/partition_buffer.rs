@@ -1,18 +1,85 @@
 //! Records of one partition that have not been sent yet, collected in batches.
 
-use super::{Options, Receipt};
-use crate::Error;
+use crate::error::Error;
+use bytes::Bytes;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use futures::FutureExt as _;
 use futures::future::Shared;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot};
-use weir_records::{Builder, Record};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
+use weir_records::{Builder, Compression, Record};
 
 /// A batch that cannot be sent accepts records for this time or for the linger time, whichever is
 /// longer. Its records therefore reach their deadlines at about the same time.
 const OPEN_MAX: Duration = Duration::from_millis(100);
+
+/// Options of a producer.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Size at which a batch is closed, in bytes.
+    pub batch_bytes: usize,
+    /// Time after which a batch is closed even if it is smaller.
+    pub linger: Duration,
+    /// Limit for the size of all unacknowledged records, in bytes. Sending waits when it
+    /// is reached.
+    pub memory_bytes: usize,
+    /// Time within which a record must be acknowledged. After that it is unknown whether the record
+    /// is stored.
+    pub deadline: Duration,
+    /// Compression of batches.
+    pub compression: Compression,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            batch_bytes: 128 << 10,
+            linger: Duration::from_micros(500),
+            memory_bytes: 64 << 20,
+            deadline: Duration::from_secs(30),
+            compression: Compression::None,
+        }
+    }
+}
+
+/// Position of a stored record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// Partition.
+    pub partition: u32,
+    /// Offset.
+    pub offset: u64,
+}
+
+/// A future that returns the position of a record once it is acknowledged, or an error. The record
+/// is published even if the receipt is dropped.
+#[derive(Clone, Debug)]
+pub struct Receipt {
+    batch: Shared<oneshot::Receiver<BatchResult>>,
+    /// Index of the record in its batch.
+    index: u32,
+}
+
+impl Future for Receipt {
+    type Output = Result<Position, Error>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let result = ready!(self.batch.poll_unpin(cx)).unwrap_or(Err(Error::Closed));
+        let index = u64::from(self.index);
+        Poll::Ready(result.map(|(partition, base)| Position { partition, offset: base + index }))
+    }
+}
+
+/// Estimates the size of a record in a batch.
+#[inline]
+pub(crate) fn size(record: &Record) -> usize {
+    let length = |b: &Option<Bytes>| b.as_ref().map_or(0, Bytes::len);
+    let headers: usize = record.headers.iter().map(|(n, v)| n.len() + length(v)).sum();
+    length(&record.key) + length(&record.value) + headers + 24
+}
 
 /// Partition and first offset of a batch, or the reason why it was not stored.
 pub(super) type BatchResult = Result<(u32, u64), Error>;
@@ -35,6 +102,8 @@ pub(super) struct Waiting {
     /// Time of the last record, by a fast clock that is some milliseconds behind.
     last: coarsetime::Instant,
     memory: UsedMemory,
+    /// Memory of a broker that forwards the records.
+    budget: Vec<OwnedSemaphorePermit>,
 }
 
 impl Waiting {
@@ -84,7 +153,7 @@ impl Batches {
 
 /// Collects the records of one partition in batches.
 #[derive(Default)]
-pub(super) struct PartitionBuffer {
+pub struct PartitionBuffer {
     batches: Mutex<Batches>,
     changed: Notify,
 }
@@ -96,13 +165,27 @@ impl PartitionBuffer {
 
     /// Writes a record of `bytes` into the open batch. The batch then owns `share`, the memory of
     /// the record.
-    pub(super) fn push(
+    pub(crate) fn push(
         &self,
         record: &Record,
         bytes: usize,
         options: &Options,
         memory: &Arc<Semaphore>,
         share: SemaphorePermit<'_>,
+    ) -> Result<Receipt, Error> {
+        self.push_all(std::slice::from_ref(record), bytes, options, (memory, share), None)
+    }
+
+    /// Writes records of `bytes` together into one batch, which then owns `share` of `memory`, and
+    /// `budget`. Returns the receipt of the first record.
+    #[inline(always)] // for a single record, no loop and no budget remain
+    pub fn push_all(
+        &self,
+        records: &[Record],
+        bytes: usize,
+        options: &Options,
+        (memory, share): (&Arc<Semaphore>, SemaphorePermit<'_>),
+        budget: Option<OwnedSemaphorePermit>,
     ) -> Result<Receipt, Error> {
         let now = coarsetime::Instant::now();
         let mut batches = self.lock();
@@ -138,13 +221,16 @@ impl PartitionBuffer {
                     builder,
                     since: Instant::now(),
                     first: now,
-                    waiting: Waiting { done, last: now, memory },
+                    waiting: Waiting { done, last: now, memory, budget: Vec::new() },
                     receipts: receipts.shared(),
                 })
             }
         };
         let receipt = Receipt { batch: open.receipts.clone(), index: open.builder.count() };
-        open.builder.push(record);
+        records.iter().for_each(|record| open.builder.push(record));
+        if let Some(budget) = budget {
+ open.waiting.budget.push(budget);
+}
         if open.builder.bytes() >= options.batch_bytes
             && let Some(full) = batches.open.take()
         {
@@ -210,7 +296,7 @@ impl PartitionBuffer {
     }
 
     /// Declares that no more records will be added.
-    pub(super) fn end(&self) {
+    pub fn end(&self) {
         self.lock().is_ended = true;
         self.changed.notify_one();
     }
@@ -228,7 +314,6 @@ impl PartitionBuffer {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Position, size};
     use super::*;
 
     const MEMORY: usize = 1_000;

@@ -1,16 +1,17 @@
 //! The task that sends the batches of one partition to its leader.
 
-use super::Options;
-use super::partition_buffer::{ClosedBatch, PartitionBuffer, Waiting};
-use crate::{BACKOFF_MAX, Client, Error, backoff};
+use super::links::{Leader, Links, Route};
+use super::partition_buffer::{ClosedBatch, Options, PartitionBuffer, Waiting};
+use super::{BACKOFF_MAX, backoff};
+use crate::error::Error;
 use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::metadata::MetadataValue;
+use tokio::time::Instant;
 use weir_proto::v1;
 use weir_records::{self as records, Stamp};
 
@@ -29,6 +30,8 @@ const REFRESH_TOGETHER: Duration = Duration::from_millis(20);
 /// Largest number of producer ids that are allocated at once.
 const IDS_MAX: u32 = 1_000;
 
+/// Last failure of records that have waited for a quota until their deadline.
+pub const QUOTA_EXHAUSTED: &str = "a quota is exhausted";
 /// Message for records of which a repetition might be a duplicate.
 const UNKNOWN_OUTCOME: &str = "it is unknown whether the record is stored: the connection was lost \
     before the answer, and the partition no longer remembers this producer; read the topic before \
@@ -46,26 +49,24 @@ struct Batch {
 }
 
 /// Producer ids. Each partition needs one, so the first request allocates ids for all partitions.
-pub(super) struct ProducerIds {
+pub struct ProducerIds {
     count: u32,
     left: tokio::sync::Mutex<Range<i64>>,
 }
 
 impl ProducerIds {
-    pub(super) fn for_partitions(partitions: u32) -> Self {
+    /// Creates a supply that allocates ids for this number of partitions at a time.
+    pub fn for_partitions(partitions: u32) -> Self {
         Self { count: partitions.clamp(1, IDS_MAX), left: Default::default() }
     }
 
     /// Returns an unused id. The caller limits the time to wait for the broker.
-    async fn next(&self, client: &Client, address: &str) -> Result<i64, Error> {
+    async fn next<L: Links>(&self, links: &L, at: &L::Broker) -> Result<i64, Error> {
         let mut left = self.left.lock().await;
         if let Some(id) = left.next() {
             return Ok(id);
         }
-        let mut client = v1::publisher_client::PublisherClient::new(client.channel(address)?);
-        let request = v1::AllocateProducerIdsRequest { count: self.count };
-        let answer = client.allocate_producer_ids(request).await?;
-        let first = answer.into_inner().first_id as i64;
+        let first = links.allocate_producer_ids(at, self.count).await? as i64;
         *left = first + 1..first + i64::from(self.count);
         Ok(first)
     }
@@ -82,9 +83,9 @@ enum StreamEnd {
 }
 
 /// Sends the batches of one partition.
-pub(super) struct PartitionSender {
+pub struct PartitionSender<L: Links> {
     buffer: Arc<PartitionBuffer>,
-    client: Client,
+    links: L,
     options: Options,
     topic: String,
     partition: u32,
@@ -99,24 +100,25 @@ pub(super) struct PartitionSender {
     next_id: u64,
     /// Batches with smaller ids may be stored, because a stream ended without their outcomes.
     uncertain_before: u64,
-    /// Address of the last stream.
-    last_leader: Option<String>,
+    /// Leader of the last stream.
+    route: Route<L::Broker>,
     /// Number of batches that are still sent one at a time, because one has waited for a quota.
     /// Unread batches would fill the HTTP/2 window that other requests need.
     paced: u32,
 }
 
-impl Drop for PartitionSender {
+impl<L: Links> Drop for PartitionSender<L> {
     /// Completes all receipts, because nothing will be sent any more.
     fn drop(&mut self) {
         self.buffer.abandon();
     }
 }
 
-impl PartitionSender {
-    pub(super) fn new(
+impl<L: Links> PartitionSender<L> {
+    /// Creates the sender of the batches in `buffer`.
+    pub fn new(
         buffer: Arc<PartitionBuffer>,
-        client: Client,
+        links: L,
         options: Options,
         topic: String,
         partition: u32,
@@ -124,7 +126,7 @@ impl PartitionSender {
     ) -> Self {
         Self {
             buffer,
-            client,
+            links,
             options,
             topic,
             partition,
@@ -136,14 +138,14 @@ impl PartitionSender {
             in_flight: VecDeque::new(),
             next_id: 1,
             uncertain_before: 0,
-            last_leader: None,
+            route: Route::default(),
             paced: 0,
         }
     }
 
     /// Sends batches until the producer is dropped and everything is acknowledged. Reopens the
     /// stream after each failure.
-    pub(super) async fn run(mut self) {
+    pub async fn run(mut self) {
         let mut backoff = backoff();
         loop {
             let answered_before = self.next_id - self.in_flight.len() as u64;
@@ -160,14 +162,20 @@ impl PartitionSender {
                 Err(error) => error.to_string(),
             };
             self.expire(&last);
+            let has_more = self.buffer.wait_for_records().now_or_never() != Some(false);
+            if !has_more && self.in_flight.is_empty() {
+                return;
+            }
             if self.next_id - self.in_flight.len() as u64 > answered_before {
-                backoff = crate::backoff();
+                backoff = super::backoff();
+self.route.confirm();
             }
             tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
             // Another partition, or a check of the leader, may have refreshed the metadata already.
-            let leader = self.client.cluster().leader(&self.topic, self.partition);
-            if leader.is_none() || leader == self.last_leader {
-                self.client.refresh_once(REFRESH_TOGETHER).await;
+            let known = self.links.leader(&self.topic, self.partition);
+            let both = known.as_ref().zip(self.route.newest.as_ref());
+            if both.is_none_or(|(known, last)| known.broker == last.broker || known.is_before(last)) {
+                self.links.refresh_routes(REFRESH_TOGETHER).await;
             }
         }
     }
@@ -176,29 +184,29 @@ impl PartitionSender {
     /// broker leads the partition, or [`ANSWER_TIMEOUT`] has passed. Returns the reason.
     fn unresponsive(
         &self,
-        address: &str,
+        leader: &Leader<L::Broker>,
         answered: Instant,
-    ) -> impl Future<Output = String> + Send + use<> {
-        let (client, topic, partition) = (self.client.clone(), self.topic.clone(), self.partition);
-        let address = address.to_owned();
-        async move {
+    ) -> impl Future<Output = String> + Send + use<L> {
+        let (links, topic, partition) = (self.links.clone(), self.topic.clone(), self.partition);
+        let leader = leader.clone();
+ async move {
+ let address = &leader.broker;
             let end = answered + ANSWER_TIMEOUT;
             let mut check = answered + LEADER_CHECK_INTERVAL;
             while check < end {
-                tokio::time::sleep_until(check.into()).await;
+                tokio::time::sleep_until(check).await;
                 check = Instant::now() + LEADER_CHECK_INTERVAL;
-                if client.cluster().metadata.brokers.len() < 2 {
+                if !links.has_other_brokers() {
                     continue; // no other broker can be asked
                 }
-                let refresh = client.refresh_once(LEADER_CHECK_INTERVAL / 2);
-                let Ok(cluster) = tokio::time::timeout(LEADER_CHECK_INTERVAL, refresh).await else {
-                    continue;
-                };
-                if let Some(leader) = cluster.leader(&topic, partition).filter(|l| *l != address) {
-                    return format!("{address} does not answer, and {leader} is the new leader");
+                let refresh = links.refresh_routes(LEADER_CHECK_INTERVAL / 2);
+                let _ = tokio::time::timeout(LEADER_CHECK_INTERVAL, refresh).await;
+                let known = links.leader(&topic, partition).filter(|l| !l.is_before(&leader));
+                if let Some(Leader { broker, .. }) = known.filter(|l| l.broker != *address) {
+                    return format!("{address} does not answer, and {broker} is the new leader");
                 }
             }
-            tokio::time::sleep_until(end.into()).await;
+            tokio::time::sleep_until(end).await;
             format!("{address} does not answer")
         }
     }
@@ -237,9 +245,9 @@ impl PartitionSender {
     }
 
     /// Ensures that there is a producer id, to which all batches in flight belong.
-    async fn allocate_id(&mut self, address: &str) -> Result<(), Error> {
+    async fn allocate_id(&mut self, at: &L::Broker) -> Result<(), Error> {
         if self.producer_id.is_none() {
-            self.producer_id = Some(self.ids.next(&self.client, address).await?);
+            self.producer_id = Some(self.ids.next(&self.links, at).await?);
             self.has_stored = false;
             self.next_sequence = 0;
             for at in 0..self.in_flight.len() {
@@ -262,33 +270,22 @@ impl PartitionSender {
 
     /// Opens a stream to the leader, and sends batches until the stream ends.
     async fn stream(&mut self) -> Result<StreamEnd, Error> {
-        let Some(address) = self.client.cluster().leader(&self.topic, self.partition) else {
-            if self.client.cluster().topic(&self.topic).is_none() {
-                let topic = v1::permission::Object::Topic(self.topic.clone());
-                self.client.check_access(v1::Action::Publish, topic).await?;
-            }
+        let Some(leader) = self.route.update(self.links.leader(&self.topic, self.partition)) else {
+            self.links.check_publish(&self.topic).await?;
             return Ok(StreamEnd::Reopen("the partition has no leader".to_owned()));
         };
-        self.last_leader = Some(address.clone());
-        let unresponsive = self.unresponsive(&address, Instant::now());
+        let unresponsive = self.unresponsive(&leader, Instant::now());
         tokio::select! {
-            allocated = self.allocate_id(&address) => allocated?,
+            allocated = self.allocate_id(&leader.broker) => allocated?,
             why = unresponsive => return Ok(StreamEnd::Reopen(why)),
         }
         if !self.has_stored {
-            self.topic_id = self.client.cluster().topic(&self.topic).map_or(0, |t| t.id);
+            self.topic_id = leader.topic_id;
         }
-        let channel = self.client.channel(&address)?;
-        let mut client = v1::publisher_client::PublisherClient::new(channel)
-            .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
         let (batches, receiver) = mpsc::channel(IN_FLIGHT_MAX);
-        let mut request = tonic::Request::new(ReceiverStream::new(receiver));
-        // Only the broker can end a stream whose batches wait for its window.
-        let notices = MetadataValue::from_static(if self.paced > 0 { "continue" } else { "end" });
-        request.metadata_mut().insert(weir_proto::REPORT_THROTTLING, notices);
-        let unresponsive = self.unresponsive(&address, Instant::now());
+        let unresponsive = self.unresponsive(&leader, Instant::now());
         let acks = tokio::select! {
-            answer = client.publish_stream(request) => answer?.into_inner(),
+            acks = self.links.publish_stream(&leader.broker, receiver, self.paced > 0) => acks?,
             why = unresponsive => return Ok(StreamEnd::Reopen(why)),
         };
         // Only now, so that a stream that cannot be opened leaves no outcome open.
@@ -296,7 +293,7 @@ impl PartitionSender {
         for batch in self.in_flight.iter().take(self.sent_max()) {
             let _ = batches.try_send(self.to_wire(batch));
         }
-        let end = self.exchange(&address, batches, acks).await;
+        let end = self.exchange(&leader, batches, acks).await;
         if !matches!(end, Ok(StreamEnd::Refused(_))) {
             self.uncertain_before = self.next_id;
         }
@@ -306,11 +303,11 @@ impl PartitionSender {
     /// Sends batches and processes acknowledgements until the stream ends.
     async fn exchange(
         &mut self,
-        address: &str,
+        leader: &Leader<L::Broker>,
         batches: mpsc::Sender<v1::PublishBatch>,
-        mut acks: tonic::Streaming<v1::PublishAck>,
+        mut acks: L::Acks,
     ) -> Result<StreamEnd, Error> {
-        let mut has_more = true;
+        let (address, mut has_more) = (&leader.broker, true);
         let mut answered = Instant::now();
         // Created when the broker has not answered for a while.
         let mut unresponsive = None;
@@ -322,9 +319,9 @@ impl PartitionSender {
             let is_waiting = unresponsive.is_none() && !self.in_flight.is_empty();
             tokio::select! {
                 biased;
-                ack = acks.message() => {
+                ack = acks.next() => {
                     (answered, unresponsive) = (Instant::now(), None);
-                    let Some(ack) = ack? else {
+                    let Some(ack) = ack.transpose()? else {
                         return Ok(StreamEnd::Reopen(format!("{address} ended the stream")));
                     };
                     let decided = ack.outcome.is_some().then_some(ack.id);
@@ -346,10 +343,10 @@ impl PartitionSender {
                     }
                     None => has_more = false,
                 },
-                () = tokio::time::sleep_until((answered + LEADER_CHECK_INTERVAL).into()),
+                () = tokio::time::sleep_until(answered + LEADER_CHECK_INTERVAL),
                     if is_waiting =>
                 {
-                    unresponsive = Some(Box::pin(self.unresponsive(address, answered)));
+                    unresponsive = Some(Box::pin(self.unresponsive(leader, answered)));
                 }
                 why = async { unresponsive.as_mut().expect("guarded").await },
                     if unresponsive.is_some() =>
@@ -423,7 +420,7 @@ impl PartitionSender {
     fn on_throttled(&mut self) -> Option<StreamEnd> {
         let is_late = self.in_flight.front()?.waiting.is_late(self.options.deadline);
         let was_paced = std::mem::replace(&mut self.paced, PACED_BATCHES) > 0;
-        (is_late || !was_paced).then(|| StreamEnd::Reopen("a quota is exhausted".to_owned()))
+        (is_late || !was_paced).then(|| StreamEnd::Reopen(QUOTA_EXHAUSTED.to_owned()))
     }
 
     /// Continues a paced stream after the outcome of batch `id`, or ends it after its last batch.
@@ -486,9 +483,11 @@ impl PartitionSender {
 mod tests {
     use super::*;
     use crate::producer::Receipt;
-    use futures::FutureExt as _;
+    use crate::Client;
     use tokio::sync::Semaphore;
     use weir_records::Record;
+
+    type PartitionSender = super::PartitionSender<Client>;
 
     /// Records for a sender.
     struct Records {

@@ -1,0 +1,64 @@
+//! Following of leaders: finding the leader of a partition, repeating calls until it answers, and
+//! sending batches to it once and in order. The client and the gateway of brokers share this code.
+//! They differ in their [`Links`], which find and reach brokers.
+
+mod links;
+pub(crate) mod partition_buffer;
+mod sender;
+#[cfg(test)]
+mod tests;
+
+pub use links::{Leader, Links, publish_request};
+pub use partition_buffer::PartitionBuffer;
+pub use sender::{PartitionSender, ProducerIds, QUOTA_EXHAUSTED};
+
+use crate::error::Error;
+use links::Route;
+use std::time::Duration;
+
+/// Longest pause between two attempts.
+pub const BACKOFF_MAX: Duration = Duration::from_millis(200);
+
+/// Returns the pauses between attempts: 10 ms, doubled each time up to [`BACKOFF_MAX`], with
+/// jitter. The iterator does not end.
+pub fn backoff() -> impl Iterator<Item = Duration> {
+    use backon::BackoffBuilder as _;
+    backon::ExponentialBuilder::default()
+        .with_min_delay(Duration::from_millis(10))
+        .with_max_delay(BACKOFF_MAX)
+        .with_jitter()
+        .without_max_times()
+        .build()
+}
+
+/// Calls the leader of a partition until it gives a final answer. The error of `call` is the
+/// reason for a repetition.
+///
+/// # Errors
+/// [`Error::Deadline`] once `within` has passed, or the error of [`Links::look_up`].
+pub async fn at_leader<L: Links, T, R>(
+    links: &L,
+    (topic, partition): (&str, u32),
+    within: Duration,
+    call: impl Fn(Leader<L::Broker>) -> R,
+) -> Result<T, Error>
+where
+    R: Future<Output = Result<T, String>>,
+{
+    let started = tokio::time::Instant::now();
+    let (mut backoff, mut route) = (backoff(), Route::default());
+    loop {
+        let last = match route.update(links.leader(topic, partition)) {
+            Some(leader) => match call(leader).await {
+                Ok(answer) => return Ok(answer),
+                Err(why) => why,
+            },
+            None => "the partition has no leader".to_owned(),
+        };
+        if started.elapsed() >= within {
+            return Err(Error::Deadline { after: within, last });
+        }
+        tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
+        links.look_up(topic, partition).await?;
+    }
+}

@@ -332,6 +332,12 @@ impl Reader<'_> {
     }
 }
 
+/// Reads the wall clock in ms since the epoch, the unit of timestamps and of all other times in
+/// Weir. A clock before the epoch reads 0.
+pub fn now_ms() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
+}
+
 #[cfg(test)]
 mod tests {
     use super::encoder::{put_varint, varint_bytes};

@@ -50,6 +50,11 @@ impl Broker {
         &self.engine.budget
     }
 
+    /// Memory budget in which stored batches are decoded.
+    pub fn unpacker(&self) -> &crate::unpack::Unpacker {
+        &self.engine.unpacker
+    }
+
     /// Quotas, in which listeners count connections and streams.
     pub fn quotas(&self) -> &Arc<Quotas> {
         &self.engine.quotas

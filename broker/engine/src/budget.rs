@@ -196,6 +196,8 @@ pub struct Budget {
     /// Batches that other brokers forward to this one. Brokers that wait for each other hold memory
     /// for publishes.
     pub forwarded: Memory,
+    /// Messages of clients on their way to another broker, which needs memory for publishes.
+    pub relayed: Memory,
     /// Scheduled messages that are due. Publishers do not wait for the many that can be due at one
     /// time.
     pub scheduled: Memory,
@@ -214,6 +216,7 @@ impl Default for Budget {
     fn default() -> Self {
         Self {
             publishes: Memory::new(PUBLISHES_BYTES_MAX),
+            relayed: Memory::new(PART_BYTES_MAX),
             forwarded: Memory::new(PART_BYTES_MAX),
             scheduled: Memory::new(PART_BYTES_MAX),
             commands: Memory::new(PART_BYTES_MAX),
@@ -422,6 +425,14 @@ impl Held {
     pub fn shrink_to(&mut self, bytes: usize) {
         let returned = shrink(&mut self.permit, bytes);
         self.unwritten.bytes.fetch_sub(returned, Ordering::Relaxed);
+    }
+}
+
+impl std::ops::AddAssign for Held {
+    /// Takes over another reservation of the same connection.
+    fn add_assign(&mut self, mut other: Self) {
+        assert!(Arc::ptr_eq(&self.unwritten, &other.unwritten));
+        self.permit.merge(other.permit.split(other.permit.num_permits()).expect("it has these"));
     }
 }
 

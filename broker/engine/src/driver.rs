@@ -125,6 +125,7 @@ enum Event {
     /// Arguments of [`Node::set_disk`].
     DiskSpace(DiskSpace, u64, u64),
     Resign,
+    Transfer(RaftGroupId, BrokerId),
     Inspect(Box<dyn FnOnce(&Node) + Send>),
     /// Stops the node: writes checkpoints, then ends the disk threads.
     Stop(oneshot::Sender<()>),
@@ -190,6 +191,11 @@ impl Driver {
     /// Transfers the leadership of all groups, and accepts none again.
     pub fn resign(&self) {
         self.send([Event::Resign]);
+    }
+
+    /// Begins to transfer the leadership of one group.
+    pub fn transfer_leadership(&self, group: RaftGroupId, to: BrokerId) {
+        self.send([Event::Transfer(group, to)]);
     }
 
     /// Reports the state of the disk, and the bytes that batches may take until the next report;

@@ -85,10 +85,19 @@ pub(crate) struct Found {
 impl Found {
     /// Checks that the topic has the id that a request expects; 0 accepts any.
     pub(crate) fn of_topic(self, wanted: u64) -> Result<Self, Error> {
-        let rule = "offsets and sequences of the earlier topic are invalid, start again";
-        check_id(("topic", &self.topic), self.topic_id, wanted, (ErrorKind::TopicRecreated, rule))?;
+        check_topic_id(&self.topic, self.topic_id, wanted)?;
         Ok(self)
     }
+}
+
+pub(crate) fn check_topic_id(topic: &str, id: u64, wanted: u64) -> Result<(), Error> {
+    let rule = "offsets and sequences of the earlier topic are invalid, start again";
+    check_id(("topic", topic), id, wanted, (ErrorKind::TopicRecreated, rule))
+}
+
+pub(crate) fn no_partition(topic: &str, count: usize, partition: u32) -> Error {
+    let text = format!("topic {topic} has {count} partitions, there is no partition {partition}");
+    Error::new(ErrorKind::UnknownPartition, text)
 }
 
 /// Refuses a batch that is larger than the topic accepts.
@@ -205,11 +214,7 @@ impl Engine {
             return Err(self.not_found(ErrorKind::UnknownTopic, text));
         };
         let Some(group) = found.groups.get(partition as usize) else {
-            let text = format!(
-                "topic {topic} has {} partitions, there is no partition {partition}",
-                found.groups.len()
-            );
-            return Err(Error::new(ErrorKind::UnknownPartition, text));
+            return Err(no_partition(topic, found.groups.len(), partition));
         };
         let limit = found.spec.message_bytes_max;
         let batch_bytes_max = if limit == 0 { BATCH_BYTES_DEFAULT } else { limit };

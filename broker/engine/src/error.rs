@@ -196,6 +196,8 @@ kinds! {
     InvalidConsumer = "CONSUMER",
     /// The stream is not open, or is opened twice.
     InvalidOpen = "OPEN",
+    /// The text is not an ack id.
+    InvalidAckId = "ACK_ID",
     /// A range of offsets is empty.
     InvalidOffsets = "OFFSETS",
     /// The request contains too many ranges.

@@ -38,6 +38,7 @@ pub mod publish;
 pub mod quota;
 pub mod readiness;
 pub mod remote;
+pub mod routes;
 pub mod schedule;
 mod seldom;
 pub mod status;

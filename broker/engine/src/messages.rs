@@ -16,7 +16,7 @@ use weir_security::{Action, Principal, Resource, Session};
 pub const MESSAGE_ID_BYTES_MAX: usize = 1_024;
 
 /// How a partition recognizes repeated messages.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Identity {
     /// A repetition is stored again.
     #[default]

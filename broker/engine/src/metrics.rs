@@ -4,12 +4,14 @@ mod access;
 mod authentication;
 mod backlogs;
 mod credentials;
+mod gateway;
 mod limits;
 mod listeners;
 mod partitions;
 mod series;
 mod tls;
 
+pub use gateway::GatewayMetrics;
 pub use limits::PushRefusal;
 pub use series::Description;
 
@@ -57,6 +59,8 @@ pub struct Metrics {
     pub scheduled_refused: IntCounter,
     /// Quotas and refused push endpoints.
     pub limits: limits::Limits,
+    /// Requests that are forwarded to leaders.
+    pub gateway: GatewayMetrics,
     /// Pushes by subscription and outcome.
     pub pushed: IntCounterVec,
     damage: IntCounterVec,
@@ -245,6 +249,7 @@ impl Default for Metrics {
                 "Scheduled messages that are due and that their topic refuses; they are retained",
             ),
             pushed: push_counters(&r),
+            gateway: GatewayMetrics::new(&r),
             limits: limits::Limits::new(&r),
             damage: damage_counters(&r),
             credentials: credentials::Credentials::new(&r),

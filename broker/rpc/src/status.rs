@@ -36,6 +36,7 @@ pub fn code(kind: ErrorKind) -> Code {
         | InvalidDeliverAt | InvalidCount | InvalidMessagesMax | InvalidBytesMax
         | InvalidMessages | WrongTopic | InvalidConsumer | InvalidOpen | InvalidOffsets
         | TooManyRanges | InvalidDelay | InvalidDeadline | InvalidSeek | InvalidAddress
+        | InvalidAckId
         | InvalidPageToken | TooManyTopics | InvalidName | InternalName | InvalidSpec | Invalid
         | InvalidPartitions | InvalidReplicas | InvalidRetention | InvalidMessageBytes
         | InvalidMode | InvalidAckDeadline | InvalidBackoff | InvalidInFlight
@@ -46,12 +47,16 @@ pub fn code(kind: ErrorKind) -> Code {
     }
 }
 
+/// Returns the kind with this code and reason.
+pub fn kind(of: Code, reason: &str) -> Option<ErrorKind> {
+    ErrorKind::ALL.iter().copied().find(|kind| kind.reason() == reason && code(*kind) == of)
+}
+
 /// Reads the error that another broker reports. Returns `None` for errors of the connection and for
 /// kinds that this version does not know.
 pub fn read(status: &Status) -> Option<Error> {
     let info = status.get_details_error_info()?;
-    let is_it = |kind: &ErrorKind| kind.reason() == info.reason && code(*kind) == status.code();
-    let kind = ErrorKind::ALL.iter().copied().find(is_it)?;
+    let kind = kind(status.code(), &info.reason)?;
     let leader = info.metadata.get("leader").cloned();
     Some(Error { leader, ..Error::new(kind, status.message()) })
 }
@@ -77,6 +82,19 @@ pub fn on_stream(error: Error) -> v1::Error {
         reason: error.kind.reason().to_owned(),
         leader: error.leader.unwrap_or_default(),
     }
+}
+
+/// Converts the outcome of a batch on a stream.
+pub fn acknowledgement((id, outcome): (u64, Result<u64, Error>)) -> v1::PublishAck {
+    use v1::publish_ack::Outcome;
+    let outcome = match outcome {
+        Ok(base_offset) => Outcome::BaseOffset(base_offset),
+        Err(Error { kind: ErrorKind::Throttled, .. }) => {
+            return v1::PublishAck { id, outcome: None };
+        }
+        Err(error) => Outcome::Error(on_stream(error)),
+    };
+    v1::PublishAck { id, outcome: Some(outcome) }
 }
 
 /// Converts the error of a result for a call.

@@ -119,7 +119,10 @@ pub async fn start(config: Config) -> anyhow::Result<Running> {
     let settings = ports.settings.clone();
     let engine = Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings);
     let api = weir_engine::Broker::new(engine.clone());
-    let context = GrpcContext::new(api.clone(), logging::set_filter, ports.report());
+    let connector =
+        weir_peer::forwarding::connector(view.clone(), remote.clone(), ports.dialer.clone());
+    let gateway = weir_gateway::Gateway::new(api.clone(), connector);
+    let context = GrpcContext::new(gateway, logging::set_filter, ports.report());
     let _ = for_peers.set(service::PeerContext {
         filters: api.subscriptions.filters.clone(),
         inboxes: api.inboxes.clone(),
@@ -356,6 +359,16 @@ impl Running {
         while why_not_ready(&self.view).is_some() || self.api().awaits_policies() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
+    }
+
+    /// Serves the partitions of all brokers to callers in this process.
+    pub fn gateway(&self) -> &weir_gateway::Gateway {
+        self.context.gateway()
+    }
+
+    /// Begins to transfer the leadership of a group, if this broker has it. For tests.
+    pub fn transfer_leadership(&self, group: weir_core::ids::RaftGroupId, to: BrokerId) {
+        self.driver.transfer_leadership(group, to);
     }
 
     /// Stops gracefully: transfers leadership, dismisses the clients, and writes checkpoints.

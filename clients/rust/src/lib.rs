@@ -23,11 +23,11 @@ pub mod subscriber;
 pub mod transport;
 
 pub use builder::{Builder, POD_VOLUME};
-pub(crate) use follow::{BACKOFF_MAX, backoff};
 pub use cluster::Cluster;
 pub use connection::Client;
 pub use credentials::{Credential, Credentials};
 pub use error::{Error, is_transient};
+pub(crate) use follow::{BACKOFF_MAX, backoff};
 /// The API of the brokers, for calls that this crate does not wrap.
 pub use weir_proto::v1 as proto;
 pub use weir_records::{Compression, Record};

@@ -155,4 +155,3 @@ async fn follow_growth(producer: Weak<Inner>) {
         }
     }
 }
-

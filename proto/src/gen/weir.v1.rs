@@ -286,11 +286,18 @@ pub struct PullMessagesRequest {
     /// Duration of the leases, 1 ms to one day. Default: the acknowledgement deadline.
     #[prost(uint64, optional, tag = "7")]
     pub lease_ms: ::core::option::Option<u64>,
+    /// Only waits until a message is ready, and leases nothing. It requires `partition`, and only its
+    /// leader accepts it.
+    #[prost(bool, tag = "52")]
+    pub probe: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PullMessagesResponse {
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<ReceivedMessage>,
+    /// Result of a probe.
+    #[prost(bool, tag = "52")]
+    pub ready: bool,
 }
 /// A delivered message.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -644,6 +651,12 @@ pub struct PullRequest {
     /// deadline of the subscription.
     #[prost(message, optional, tag = "8")]
     pub lease: ::core::option::Option<LeaseDuration>,
+    /// Asks for a LeaseReport with this number, unless it is 0. A stream that is full gets no report.
+    #[prost(uint64, tag = "52")]
+    pub report: u64,
+    /// Ends the stream as a lost connection does, so that its leases count as failed deliveries.
+    #[prost(bool, tag = "53")]
+    pub lost: bool,
 }
 /// Limits of the messages that a consumer holds at one time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -740,6 +753,20 @@ pub struct PullResponse {
     /// itself. A response may contain nothing else.
     #[prost(message, repeated, tag = "7")]
     pub passed_over: ::prost::alloc::vec::Vec<PassedOver>,
+    /// A response with a report contains no messages.
+    #[prost(message, optional, tag = "52")]
+    pub report: ::core::option::Option<LeaseReport>,
+}
+/// The leases of a consumer after one of its requests.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseReport {
+    /// From the request.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(uint64, tag = "2")]
+    pub messages: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
 }
 /// A skipped range of records that cannot be decoded.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

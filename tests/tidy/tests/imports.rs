@@ -26,12 +26,16 @@ const IMPORTS: &[(&str, &str)] = &[
     ("engine", "core records security stderr"),
     ("rpc", "core engine proto security"),
     ("peer", "core engine proto records rpc security tls"),
+    ("gateway", "client engine proto records rpc security"),
     // listeners know neither the core, the store, the peers nor each other
     ("net", "engine security tls"),
-    ("grpc", "engine net proto records rpc security"),
+    ("grpc", "engine gateway net proto records rpc security"),
     ("http", "engine net security"),
     ("webhook", "engine security"),
-    ("broker", "core engine grpc http net peer proto rpc security stderr store tls webhook"),
+    (
+        "broker",
+        "core engine gateway grpc http net peer proto rpc security stderr store tls webhook",
+    ),
     // the operator and clients know brokers only by their wire protocol
     ("crds", "proto security"),
     ("operator", "crds proto security stderr tls"),

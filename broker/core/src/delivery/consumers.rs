@@ -59,6 +59,14 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
+    pub(super) fn outstanding(&self) -> Outstanding {
+        Outstanding { messages: self.leased, bytes: self.leased_bytes }
+    }
+
+    pub(super) fn is_at_limit(&self) -> bool {
+        self.leased >= self.leased_max
+    }
+
     /// Number of messages that can be leased to the consumer now.
     pub(super) fn room(&self) -> u64 {
         if self.paused || self.leased_bytes >= self.leased_bytes_max {

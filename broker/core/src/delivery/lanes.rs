@@ -67,6 +67,11 @@ impl Lanes {
         Some(offset)
     }
 
+    /// Returns true if an entry in the queue of a consumer leads to a message.
+    pub(super) fn has_first(&self, id: u64, ticket: u64) -> bool {
+        self.by_id.get(&id).is_some_and(|lane| lane.ticket == ticket && !lane.ready.is_empty())
+    }
+
     /// Counts a message that is no longer leased.
     pub(super) fn end_lease(&mut self, id: u64) {
         if let Some(lane) = self.by_id.get_mut(&id) {

@@ -28,6 +28,34 @@ impl Delivery {
         out
     }
 
+    /// Sets the number of messages to keep ready for consumers that wait without credit.
+    pub fn set_probes(&mut self, probes: u64) {
+        self.probes = probes;
+    }
+
+    /// Number of ready messages.
+    pub fn ready(&self) -> u64 {
+        self.window.ready()
+    }
+
+    /// Returns true if a consumer would receive a message if it had credit.
+    pub fn is_ready_for(&self, id: ConsumerId) -> bool {
+        let Some(consumer) = self.consumers.get(id) else { return false };
+        let has_first = |(lane, ticket): &(u64, u64)| self.lanes.has_first(*lane, *ticket);
+        self.window.leased() < self.policy.leased_max
+            && !consumer.is_at_limit()
+            && if self.is_shared() {
+                self.has_ready()
+            } else {
+                consumer.lanes.iter().any(has_first)
+            }
+    }
+
+    /// The messages that a consumer holds.
+    pub fn outstanding(&self, id: ConsumerId) -> Option<super::Outstanding> {
+        self.consumers.get(id).map(|consumer| consumer.outstanding())
+    }
+
     /// Leases one message in each round to each consumer that can hold another one.
     fn grants_from_pool(&mut self, now_ms: u64, max: usize) -> Vec<Grant> {
         let mut out = Vec::new();

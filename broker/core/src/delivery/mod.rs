@@ -102,6 +102,8 @@ pub struct Delivery {
     cursor: Cursor,
     window: Window,
     consumers: Consumers,
+    /// Number of messages to keep ready beyond the credit.
+    probes: u64,
     /// Order of the messages in all modes except [`Mode::Shared`].
     lanes: Lanes,
     /// Ready messages in [`Mode::Shared`].
@@ -124,6 +126,7 @@ impl Delivery {
             policy,
             window: Window::new(cursor.position()),
             cursor,
+            probes: 0,
             consumers: Consumers::new(&policy),
             lanes: Lanes::default(),
             pool: Pool::new(policy.priorities),
@@ -164,7 +167,7 @@ impl Delivery {
     }
 
     fn wants_for_consumers(&self) -> u64 {
-        let credit = self.consumers.room();
+        let credit = self.consumers.room().saturating_add(self.probes);
         let room = self.policy.leased_max.saturating_sub(self.window.leased());
         let window = self.policy.window_max().saturating_sub(self.window.len());
         if self.policy.priorities && credit > 0 && room > 0 {

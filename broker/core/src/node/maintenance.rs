@@ -153,6 +153,15 @@ impl Node {
 
 /// Leadership and membership of the groups led here.
 impl Node {
+    /// Begins to transfer the leadership of a group to the replica of another broker.
+    pub fn transfer_leadership(&mut self, id: RaftGroupId, to: BrokerId) {
+        let replicas = self.meta.assignment(id).map_or(&[][..], |assignment| &assignment.replicas);
+        let replica = replicas.iter().find(|replica| replica.broker == to.0);
+        if let Some((group, replica)) = self.groups.get_mut(&id).zip(replica) {
+            group.transfer(replica.id);
+        }
+    }
+
     /// Begins a planned stop: transfers leadership, and accepts none.
     pub fn resign(&mut self) {
         self.resigning = true;

@@ -199,6 +199,7 @@ impl CoreLoop {
             Event::Damage(group, error) => node.found_damage(group, error),
             Event::DiskSpace(space, bytes_max, stored) => node.set_disk(space, bytes_max, stored),
             Event::Resign => node.resign(),
+            Event::Transfer(group, to) => node.transfer_leadership(group, to),
             Event::Inspect(read) => read(node),
             Event::Stop(stopped) => self.stop = Some(stopped),
         }

@@ -1,7 +1,7 @@
 //! Requests of consumers to the dispatcher of a subscription in a partition led here.
 
 use super::dispatcher::{
-    AckOutcome, ConsumerCommand, Extension, Nack, Pulled, Rejection, Settle, Subscriptions,
+    AckOutcome, ConsumerCommand, Extension, Nack, Probe, Pulled, Rejection, Settle, Subscriptions,
     ToPublish, Update, check_rejections,
 };
 use super::outlet::{self, Inlet};
@@ -147,6 +147,23 @@ impl Subscriptions {
         let bytes = pulled.0.iter().map(|message| message.bytes_max()).sum();
         self.engine.quotas.settle(&place.session().principal, bytes, 0);
         Ok(pulled)
+    }
+
+    /// Waits until a pull of this consumer would deliver a message, and leases nothing. Returns
+    /// false after `wait`.
+    pub async fn probe(
+        &self,
+        place: &Permitted,
+        name: &str,
+        wait: Duration,
+    ) -> Result<bool, Error> {
+        let until = tokio::time::Instant::now() + wait;
+        let probe = |answer| ConsumerCommand::Probe {
+            name: place.consumer(name),
+            caller: Box::new(place.1.clone()),
+            probe: Probe { until, answer },
+        };
+        self.call_dispatcher(place, probe).await
     }
 
     /// Acknowledges messages. Returns the number of those that were not acknowledged before, once

@@ -11,13 +11,15 @@ mod dead_letters;
 mod deliver;
 mod handle;
 mod limits;
+mod probes;
 mod read_ahead;
 mod settle;
 
 pub use command::{AckOutcome, Extension, Nack, Pulled, Rejection, Release, ToPublish, Update};
 pub(crate) use command::{ConsumerCommand, SeekTo};
-pub(crate) use deliver::owned;
+pub use deliver::owned;
 pub(super) use limits::has_limits;
+pub(crate) use probes::Probe;
 pub use read_ahead::priority;
 pub(super) use settle::check_rejections;
 pub use settle::{Settle, Settlement};
@@ -144,6 +146,7 @@ impl Subscriptions {
             begun: Instant::now(),
             consumers: BTreeMap::new(),
             last_consumer: 0,
+            probes: Default::default(),
             generation: 0,
             ahead: VecDeque::new(),
             in_flight: Default::default(),
@@ -195,6 +198,7 @@ struct Dispatcher {
     begun: Instant,
     consumers: BTreeMap<ConsumerId, Consumer>,
     last_consumer: ConsumerId,
+    probes: probes::Probes,
     /// generation of the grants in which the subscription and its consumers were last checked
     generation: u64,
     /// batches in memory, by offset

@@ -23,7 +23,7 @@ pub use dispatcher::{Settle, Settlement, Subscriptions};
 use std::time::Duration;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::index::Metadata;
-use weir_core::machine::metadata::state::{MetadataState, Subscription, SubscriptionSpec, Topic};
+use weir_core::machine::metadata::state::{MetadataState, Subscription, SubscriptionSpec};
 use weir_core::machine::partition::cursor::Cursor;
 use weir_core::node::Node;
 use weir_core::pattern;
@@ -221,33 +221,24 @@ impl Subscriptions {
         found.ok_or_else(missing)
     }
 
-    /// Id of the topic that a subscription reads, or of `topic` if it is set; 0 if the topic does
-    /// not exist.
-    pub fn topic_id(&self, Permitted(place, _): &Permitted) -> Result<u64, Error> {
-        let SubscriptionPartition { subscription, topic, .. } = place;
-        let meta = self.engine.view.metadata();
-        let name = if topic.is_empty() {
-            &self.find(&meta, subscription)?.spec.topic
-        } else {
-            check_not_internal(topic)?;
-            topic
-        };
-        Ok(meta.topics.get(name).map_or(0, |t| t.id))
-    }
-
-    /// Partitions of a subscription that this broker leads: topic, partition and topic id. If the
-    /// place names a topic, only those of that topic.
-    pub fn led_partitions(
+    /// Returns the partitions that a subscription reads, wherever they are led, if the session may
+    /// take an action on it. `topic` and `partition` select some of them.
+    pub fn partitions(
         &self,
-        Permitted(place, caller): &Permitted,
-    ) -> Result<Vec<(String, u32, u64)>, Error> {
+        session: &Session,
+        action: Action,
+        subscription: &str,
+        topic: Option<&str>,
+        partition: Option<u32>,
+    ) -> Result<Vec<SubscriptionPartition>, Error> {
+        self.engine.authorize_ahead(session, action, Resource::Subscription(subscription))?;
         let meta = self.engine.view.metadata();
-        let found = self.find(&meta, &place.subscription)?;
-        let named = Some(&place.topic).filter(|topic| !topic.is_empty());
-        if let Some(topic) = named {
+        let found = self.find(&meta, subscription)?;
+        let only = Some(found.spec.topic.as_str()).filter(|topic| !pattern::is_pattern(topic));
+        if let Some(topic) = topic.or(only) {
             check_not_internal(topic)?;
-            self.check_topic(&caller.session, (&meta, found), topic)?;
-            self.engine.find_partition(topic, 0)?;
+            self.check_topic(session, (&meta, found), topic)?;
+            self.engine.find_partition(topic, partition.unwrap_or(0))?;
             check_reads(&meta, found, topic)?;
         }
         let access = &self.engine.access;
@@ -255,21 +246,19 @@ impl Subscriptions {
         if allowed().next().is_none() {
             access.authorize_subscription(Needs::of(&meta, found, &found.spec.topic))?;
         }
-        let (mut led, mut elsewhere) = (Vec::new(), None);
-        let is_named = |topic: &&Topic| named.is_none_or(|named| topic.name == *named);
-        for topic in allowed().filter(is_named) {
-            for (partition, group) in (0..).zip(topic.groups.iter().map(|g| RaftGroupId(*g))) {
-                if self.engine.view.leads(group) {
-                    led.push((topic.name.clone(), partition, topic.id));
-                } else {
-                    elsewhere.get_or_insert(group);
-                }
-            }
+        let mut places = Vec::new();
+        for read in allowed().filter(|read| topic.is_none_or(|named| read.name == named)) {
+            let numbers =
+                (0..read.groups.len() as u32).filter(|n| partition.is_none_or(|p| p == *n));
+            places.extend(numbers.map(|partition| SubscriptionPartition {
+                subscription: found.name.clone(),
+                topic: read.name.clone(),
+                partition,
+                topic_id: read.id,
+                subscription_id: found.id,
+            }));
         }
-        match elsewhere {
-            Some(group) if led.is_empty() => Err(self.engine.view.not_leader(group)),
-            _ => Ok(led),
-        }
+        Ok(places)
     }
 }
 

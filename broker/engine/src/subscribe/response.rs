@@ -2,6 +2,7 @@
 //! upper bounds for every protocol, so that memory can be reserved before they are encoded.
 
 use bytes::Bytes;
+use weir_core::delivery::Outstanding;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::replica::tail::LogBatch;
 use weir_records::Record;
@@ -63,6 +64,8 @@ pub enum Content {
     Messages(Vec<Message>),
     /// Ranges that were skipped since the previous response.
     PassedOver(Vec<PassedOver>),
+    /// The number of a requested report, and the messages that the consumer holds.
+    Report(u64, Outstanding),
 }
 
 /// A response to a consumer with a stream.
@@ -96,6 +99,7 @@ impl Response {
                 batches + redelivered.len() * REDELIVERED_BYTES
             }
             Content::Messages(messages) => messages.iter().map(Message::bytes_max).sum(),
+            Content::Report(..) => ITEM_BYTES,
             Content::PassedOver(ranges) => ranges.iter().map(|r| ITEM_BYTES + r.why.len()).sum(),
         };
         ENVELOPE_BYTES + content
@@ -106,7 +110,7 @@ impl Response {
         match &self.content {
             Content::Batches { offsets, .. } => vec![*offsets],
             Content::Messages(messages) => offsets_of(messages),
-            Content::PassedOver(_) => Vec::new(),
+            Content::PassedOver(_) | Content::Report(..) => Vec::new(),
         }
     }
 
@@ -122,7 +126,7 @@ impl Response {
                     messages.iter().map(|m| length(&m.record.key) + length(&m.record.value));
                 (messages.len() as u64, bytes.sum::<usize>() as u64)
             }
-            Content::PassedOver(_) => (0, 0),
+            Content::PassedOver(_) | Content::Report(..) => (0, 0),
         }
     }
 }

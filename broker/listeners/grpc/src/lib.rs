@@ -24,9 +24,9 @@ pub use server::GrpcServer;
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use weir_engine::Broker;
 use weir_engine::budget::{Answers, Connection};
+use weir_gateway::Gateway;
 use weir_security::{Channel, Origin, Session};
 
 /// Replaces the filter of the logs; returns why a filter is refused.
@@ -42,8 +42,7 @@ pub struct GrpcContext {
     set_log_filter: SetLogFilter,
     report: Report,
     mounted: Arc<[apis::Mounted]>,
-    /// Counter that rotates the first partition of pull calls without a partition.
-    pull_rotation: Arc<AtomicUsize>,
+    gateway: Gateway,
 }
 
 impl Deref for GrpcContext {
@@ -56,13 +55,13 @@ impl Deref for GrpcContext {
 
 impl GrpcContext {
     /// Adds the state of the services to a running broker.
-    pub fn new(broker: Broker, set_log_filter: SetLogFilter, report: Report) -> Self {
+    pub fn new(gateway: Gateway, set_log_filter: SetLogFilter, report: Report) -> Self {
         Self {
-            broker,
+            broker: gateway.broker().clone(),
             set_log_filter,
             report,
             mounted: Arc::new([]),
-            pull_rotation: Arc::default(),
+            gateway,
         }
     }
 
@@ -70,6 +69,11 @@ impl GrpcContext {
     pub fn with_apis(self, apis: Vec<weir_rpc::api::ForeignApi>) -> Self {
         let mounted = apis.into_iter().map(|api| apis::Mounted::new(&self, api)).collect();
         Self { mounted, ..self }
+    }
+
+    /// Serves the partitions of all brokers.
+    pub fn gateway(&self) -> &Gateway {
+        &self.gateway
     }
 
     /// Connection of a request, for its share of the memory budget.

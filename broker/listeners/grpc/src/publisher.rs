@@ -83,8 +83,10 @@ impl Publisher for GrpcContext {
             let mut state = state?;
             let (outcomes, broker, origin) = &mut *state;
             let (id, outcome) = Outcomes::next(outcomes).await?;
-            let ack =
-                acknowledgement((id, outcome.map_err(|error| broker.redirect(origin, error))));
+            let ack = status::acknowledgement((
+                id,
+                outcome.map_err(|error| broker.redirect(origin, error)),
+            ));
             let continues = ack.outcome.is_some() || !ends_with_notice;
             Some((Ok(ack), continues.then_some(state)))
         });
@@ -136,18 +138,6 @@ async fn submit(
             return;
         }
     }
-}
-
-fn acknowledgement((id, outcome): (u64, Result<u64, Error>)) -> v1::PublishAck {
-    use v1::publish_ack::Outcome;
-    let outcome = match outcome {
-        Ok(base_offset) => Outcome::BaseOffset(base_offset),
-        Err(Error { kind: ErrorKind::Throttled, .. }) => {
-            return v1::PublishAck { id, outcome: None };
-        }
-        Err(error) => Outcome::Error(status::on_stream(error)),
-    };
-    v1::PublishAck { id, outcome: Some(outcome) }
 }
 
 /// Returns the producer stamp or the message id that makes a call idempotent.

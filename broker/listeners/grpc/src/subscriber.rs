@@ -4,8 +4,7 @@
 use crate::{GrpcContext, leases, log};
 use futures::{Stream, StreamExt as _};
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
@@ -16,6 +15,7 @@ use weir_engine::subscribe::outlet::Inlet;
 use weir_engine::subscribe::response::{self as engine, Content, Message};
 use weir_engine::subscribe::seek::Target;
 use weir_engine::subscribe::{Permitted, Receives, SubscriptionPartition};
+use weir_gateway::{PullSpec, Received, ReceivedMessage};
 use weir_proto::v1;
 use weir_proto::v1::subscriber_server::Subscriber;
 use weir_rpc::answer::{self, EncodedAnswer};
@@ -52,6 +52,7 @@ fn extensions(extensions: Vec<v1::Extension>) -> Vec<Extension> {
 
 fn update(mut request: v1::PullRequest) -> Update {
     Update {
+        report: request.report,
         credit: request.credit_messages.into(),
         outstanding: request
             .outstanding
@@ -65,7 +66,7 @@ fn update(mut request: v1::PullRequest) -> Update {
     }
 }
 
-fn message(message: Message, topic_id: u64) -> v1::ReceivedMessage {
+fn message(message: Message) -> v1::ReceivedMessage {
     v1::ReceivedMessage {
         partition: message.partition,
         offset: message.offset,
@@ -73,10 +74,26 @@ fn message(message: Message, topic_id: u64) -> v1::ReceivedMessage {
         message: Some(message.record.into()),
         append_time_ms: message.append_time_ms,
         topic: message.topic,
-        topic_id,
+        topic_id: 0,
         subscription_id: message.subscription_id,
         ack_id: String::new(),
         lease: message.lease,
+    }
+}
+
+/// Converts a delivery of the gateway.
+pub(crate) fn received(message: ReceivedMessage) -> v1::ReceivedMessage {
+    v1::ReceivedMessage {
+        partition: message.partition,
+        offset: message.offset,
+        delivery_attempt: message.delivery_attempt,
+        message: Some(message.record.into()),
+        append_time_ms: message.append_time_ms,
+        topic: message.topic.to_string(),
+        topic_id: message.ack_id.topic_id,
+        subscription_id: message.ack_id.subscription_id,
+        lease: message.ack_id.lease,
+        ack_id: message.ack_id.to_string(),
     }
 }
 
@@ -95,8 +112,12 @@ fn response(response: engine::Response) -> v1::PullResponse {
             ..empty
         },
         Content::Messages(messages) => {
-            let messages = messages.into_iter().map(|m| message(m, 0)).collect();
+            let messages = messages.into_iter().map(message).collect();
             v1::PullResponse { messages, ..empty }
+        }
+        Content::Report(number, leased) => {
+            let report = v1::LeaseReport { number, messages: leased.messages, bytes: leased.bytes };
+            v1::PullResponse { report: Some(report), ..empty }
         }
         Content::PassedOver(ranges) => {
             let passed_over = |skipped: engine::PassedOver| {
@@ -187,6 +208,9 @@ impl Subscriber for GrpcContext {
                 if let Err(failure) = bounds::pull(&next) {
                     return drop(refuse.send(status::of(failure)));
                 }
+                if next.lost {
+                    return consumer.detach().await;
+                }
                 if !consumer.update(update(next)).await {
                     return;
                 }
@@ -219,59 +243,35 @@ impl Subscriber for GrpcContext {
     ) -> Result<Response<v1::PullMessagesResponse>, Status> {
         let (session, answers) = (self.session(&request), self.answers(&request));
         let request = request.into_inner();
-        let max = bounds::messages(request.messages_max).or_status()?;
-        bounds::consumer(&request.consumer).or_status()?;
-        let lease_ms = request.lease_ms.map(bounds::deadline).transpose().or_status()?;
-        let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
-        let named = self
-            .permit(&session, (&request.subscription, 0), (&request.topic, 0), Some(0))
-            .or_status()?;
-        let partitions = match request.partition {
-            Some(partition) => {
-                let topic_id = self.subscriptions.topic_id(&named).or_status()?;
-                vec![(named.names().topic.clone(), partition, topic_id)]
-            }
-            None => self.subscriptions.led_partitions(&named).or_status()?,
+        let wait = Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
+        let (subscription, topic) = ((&*request.subscription, 0), (&*request.topic, 0));
+        if request.probe {
+            let name = bounds::consumer(&request.consumer).or_status()?;
+            let place =
+                self.permit(&session, subscription, topic, request.partition).or_status()?;
+            self.quotas().admit_request(&session).await.or_status()?;
+            let ready = self.subscriptions.probe(&place, name, wait).await.or_status()?;
+            return Ok(Response::new(v1::PullMessagesResponse { messages: Vec::new(), ready }));
+        }
+        let names = place(&session, subscription, topic, Some(0)).or_status()?;
+        let spec = PullSpec {
+            consumer: request.consumer,
+            messages_max: bounds::messages(request.messages_max).or_status()?,
+            wait,
+            deadline: request.lease_ms.map(Duration::from_millis),
+            topic: Some(names.topic).filter(|topic| !topic.is_empty()),
+            partition: request.partition,
         };
-        self.quotas().admit_pull(&session).await.or_status()?;
-        if partitions.is_empty() {
-            tokio::time::sleep(until.duration_since(Instant::now())).await; // no topic matches yet
-            return Ok(Response::new(v1::PullMessagesResponse::default()));
-        }
-        loop {
-            // rotates the first partition, because its backlog would starve the others
-            self.pull_rotation.fetch_add(1, Ordering::Relaxed);
-            let first = self.pull_rotation.load(Ordering::Relaxed) % partitions.len();
-            for (topic, partition, topic_id) in
-                partitions.iter().cycle().skip(first).take(partitions.len())
-            {
-                // the dispatcher waits for a single partition; several are asked in turn
-                let wait = if partitions.len() == 1 {
-                    until.duration_since(Instant::now())
-                } else {
-                    Duration::ZERO
-                };
-                let place = named.at(topic.clone(), *topic_id, *partition);
-                let (name, limits) = (&request.consumer, (max.into(), wait));
-                let pulled =
-                    self.subscriptions.pull_leased(&place, name, limits, lease_ms, &answers).await;
-                let (messages, reserved) = pulled.or_status()?;
-                if let Some((held, release)) = reserved {
-                    let messages = messages.into_iter().map(|m| message(m, *topic_id)).collect();
-                    let answer = EncodedAnswer::new(&v1::PullMessagesResponse { messages }, held);
-                    let answer = answer.on_end(move |handed_out| {
-                        if handed_out {
-                            release.cancel();
-                        }
-                    });
-                    return Ok(answer::once(Default::default(), answer));
-                }
+        let pulled = self.gateway.pull(&session, &names.subscription, spec, &answers).await;
+        let Received { messages, held, handover } = pulled.or_status()?;
+        let messages = messages.into_iter().map(received).collect();
+        let answer = EncodedAnswer::new(&v1::PullMessagesResponse { messages, ready: false }, held);
+        let answer = answer.on_end(move |handed_out| {
+            if handed_out {
+                handover.complete();
             }
-            if Instant::now() >= until {
-                return Ok(Response::new(v1::PullMessagesResponse::default()));
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        });
+        Ok(answer::once(Default::default(), answer))
     }
 
     type ReceiveStream = futures::stream::Empty<Result<v1::ReceiveResponse, Status>>;

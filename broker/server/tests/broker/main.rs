@@ -6,6 +6,7 @@ mod authentication;
 mod authorization;
 mod connections;
 mod deliveries;
+mod gateway;
 mod issuer_keys;
 mod line_protocol;
 mod listeners;

@@ -52,8 +52,11 @@ pub trait Links: Clone + Send + Sync + 'static {
     }
 
     /// Refreshes the route to a partition. Fails if it is certain that a call cannot succeed.
-    fn look_up(&self, topic: &str, partition: u32)
-    -> impl Future<Output = Result<(), Error>> + Send;
+    fn look_up(
+        &self,
+        topic: &str,
+        partition: u32,
+    ) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Fails if a topic has no route because the caller may not publish to it.
     fn check_publish(&self, _topic: &str) -> impl Future<Output = Result<(), Error>> + Send {

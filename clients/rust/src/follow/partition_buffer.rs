@@ -2,12 +2,12 @@
 
 use crate::error::Error;
 use bytes::Bytes;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
 use futures::FutureExt as _;
 use futures::future::Shared;
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
 use weir_records::{Builder, Compression, Record};
@@ -229,8 +229,8 @@ impl PartitionBuffer {
         let receipt = Receipt { batch: open.receipts.clone(), index: open.builder.count() };
         records.iter().for_each(|record| open.builder.push(record));
         if let Some(budget) = budget {
- open.waiting.budget.push(budget);
-}
+            open.waiting.budget.push(budget);
+        }
         if open.builder.bytes() >= options.batch_bytes
             && let Some(full) = batches.open.take()
         {

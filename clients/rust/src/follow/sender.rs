@@ -93,6 +93,8 @@ pub struct PartitionSender<L: Links> {
     producer_id: Option<i64>,
     /// Id of the topic to which the producer's sequence numbers belong; 0 if it is unknown.
     topic_id: u64,
+    /// Batches are never sent to a re-created topic.
+    is_bound: bool,
     /// A batch was stored under the current producer id.
     has_stored: bool,
     next_sequence: i32,
@@ -133,6 +135,7 @@ impl<L: Links> PartitionSender<L> {
             ids,
             producer_id: None,
             topic_id: 0,
+            is_bound: false,
             has_stored: false,
             next_sequence: 0,
             in_flight: VecDeque::new(),
@@ -141,6 +144,12 @@ impl<L: Links> PartitionSender<L> {
             route: Route::default(),
             paced: 0,
         }
+    }
+
+    /// Refuses batches once the topic has another id.
+    pub fn only_for(mut self, topic_id: u64) -> Self {
+        (self.topic_id, self.is_bound) = (topic_id, true);
+        self
     }
 
     /// Sends batches until the producer is dropped and everything is acknowledged. Reopens the
@@ -168,13 +177,14 @@ impl<L: Links> PartitionSender<L> {
             }
             if self.next_id - self.in_flight.len() as u64 > answered_before {
                 backoff = super::backoff();
-self.route.confirm();
+                self.route.confirm();
             }
             tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
             // Another partition, or a check of the leader, may have refreshed the metadata already.
             let known = self.links.leader(&self.topic, self.partition);
             let both = known.as_ref().zip(self.route.newest.as_ref());
-            if both.is_none_or(|(known, last)| known.broker == last.broker || known.is_before(last)) {
+            if both.is_none_or(|(known, last)| known.broker == last.broker || known.is_before(last))
+            {
                 self.links.refresh_routes(REFRESH_TOGETHER).await;
             }
         }
@@ -189,8 +199,8 @@ self.route.confirm();
     ) -> impl Future<Output = String> + Send + use<L> {
         let (links, topic, partition) = (self.links.clone(), self.topic.clone(), self.partition);
         let leader = leader.clone();
- async move {
- let address = &leader.broker;
+        async move {
+            let address = &leader.broker;
             let end = answered + ANSWER_TIMEOUT;
             let mut check = answered + LEADER_CHECK_INTERVAL;
             while check < end {
@@ -279,7 +289,7 @@ self.route.confirm();
             allocated = self.allocate_id(&leader.broker) => allocated?,
             why = unresponsive => return Ok(StreamEnd::Reopen(why)),
         }
-        if !self.has_stored {
+        if !self.has_stored && !self.is_bound {
             self.topic_id = leader.topic_id;
         }
         let (batches, receiver) = mpsc::channel(IN_FLIGHT_MAX);
@@ -465,7 +475,7 @@ self.route.confirm();
     /// Otherwise their sequence numbers continue those of the earlier topic. They fail, and the
     /// caller decides whether to publish them again.
     fn on_topic_recreated(&mut self, error: v1::Error) -> String {
-        if !self.has_stored {
+        if !self.has_stored && !self.is_bound {
             return error.message; // the next stream uses the id of the new topic
         }
         self.producer_id = None;
@@ -482,8 +492,8 @@ self.route.confirm();
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::producer::Receipt;
     use crate::Client;
+    use crate::producer::Receipt;
     use tokio::sync::Semaphore;
     use weir_records::Record;
 

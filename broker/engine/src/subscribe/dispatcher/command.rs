@@ -1,6 +1,6 @@
 //! Commands of consumers to the dispatcher of their subscription and partition.
 
-use super::Settle;
+use super::{Probe, Settle};
 use crate::access::Caller;
 use crate::budget::{Answers, Budget, Held};
 use crate::error::Error;
@@ -49,6 +49,8 @@ pub struct Update {
     pub outstanding: Option<Outstanding>,
     /// Duration of the leases; it should not follow the first credit.
     pub lease: Option<Lease>,
+    /// Asks for a report of the leases with this number, unless it is 0.
+    pub report: u64,
 }
 
 /// Commands accepted by a dispatcher.
@@ -75,6 +77,8 @@ pub(crate) enum ConsumerCommand {
         answers: Answers,
         answer: oneshot::Sender<Result<Pulled, Error>>,
     },
+    /// Waits until a pull would deliver a message.
+    Probe { name: String, caller: Box<Caller>, probe: Probe },
     /// Returns messages of a consumer whose answer was not handed out.
     Release(ConsumerId, Vec<OffsetRange>),
     /// Acknowledges messages. The answer is their number, sent once the log contains them.
@@ -122,6 +126,7 @@ impl ConsumerCommand {
             Self::Pull { answer, .. } => drop(answer.send(Err(failure))),
             Self::Settle { answer, .. } => drop(answer.send(Err(failure))),
             Self::AcknowledgeWithPublish { answer, .. } => drop(answer.send(Err(failure))),
+            Self::Probe { probe, .. } => drop(probe.answer.send(Err(failure))),
             Self::Large(command, _) => command.fail(failure),
             Self::Update(..) | Self::Detach { .. } | Self::Adjust { .. } | Self::Release(..) => {}
         }
@@ -145,6 +150,7 @@ impl ConsumerCommand {
             Self::Attach { .. }
             | Self::Detach { .. }
             | Self::Pull { .. }
+            | Self::Probe { .. }
             | Self::Release(..)
             | Self::Seek { .. }
             | Self::Large(..) => 0,

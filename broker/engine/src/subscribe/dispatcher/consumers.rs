@@ -159,30 +159,31 @@ impl Dispatcher {
         }
     }
 
-    pub(super) fn pull(
+    /// Finds or attaches the consumer to which the calls with a name belong.
+    pub(super) fn caller_of_pulls(
         &mut self,
         name: String,
         mut caller: Caller,
+    ) -> Result<ConsumerId, Error> {
+        self.confirm_caller(&mut caller)?;
+        let is_it = |known: &Consumer| known.name == name && matches!(known.out, Out::Calls { .. });
+        let Some((id, known)) = self.consumers.iter_mut().find(|(_, known)| is_it(known)) else {
+            return self.attach(name, caller, Out::Calls { waiting: None, last: Instant::now() });
+        };
+        known.caller = caller;
+        Ok(*id)
+    }
+
+    pub(super) fn pull(
+        &mut self,
+        name: String,
+        caller: Caller,
         (max, lease_ms): (u64, Option<u64>),
         waiting: Waiting,
     ) {
-        if let Err(failure) = self.confirm_caller(&mut caller) {
-            return drop(waiting.answer.send(Err(failure)));
-        }
-        let known = self
-            .consumers
-            .iter()
-            .find(|(_, m)| m.name == name && matches!(m.out, Out::Calls { .. }));
-        let id = match known.map(|(id, _)| *id) {
-            Some(id) => id,
-            None => match self.attach(
-                name,
-                caller.clone(),
-                Out::Calls { waiting: None, last: Instant::now() },
-            ) {
-                Ok(id) => id,
-                Err(failure) => return drop(waiting.answer.send(Err(failure))),
-            },
+        let id = match self.caller_of_pulls(name, caller) {
+            Ok(id) => id,
+            Err(failure) => return drop(waiting.answer.send(Err(failure))),
         };
         let ms = lease_ms.unwrap_or(self.policy.ack_deadline_ms);
         self.delivery.set_lease(id, Lease::Deadline { ms });
@@ -190,7 +191,6 @@ impl Dispatcher {
         self.delivery.credit(id, max);
         let waiting = Some(waiting);
         if let Some(consumer) = self.consumers.get_mut(&id) {
-            consumer.caller = caller;
             let before =
                 std::mem::replace(&mut consumer.out, Out::Calls { waiting, last: Instant::now() });
             if let Out::Calls { waiting: Some(w), .. } = before {
@@ -234,6 +234,7 @@ impl Dispatcher {
                     if waiting.is_none()
                         && last.elapsed() > deadline
                         && self.delivery.leased_by(*id) == 0
+                        && !self.probes.has_one_of(*id)
                     {
                         gone.push(*id);
                     }

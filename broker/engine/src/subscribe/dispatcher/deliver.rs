@@ -376,7 +376,7 @@ impl Dispatcher {
 }
 
 /// Copies all parts of a record, so that it does not share the memory of its batch.
-pub(crate) fn owned(record: Record) -> Record {
+pub fn owned(record: Record) -> Record {
     let part = |bytes: Option<Bytes>| bytes.map(|b| Bytes::copy_from_slice(&b));
     let headers = record.headers.into_iter().map(|(name, value)| (name, part(value))).collect();
     Record {

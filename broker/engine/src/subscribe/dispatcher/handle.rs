@@ -3,6 +3,7 @@
 use super::acks::Confirm;
 use super::consumers::{Out, Waiting};
 use super::{ConsumerCommand, Dispatcher, TURN, TURN_COMMANDS, Update, check_rejections};
+use crate::subscribe::response::{Content, Response};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use weir_core::delivery::ConsumerId;
@@ -55,6 +56,7 @@ impl Dispatcher {
                 let until = Instant::now() + wait;
                 self.pull(name, *caller, (max, lease_ms), Waiting { answer, answers, until });
             }
+            ConsumerCommand::Probe { name, caller, probe } => self.probe(name, *caller, probe),
             ConsumerCommand::Release(consumer, ranges) => {
                 self.delivery.take_back(consumer, &ranges);
             }
@@ -93,5 +95,11 @@ impl Dispatcher {
         let extensions = self.delivery.held_by(id, update.extensions);
         self.adjust(nacks, extensions, now_ms);
         self.reported.add(&update.unreadable);
+        if update.report > 0
+            && let Some(leased) = self.delivery.outstanding(id)
+        {
+            let content = Content::Report(update.report, leased);
+            self.send(id, vec![Response { high_watermark: 0, content }]);
+        }
     }
 }

@@ -89,6 +89,7 @@ impl Dispatcher {
         let more = self.read_ahead(at).await?;
         let scans = self.apply_limits(at).await?;
         let outgoing = if self.awaits_choice(more) { 0 } else { self.dispatch(at).await? };
+        self.answer_probes();
         self.drop_batches();
         Ok(((more || scans) && self.permit_request.is_none(), outgoing))
     }

@@ -25,7 +25,7 @@ fn connection() -> Connection {
 async fn unknown_paths_and_strangers_are_refused_before_the_body_is_read() {
     let (broker, channel) = start(&[Mechanism::ServiceAccount]).await;
     let report = Arc::new(v1::SecurityReport::default);
-    let context = weir_grpc::GrpcContext::new(broker.running.api().clone(), |_| Ok(()), report);
+    let context = weir_grpc::GrpcContext::new(broker.running.gateway().clone(), |_| Ok(()), report);
     for mut services in [context.client_services().unwrap(), context.admin_services().unwrap()] {
         for (path, connection, expected) in [
             ("/weir.v1.Admin/Unknown", Some(Connection::default()), "DENIED"),

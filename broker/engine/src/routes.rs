@@ -1,0 +1,106 @@
+//! Routes for the gateway: the partitions of topics, and their leaders.
+
+use crate::broker::Broker;
+use crate::engine::{BATCH_BYTES_DEFAULT, Engine, check_topic_id, no_partition};
+use crate::error::{Error, ErrorKind};
+use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::machine::metadata::names;
+use weir_security::{Action, Resource, Session};
+
+/// The properties of a topic by which messages are divided into batches.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicRoute {
+    /// Id of the topic.
+    pub id: u64,
+    /// Number of its partitions.
+    pub partitions: u32,
+    /// Largest accepted batch, in bytes.
+    pub batch_bytes_max: usize,
+}
+
+impl TopicRoute {
+    /// Name of the internal topic that stores its scheduled messages.
+    pub fn schedule(&self) -> String {
+        names::scheduled(self.id)
+    }
+
+    /// Checks the id that a request expects, unless it is 0, and the partition that it names.
+    pub fn check(&self, topic: &str, id: u64, partition: Option<u32>) -> Result<(), Error> {
+        check_topic_id(topic, self.id, id)?;
+        let missing = partition.filter(|partition| *partition >= self.partitions);
+        missing
+            .map_or(Ok(()), |missing| Err(no_partition(topic, self.partitions as usize, missing)))
+    }
+}
+
+/// The way to a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct PartitionRoute {
+    /// Id of the topic.
+    pub topic_id: u64,
+    /// The leader and its term, if it is known.
+    pub leader: Option<(BrokerId, u64)>,
+}
+
+impl Broker {
+    /// Id of this broker.
+    pub fn id(&self) -> BrokerId {
+        self.engine.view.broker
+    }
+
+    /// Finds a topic on which the session may take an action.
+    pub fn topic_route(
+        &self,
+        session: &Session,
+        action: Action,
+        topic: &str,
+    ) -> Result<TopicRoute, Error> {
+        self.engine.authorize_ahead(session, action, Resource::Topic(topic))?;
+        let route = self.engine.view.metadata.borrow().topics.get(topic).map(|found| {
+            let limit = found.spec.message_bytes_max;
+            let batch_bytes_max = if limit == 0 { BATCH_BYTES_DEFAULT } else { limit } as usize;
+            TopicRoute { id: found.id, partitions: found.groups.len() as u32, batch_bytes_max }
+        });
+        let text = || format!("topic {topic} does not exist");
+        route.ok_or_else(|| self.engine.not_found(ErrorKind::UnknownTopic, text()))
+    }
+
+    /// Returns the way to a partition that exists. It is not authorized, and must not be shown to
+    /// a client.
+    pub fn partition_route(&self, topic: &str, partition: u32) -> Option<PartitionRoute> {
+        let meta = self.engine.view.metadata();
+        let found = meta.topics.get(topic)?;
+        let group = RaftGroupId(*found.groups.get(partition as usize)?);
+        Some(PartitionRoute {
+            topic_id: found.id,
+            leader: self.engine.view.leader_with_epoch(group),
+        })
+    }
+
+    /// Chooses a partition for messages without a key: one that is led here, or else one that has
+    /// a leader.
+    pub fn nearest_partition(&self, topic: &str) -> u32 {
+        let (view, meta) = (&self.engine.view, self.engine.view.metadata());
+        let groups = meta.topics.get(topic).map_or(&[][..], |topic| &topic.groups);
+        let leaders = || groups.iter().map(|group| view.leader(RaftGroupId(*group)));
+        let here = leaders().position(|leader| leader == Some(view.broker));
+        here.or_else(|| leaders().position(|leader| leader.is_some())).unwrap_or(0) as u32
+    }
+
+    /// Changes whenever the partitions that a session may consume can have changed.
+    pub fn routes_version(&self) -> (u64, u64) {
+        (self.engine.view.metadata.borrow().version, self.engine.access.generation())
+    }
+}
+
+impl Engine {
+    /// Authorizes a request that its leader authorizes again. Only a refusal is recorded here.
+    pub(crate) fn authorize_ahead(
+        &self,
+        session: &Session,
+        action: Action,
+        on: Resource<'_>,
+    ) -> Result<(), Error> {
+        self.access.check(session, action, on).or_else(|_| self.authorize(session, action, on))
+    }
+}

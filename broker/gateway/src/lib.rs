@@ -1,0 +1,30 @@
+//! Lets any broker serve any topic. Listeners pass the requests of clients that do not follow
+//! leaders to the [`Gateway`]. It calls the facade for partitions that are led here, and otherwise
+//! the leader's peer port, with the caller's session. A forwarded request is never forwarded again.
+//!
+//! All names are full names whose syntax the listener has checked. Administration needs no gateway,
+//! since the facade accepts it at any broker.
+
+#![warn(missing_docs)]
+
+mod ack_id;
+mod gateway;
+mod links;
+pub mod message;
+mod producers;
+mod publish;
+mod pull;
+mod read;
+mod receive;
+mod received;
+mod settle;
+
+pub use ack_id::AckId;
+pub use gateway::Gateway;
+pub use links::from_peer;
+pub use publish::{Outgoing, Publish, Published};
+pub use pull::PullSpec;
+pub use read::{LogRecord, ReadFrom, ReadPosition, Reader, Records};
+pub use receive::{Credit, Lease, ReceiveSpec, Receiver};
+pub use received::{Handover, Received, ReceivedMessage};
+pub use settle::Settlement;

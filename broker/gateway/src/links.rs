@@ -1,0 +1,246 @@
+//! The links of a broker for [`weir_client::follow`]. Routes are the broker's own view. The local
+//! link is the facade, and the link to another broker is `weir.v1` at its peer port.
+
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Status};
+use weir_client::Error as LinkError;
+use weir_client::follow::{self, Leader, Links};
+use weir_engine::Broker;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::metrics::GatewayMetrics;
+use weir_engine::model::BrokerId;
+use weir_engine::publish::Batch;
+use weir_proto::v1::publisher_client::PublisherClient;
+use weir_proto::v1::{self, publish_ack::Outcome};
+use weir_rpc::forwarded::{Connector, ForwardChannel};
+use weir_rpc::status;
+use weir_security::Session;
+
+/// Time for which a request waits for a leader.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+/// Interval at which an open call checks whether its leader was replaced.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time to wait for the metadata of an object that was just created at another broker.
+const KNOWN_WITHIN: Duration = Duration::from_millis(100);
+
+/// This broker and its ways to the others.
+pub(crate) struct Node {
+    pub(crate) broker: Broker,
+    pub(crate) connector: Connector,
+}
+
+/// Reaches leaders on behalf of a session.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub(crate) node: Arc<Node>,
+    pub(crate) session: Session,
+}
+
+/// Converts the status of a forwarded call. A failed connection is `LeaderUnreachable`.
+pub fn from_peer(status: Status) -> Error {
+    status::read(&status).unwrap_or_else(|| unreachable(status.message()))
+}
+
+/// Converts an error that a leader has reported within a response.
+pub(crate) fn from_wire(code: Code, reason: &str, message: String) -> Error {
+    Error::new(status::kind(code, reason).unwrap_or(ErrorKind::LeaderUnreachable), message)
+}
+
+pub(crate) fn from_link(error: LinkError) -> Error {
+    match error {
+        LinkError::Refused { code, reason, message } => from_wire(code, &reason, message),
+        LinkError::Deadline { last, .. } if last == follow::QUOTA_EXHAUSTED => {
+            Error::new(ErrorKind::Throttled, format!("{last}; retry later, or raise it"))
+        }
+        LinkError::Deadline { last, .. } => unreachable(&last),
+        _ => Error::stopping(),
+    }
+}
+
+pub(crate) fn unreachable(why: &str) -> Error {
+    let text = format!("the leader of the partition is not available ({why}); retry");
+    Error::new(ErrorKind::LeaderUnreachable, text)
+}
+
+/// Returns true if a call fails only until a failover or a restart is complete.
+pub(crate) fn is_passing(error: &Error) -> bool {
+    use ErrorKind::{NoAnswer, NotLeader, Restarted};
+    matches!(error.kind, NotLeader | NoAnswer | Restarted)
+        || status::code(error.kind) == Code::Unavailable
+}
+
+/// Repeats a lookup for a moment while its topic or subscription is unknown.
+pub(crate) async fn once_known<T>(find: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+    for _ in 0..10 {
+        match find() {
+            Err(Error {
+                kind: ErrorKind::UnknownTopic | ErrorKind::UnknownSubscription, ..
+            }) => {}
+            found => return found,
+        }
+        sleep(KNOWN_WITHIN / 10).await;
+    }
+    find()
+}
+
+impl Caller {
+    pub(crate) fn broker(&self) -> &Broker {
+        &self.node.broker
+    }
+
+    pub(crate) fn metrics(&self) -> &GatewayMetrics {
+        &self.broker().metrics().gateway
+    }
+
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.session.via.is_some()
+    }
+
+    /// Counts bytes of messages that were sent to another broker or received from it.
+    pub(crate) fn count_bytes(&self, bytes: usize) {
+        self.metrics().carried(self.session.origin.protocol, bytes);
+    }
+
+    /// Returns the channel to a broker, or `None` for this one.
+    fn peer(&self, to: BrokerId) -> Result<Option<ForwardChannel>, Error> {
+        (to != self.broker().id()).then(|| (self.node.connector)(to, &self.session)).transpose()
+    }
+
+    /// Calls the leader of a partition until it gives a final answer. A call may wait for messages
+    /// for `wait`.
+    pub(crate) async fn at_leader<T, R: Future<Output = Result<T, Error>>>(
+        &self,
+        at: (&str, u32),
+        wait: Duration,
+        call: impl Fn(Option<ForwardChannel>) -> R,
+    ) -> Result<T, Error> {
+        let call = &call;
+        let attempt = |leader: Leader<BrokerId>| async move {
+            match self.attempt(at, leader.broker, wait, call).await {
+                Err(error) if is_passing(&error) => {
+                    self.metrics().retried(error.kind.reason());
+                    Err(error.message)
+                }
+                answer => Ok(answer),
+            }
+        };
+        if !self.is_forwarded() {
+            match follow::at_leader(self, at, wait + PATIENCE, attempt).await {
+                // the facade decides whether the caller may know that the partition is missing
+                Err(LinkError::Refused { .. }) => {}
+                answer => return answer.map_err(from_link)?,
+            }
+        }
+        call(None).await.map_err(|error| self.without_redirection(error))
+    }
+
+    /// Replaces the errors on which only a caller that follows leaders can act.
+    pub(crate) fn without_redirection(&self, error: Error) -> Error {
+        let is_redirection = matches!(error.kind, ErrorKind::NotLeader | ErrorKind::NoAnswer);
+        if is_redirection && !self.is_forwarded() { unreachable(&error.message) } else { error }
+    }
+
+    /// Makes one call. It is abandoned if a remote leader is replaced or does not answer.
+    pub(crate) async fn attempt<T, R: Future<Output = Result<T, Error>>>(
+        &self,
+        at: (&str, u32),
+        leader: BrokerId,
+        wait: Duration,
+        call: impl Fn(Option<ForwardChannel>) -> R,
+    ) -> Result<T, Error> {
+        let Some(peer) = self.peer(leader)? else { return call(None).await };
+        self.metrics().forwarded(self.session.origin.protocol);
+        let begun = Instant::now();
+        let answer = tokio::select! {
+            biased;
+            answer = call(Some(peer)) => answer,
+            error = self.replaced(at, leader) => Err(error),
+            () = sleep(wait + PATIENCE) => Err(unreachable("it does not answer")),
+        };
+        if wait.is_zero() {
+            self.metrics().answered(begun.elapsed());
+        }
+        answer
+    }
+
+    /// Waits until another broker leads a partition. A failed machine ends no call by itself.
+    pub(crate) async fn replaced(&self, at: (&str, u32), leader: BrokerId) -> Error {
+        loop {
+            sleep(LEADER_CHECK_INTERVAL).await;
+            if self.leader(at.0, at.1).is_some_and(|now| now.broker != leader) {
+                return unreachable("it was replaced");
+            }
+        }
+    }
+
+    fn publish_here(&self, mut batches: mpsc::Receiver<v1::PublishBatch>) -> <Self as Links>::Acks {
+        let (mut producer, outcomes) = self.broker().produce(&self.session, Arc::default());
+        producer.reports_throttling = true;
+        tokio::spawn(async move {
+            while let Some(next) = batches.recv().await {
+                let v1::PublishBatch { id, topic, topic_id, partition, batch: data } = next;
+                let partition = weir_rpc::bounds::partition(partition);
+                let batch = partition.map(|partition| Batch { topic, topic_id, partition, data });
+                if !producer.submit(id, batch).await {
+                    return;
+                }
+            }
+        });
+        let acks = futures::stream::unfold(outcomes, |mut outcomes| async {
+            Some((Ok(status::acknowledgement(outcomes.next().await?)), outcomes))
+        });
+        acks.boxed()
+    }
+}
+
+impl Links for Caller {
+    type Broker = BrokerId;
+    type Acks = BoxStream<'static, Result<v1::PublishAck, LinkError>>;
+
+    fn leader(&self, topic: &str, partition: u32) -> Option<Leader<BrokerId>> {
+        let route = self.broker().partition_route(topic, partition)?;
+        route.leader.map(|(broker, term)| Leader { broker, term, topic_id: route.topic_id })
+    }
+
+    async fn look_up(&self, topic: &str, partition: u32) -> Result<(), LinkError> {
+        let route = self.broker().partition_route(topic, partition);
+        route.map(drop).ok_or_else(|| Status::not_found("the partition does not exist").into())
+    }
+
+    async fn allocate_producer_ids(&self, _: &BrokerId, count: u32) -> Result<u64, LinkError> {
+        Ok(self.broker().allocate_producer_ids(&self.session, count).await.map_err(status::of)?)
+    }
+
+    async fn publish_stream(
+        &self,
+        at: &BrokerId,
+        batches: mpsc::Receiver<v1::PublishBatch>,
+        is_paced: bool,
+    ) -> Result<Self::Acks, LinkError> {
+        let Some(peer) = self.peer(*at).map_err(status::of)? else {
+            return Ok(self.publish_here(batches));
+        };
+        let request = follow::publish_request(batches, is_paced);
+        let acks = PublisherClient::new(peer).publish_stream(request).await?.into_inner();
+        let (caller, open) = (self.clone(), self.metrics().open_stream());
+        let count = move |ack: &Result<v1::PublishAck, Status>| {
+            let _until_the_end = &open;
+            let error = match ack {
+                Ok(v1::PublishAck { outcome: Some(Outcome::Error(error)), .. }) => {
+                    from_wire(error.code.into(), &error.reason, String::new())
+                }
+                Ok(_) => return,
+                Err(status) => from_peer(status.clone()),
+            };
+            if is_passing(&error) {
+                caller.metrics().retried(error.kind.reason());
+            }
+        };
+        Ok(acks.inspect(count).err_into().boxed())
+    }
+}

@@ -1,0 +1,121 @@
+//! The message that all protocols share. The key of a record is the ordering key or message group,
+//! and its value is the body. The headers named here mean the same in every protocol.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use weir_records::Record;
+
+/// Media type of the value.
+pub const CONTENT_TYPE: &str = "content-type";
+/// Compression that the publisher has applied to the value.
+pub const CONTENT_ENCODING: &str = "content-encoding";
+/// Id that the publisher gave the message.
+pub const MESSAGE_ID: &str = "message-id";
+/// Relates a reply to its request.
+pub const CORRELATION_ID: &str = "weir-correlation-id";
+/// Address of the inbox for a reply.
+pub const REPLY_TO: &str = "weir-reply-to";
+/// A digit; 9 is the most urgent.
+pub const PRIORITY: &str = "weir-priority";
+/// Dotted words by which subscriptions select messages.
+pub const ROUTING_KEY: &str = "weir-routing-key";
+/// End of the message's lifetime, in decimal ms since the epoch.
+pub const EXPIRES_MS: &str = "weir-expires-ms";
+/// Time of publication, in decimal ms since the epoch, for protocols without a field for it.
+pub const DELIVER_AT: &str = "weir-deliver-at";
+/// Parent span of W3C Trace Context.
+pub const TRACEPARENT: &str = "traceparent";
+/// State of W3C Trace Context.
+pub const TRACESTATE: &str = "tracestate";
+/// Prefix of the attributes of a CloudEvent.
+pub const CLOUD_EVENT_PREFIX: &str = "ce-";
+/// Properties that only RocketMQ has. They are binary, and returned to its clients unchanged.
+pub const ROCKETMQ: &str = "weir-rocketmq";
+
+/// Suffix of the name of a header whose text is base64.
+const BINARY_SUFFIX: &str = "-bin";
+
+/// Converts headers for a protocol that has a map of texts. The last header of a name is used, and
+/// one without a value is empty. A value that is not UTF-8 is base64 under its name with `-bin`.
+/// [`ROCKETMQ`] is left out.
+pub fn text_headers(record: &Record) -> BTreeMap<String, String> {
+    let shared = record.headers.iter().filter(|(name, _)| name != ROCKETMQ);
+    let last: BTreeMap<_, _> = shared.map(|(name, value)| (name, value)).collect();
+    let text = |(name, value): (&String, &Option<Bytes>)| {
+        let value = value.as_deref().unwrap_or_default();
+        match str::from_utf8(value) {
+            Ok(text) => (name.clone(), text.to_owned()),
+            Err(_) => (format!("{name}{BINARY_SUFFIX}"), STANDARD.encode(value)),
+        }
+    };
+    last.into_iter().map(text).collect()
+}
+
+/// Reverses [`text_headers`], and sorts the headers by name. A text is decoded only if
+/// [`text_headers`] restores it.
+pub fn from_text_headers(
+    map: impl IntoIterator<Item = (String, String)>,
+) -> Vec<(String, Option<Bytes>)> {
+    let map: BTreeMap<String, String> = map.into_iter().collect();
+    let binary = |name: &str, text: &str| {
+        let name = name.strip_suffix(BINARY_SUFFIX)?;
+        let bytes = STANDARD.decode(text).ok().filter(|bytes| str::from_utf8(bytes).is_err())?;
+        (name != ROCKETMQ && !map.contains_key(name)).then(|| (name.to_owned(), bytes))
+    };
+    let header = |(name, text): (&String, &String)| {
+        let (name, value) =
+            binary(name, text).unwrap_or_else(|| (name.clone(), text.clone().into()));
+        (name, Some(Bytes::from(value)))
+    };
+    let mut headers: Vec<_> = map.iter().map(header).collect();
+    headers.sort();
+    headers
+}
+
+/// Returns the key as text: empty without a key, and base64 if it is not UTF-8.
+pub fn text_key(record: &Record) -> String {
+    let key = record.key.as_deref().unwrap_or_default();
+    str::from_utf8(key).map_or_else(|_| STANDARD.encode(key), str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn header(name: &str, value: &'static [u8]) -> (String, Option<Bytes>) {
+        (name.to_owned(), Some(value.into()))
+    }
+
+    #[test]
+    fn repeated_empty_and_binary_headers_become_texts_and_return() {
+        let headers = vec![
+            header("a", b"\xfe"),
+            header("a", b"last"),
+            ("b".to_owned(), None),
+            header("c", b"\xff"),
+            header(PRIORITY, b"7"),
+            header(ROCKETMQ, b"private"),
+        ];
+        let record = Record { key: Some(b"\xff"[..].into()), headers, ..Default::default() };
+        let texts = [("a", "last"), ("b", ""), ("c-bin", "/w=="), (PRIORITY, "7")];
+        let texts = texts.map(|(name, text)| (name.to_owned(), text.to_owned()));
+        assert_eq!(text_headers(&record), texts.clone().into());
+        let returned =
+            [header("a", b"last"), header("b", b""), header("c", b"\xff"), header(PRIORITY, b"7")];
+        assert_eq!(from_text_headers(texts), returned);
+        assert_eq!(text_key(&record), "/w==");
+    }
+
+    proptest! {
+        #[test]
+        fn a_protocol_of_texts_receives_exactly_the_headers_that_it_published(
+            map in prop::collection::btree_map("[ab](-bin){0,2}", "(/w==|/x==|YQ==|é|)", 0..6),
+        ) {
+            let record = Record { headers: from_text_headers(map.clone()), ..Default::default() };
+            prop_assert_eq!(text_headers(&record), map);
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! Publishing at any broker. The messages of a call are divided into batches. Partitions proceed in
+//! parallel, and the batches of one partition in order.
+
+use crate::gateway::{CALLS_MAX, Gateway};
+use crate::links::{Caller, from_peer, once_known};
+use crate::message;
+use futures::StreamExt as _;
+use std::time::Duration;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::messages::{Identity, Messages};
+use weir_engine::publish::Batch;
+use weir_engine::routes::TopicRoute;
+use weir_proto::v1::{self, publisher_client::PublisherClient};
+use weir_records::{self as records, Compression, Record, Stamp};
+use weir_security::{Action, Session};
+
+/// A request to publish.
+#[derive(Clone, Debug, Default)]
+pub struct Publish {
+    /// Full name of the topic.
+    pub topic: String,
+    /// Expected id of the topic; 0 for any.
+    pub topic_id: u64,
+    /// Partition of all messages. By default keys select partitions, and messages without a key
+    /// accompany the first message.
+    pub partition: Option<u32>,
+    /// Stamp of the caller's idempotent producer. It requires `partition`.
+    pub stamp: Option<Stamp>,
+    /// Id of the whole call. A repetition within the remembered window is stored once.
+    pub message_id: Option<String>,
+    /// Whether the messages of a partition are one batch even if that is too large. This is always
+    /// so with `stamp` or `message_id`.
+    pub is_atomic: bool,
+    /// At least one message.
+    pub messages: Vec<Outgoing>,
+}
+
+/// A message to publish.
+#[derive(Clone, Debug, Default)]
+pub struct Outgoing {
+    /// The message.
+    pub record: Record,
+    /// Time of publication, in ms since the epoch; by default now.
+    pub deliver_at_ms: Option<u64>,
+    /// As [`Publish::message_id`], for this message alone. It costs a batch of its own.
+    pub id: Option<String>,
+}
+
+impl From<Record> for Outgoing {
+    fn from(record: Record) -> Self {
+        Self { record, deliver_at_ms: None, id: None }
+    }
+}
+
+impl Outgoing {
+    /// Takes the time of publication from the header [`message::DELIVER_AT`], and removes it.
+    pub fn from_headers(mut record: Record) -> Result<Self, Error> {
+        let Some(time) = record.header(message::DELIVER_AT) else { return Ok(record.into()) };
+        let Some(time) = str::from_utf8(time).ok().and_then(|text| text.parse().ok()) else {
+            let text = format!("{} is not a number; use ms since the epoch", message::DELIVER_AT);
+            return Err(Error::new(ErrorKind::InvalidDeliverAt, text));
+        };
+        record.headers.retain(|(name, _)| name != message::DELIVER_AT);
+        Ok(Self { record, deliver_at_ms: Some(time), id: None })
+    }
+}
+
+/// Position of a stored message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Published {
+    /// Id of the topic.
+    pub topic_id: u64,
+    /// Partition of the topic.
+    pub partition: u32,
+    /// Offset in the partition, or among its scheduled messages.
+    pub offset: u64,
+    /// Whether the message waits for its time.
+    pub is_scheduled: bool,
+}
+
+/// One batch, with the indexes that its messages have in the call.
+struct Part {
+    messages: Messages,
+    indexes: Vec<usize>,
+    bytes: usize,
+}
+
+impl Publish {
+    /// Checks the request, and returns the identity of its batches.
+    fn check(&mut self) -> Result<Identity, Error> {
+        let times = || self.messages.iter().filter_map(|message| message.deliver_at_ms);
+        if let Some(latest) = times().max() {
+            weir_rpc::bounds::deliver_at(latest, records::now_ms())?;
+        }
+        let has_ids = self.messages.iter().any(|message| message.id.is_some());
+        let is_mixed = (1..self.messages.len()).contains(&times().count());
+        self.is_atomic |= self.stamp.is_some() || self.message_id.is_some();
+        let (kind, text) = match (self.stamp, self.message_id.take(), has_ids) {
+            _ if self.messages.is_empty() => (ErrorKind::Empty, "messages must not be empty"),
+            _ if self.is_atomic && is_mixed => (
+                ErrorKind::InvalidDeliverAt,
+                "deliver_at_ms must be set for all messages of a call or for none",
+            ),
+            (Some(_), ..) if self.partition.is_none() => (
+                ErrorKind::PartitionNotSet,
+                "a call with a producer must set its partition, since sequences are per partition",
+            ),
+            (None, None, _) => return Ok(Identity::None),
+            (Some(stamp), None, false) => return Ok(Identity::Producer(stamp)),
+            (None, Some(id), false) => return Ok(Identity::MessageId(id)),
+            _ => (ErrorKind::InvalidProducer, "set either a producer or a message id, not both"),
+        };
+        Err(Error::new(kind, text))
+    }
+
+    /// Divides the messages into the batches of each partition. `any` chooses a partition for
+    /// messages that may be in any.
+    fn divide(
+        self,
+        identity: Identity,
+        to: TopicRoute,
+        any: impl Fn(&str) -> u32,
+    ) -> Vec<Vec<Part>> {
+        let of_key = |key: &[u8]| records::partition_of(key, to.partitions);
+        let mut first = None;
+        let mut partitions: Vec<Vec<Part>> = Vec::new();
+        for (index, Outgoing { record, deliver_at_ms, id }) in self.messages.into_iter().enumerate()
+        {
+            // a repetition with an id must reach the same partition through any broker
+            let own = record.key.as_deref().or(id.as_deref().map(str::as_bytes)).map(of_key);
+            let partition = self.partition.or(own).or(first).unwrap_or_else(|| match &identity {
+                Identity::MessageId(id) => of_key(id.as_bytes()),
+                _ => any(&self.topic),
+            });
+            first.get_or_insert(partition);
+            let at = partitions.binary_search_by_key(&partition, |p| p[0].messages.partition);
+            let (Ok(at) | Err(at)) = at.inspect_err(|at| partitions.insert(*at, Vec::new()));
+            let (parts, bytes) = (&mut partitions[at], records::encoded_bytes_max(&record));
+            let fits = |last: &Part| {
+                id.is_none()
+                    && last.messages.identity == identity
+                    && last.messages.due_ms.is_empty() == deliver_at_ms.is_none()
+                    && (self.is_atomic || last.bytes + bytes <= to.batch_bytes_max)
+            };
+            if !parts.last().is_some_and(fits) {
+                let messages = Messages {
+                    topic: self.topic.clone(),
+                    topic_id: to.id,
+                    partition,
+                    records: Vec::new(),
+                    due_ms: Vec::new(),
+                    identity: id.map_or_else(|| identity.clone(), Identity::MessageId),
+                };
+                let bytes = records::batch_bytes_max(&[]);
+                parts.push(Part { messages, indexes: Vec::new(), bytes });
+            }
+            let part = parts.last_mut().expect("just added");
+            part.messages.records.push(record);
+            part.messages.due_ms.extend(deliver_at_ms);
+            part.indexes.push(index);
+            part.bytes += bytes;
+        }
+        partitions
+    }
+}
+
+impl Gateway {
+    /// Publishes messages, and returns a result for each once it is committed or has failed. A
+    /// message that is too large fails alone. After another failure, later messages of the same
+    /// partition are not published.
+    ///
+    /// # Errors
+    /// If the call as a whole fails, nothing is stored. A message that fails with
+    /// `LeaderUnreachable` or `LeadershipLost` may be stored.
+    pub async fn publish(
+        &self,
+        session: &Session,
+        mut request: Publish,
+    ) -> Result<Vec<Result<Published, Error>>, Error> {
+        let (identity, broker) = (request.check()?, self.broker());
+        weir_engine::names::check_not_internal(&request.topic)?;
+        let to =
+            once_known(|| broker.topic_route(session, Action::Publish, &request.topic)).await?;
+        to.check(&request.topic, request.topic_id, request.partition)?;
+        let caller = self.admit(session).await?;
+        let mut results = Vec::with_capacity(request.messages.len());
+        let mut partitions = request.divide(identity, to, |topic| broker.nearest_partition(topic));
+        if partitions.len() == 1 {
+            let add = |_, result| results.push(result);
+            self.publish_parts(&caller, to, partitions.remove(0), add).await;
+            return Ok(results);
+        }
+        let each = futures::stream::iter(partitions).map(|parts| async {
+            let mut results = Vec::new();
+            self.publish_parts(&caller, to, parts, |at, result| results.push((at, result))).await;
+            results
+        });
+        let mut all = each.buffer_unordered(CALLS_MAX).concat().await;
+        all.sort_unstable_by_key(|(index, _)| *index);
+        results.extend(all.into_iter().map(|(_, result)| result));
+        Ok(results)
+    }
+
+    async fn publish_parts(
+        &self,
+        caller: &Caller,
+        to: TopicRoute,
+        parts: Vec<Part>,
+        mut add: impl FnMut(usize, Result<Published, Error>),
+    ) {
+        let mut failure = None;
+        for Part { messages, indexes, .. } in parts {
+            let (partition, is_scheduled) = (messages.partition, !messages.due_ms.is_empty());
+            let base = match failure {
+                None => self.publish_batch(caller, to, messages).await,
+                Some(failure) => Err(failure),
+            };
+            let published = |offset| Published { topic_id: to.id, partition, offset, is_scheduled };
+            for (at, index) in (0..).zip(indexes) {
+                add(index, base.clone().map(|base| published(base + at)));
+            }
+            failure = base.err().filter(|error| error.kind != ErrorKind::TooLarge);
+        }
+    }
+
+    /// Returns the first offset. Rare paths are boxed, so that the leader's path stays small.
+    async fn publish_batch(
+        &self,
+        caller: &Caller,
+        to: TopicRoute,
+        messages: Messages,
+    ) -> Result<u64, Error> {
+        let (broker, session) = (self.broker(), &caller.session);
+        if caller.is_forwarded() || !messages.due_ms.is_empty() {
+            let appended = Box::pin(broker.publish_messages(session, messages)).await;
+            return Ok(appended.map_err(|error| caller.without_redirection(error))?.base_offset);
+        }
+        if messages.identity != Identity::None {
+            return Box::pin(publish_identified(caller, &messages)).await;
+        }
+        let Messages { ref topic, topic_id, partition, ref records, .. } = messages;
+        let leader = broker.partition_route(topic, partition).and_then(|route| route.leader);
+        // Any broker refuses a batch that is too large, which would interrupt a shared producer.
+        if leader.is_some_and(|(leader, _)| leader == broker.id())
+            || records::batch_bytes_max(records) > to.batch_bytes_max
+        {
+            let data = records::encode(records, Compression::None, None)
+                .map_err(|why| Error::new(ErrorKind::InvalidRecords, why))?;
+            let batch = Batch { topic: topic.clone(), topic_id, partition, data };
+            match broker.publish(session, batch).await {
+                Err(error) if error.kind == ErrorKind::NotLeader => {} // nothing is stored
+                appended => return Ok(appended?.base_offset),
+            }
+        }
+        Box::pin(self.producers.publish(caller, messages, to.batch_bytes_max)).await
+    }
+}
+
+/// Passes on a batch with the caller's own stamp or id, by which the leader detects repetitions.
+async fn publish_identified(caller: &Caller, messages: &Messages) -> Result<u64, Error> {
+    let call = |peer| async move {
+        let messages = messages.clone();
+        let Some(peer) = peer else {
+            let appended = caller.broker().publish_messages(&caller.session, messages).await?;
+            return Ok(appended.base_offset);
+        };
+        caller.count_bytes(records::batch_bytes_max(&messages.records));
+        let mut request = v1::PublishRequest {
+            topic: messages.topic,
+            topic_id: messages.topic_id,
+            partition: Some(messages.partition),
+            messages: messages.records.into_iter().map(Into::into).collect(),
+            ..Default::default()
+        };
+        match messages.identity {
+            Identity::Producer(Stamp { id, sequence, .. }) => {
+                request.producer = Some(v1::ProducerStamp { id: id as u64, sequence });
+            }
+            Identity::MessageId(id) => request.message_id = id,
+            Identity::None => {}
+        }
+        let answer = PublisherClient::new(peer).publish(request).await.map_err(from_peer)?;
+        Ok(answer.into_inner().base_offset)
+    };
+    caller.at_leader((&messages.topic, messages.partition), Duration::ZERO, call).await
+}

@@ -1,0 +1,236 @@
+//! Pulling from all partitions. A pull first probes them, which waits for a message and leases
+//! nothing. It then takes messages from the ready partitions, one after the other. Thus it never
+//! leases more than its maximum, and a cancelled wait costs no delivery attempt.
+
+use crate::gateway::{CALLS_MAX, Gateway};
+use crate::links::{PATIENCE, from_peer, is_passing, once_known, unreachable};
+use crate::received::{Handover, Received, Source, is_gone};
+use crate::settle::ms;
+use futures::StreamExt as _;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use weir_engine::budget::{ANSWER_BYTES_MAX, Answers};
+use weir_engine::error::Error;
+use weir_proto::v1::{self, subscriber_client::SubscriberClient};
+use weir_rpc::bounds;
+use weir_security::{Action, Session};
+
+/// Longest wait of a pull.
+const WAIT_MAX: Duration = Duration::from_secs(120);
+/// Longest wait of a probe. New partitions and topics are found after it.
+const PROBE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Time after the end of a wait within which all leaders should have answered.
+const LATE_MAX: Duration = Duration::from_secs(1);
+/// Time for which a pull that has messages waits for another ready partition.
+const GATHER: Duration = Duration::from_millis(1);
+/// Pause between two rounds of probes that did not wait.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A request for messages.
+#[derive(Clone, Debug)]
+pub struct PullSpec {
+    /// Name of the consumer. Calls of a principal with the same name are one consumer.
+    pub consumer: String,
+    /// Largest number of messages: 100 by default, and at most 1,000.
+    pub messages_max: u32,
+    /// Time to wait for the first message, at most 120 s.
+    pub wait: Duration,
+    /// Duration of the leases; by default the subscription's deadline.
+    pub deadline: Option<Duration>,
+    /// Full name of the only topic to read.
+    pub topic: Option<String>,
+    /// The only partition to read.
+    pub partition: Option<u32>,
+}
+
+impl Default for PullSpec {
+    fn default() -> Self {
+        let (consumer, wait) = Default::default();
+        Self { consumer, messages_max: 100, wait, deadline: None, topic: None, partition: None }
+    }
+}
+
+impl Gateway {
+    /// Leases messages of a subscription: at most 3 MiB, or one message. The list is empty if none
+    /// became ready in time. The call may be cancelled.
+    pub async fn pull(
+        &self,
+        session: &Session,
+        subscription: &str,
+        spec: PullSpec,
+        answers: &Answers,
+    ) -> Result<Received, Error> {
+        let max = bounds::messages(Some(spec.messages_max))?;
+        let lease_ms = spec.deadline.map(ms).map(bounds::deadline).transpose()?;
+        bounds::consumer(&spec.consumer)?;
+        let until = Instant::now() + spec.wait.min(WAIT_MAX);
+        let (all, topic) = (&self.broker().subscriptions, spec.topic.as_deref());
+        let find = || all.partitions(session, Action::Consume, subscription, topic, spec.partition);
+        let mut places = once_known(find).await?;
+        let caller = self.admit(session).await?;
+        let source = |place| {
+            let (consumer, answers) = (spec.consumer.clone(), answers.clone());
+            Arc::new(Source { caller: caller.clone(), place, consumer, answers })
+        };
+        loop {
+            let sources: Vec<_> = places.into_iter().map(source).collect();
+            let wait = until.duration_since(Instant::now()).min(PROBE_WAIT_MAX);
+            let received = match &sources[..] {
+                [only] if spec.wait.is_zero() => take(only.clone(), max, lease_ms).await?,
+                _ => round(sources, wait, (max, lease_ms)).await?,
+            };
+            if let Some(received) = received {
+                return Ok(received);
+            }
+            if Instant::now() >= until {
+                let (held, handover) = (answers.take(0).await, Handover::default());
+                return Ok(Received { messages: Vec::new(), held, handover });
+            }
+            places = find()?;
+        }
+    }
+}
+
+/// Probes each partition, and takes messages from those that are ready. A partition without a
+/// leader is left out, unless no partition has one.
+async fn round(
+    mut sources: Vec<Arc<Source>>,
+    wait: Duration,
+    (max, lease_ms): (u32, Option<u64>),
+) -> Result<Option<Received>, Error> {
+    let count = sources.len();
+    let waits = (1..=CALLS_MAX).contains(&count);
+    let until = Instant::now() + if waits { wait } else { Duration::ZERO };
+    // The first partition is random and has a head start. Otherwise a backlog at the nearest
+    // leader would starve the other partitions.
+    sources.rotate_left(RandomState::new().hash_one(()) as usize % count.max(1));
+    let mut probes = futures::stream::FuturesUnordered::new();
+    let mut later = sources.into_iter().map(|source| probe(source, until));
+    probes.extend(later.next());
+    let mut first = timeout(2 * GATHER, probes.next()).await.ok().flatten();
+    let (mut all, mut limit): (Option<Received>, _) = (None, until + PATIENCE);
+    let mut failure = (count > 0).then(|| unreachable("no leader answers"));
+    loop {
+        if first.is_none() {
+            probes.extend(later.by_ref().take(CALLS_MAX - probes.len()));
+            first = timeout_at(limit, probes.next()).await.ok().flatten();
+        }
+        let Some((source, probed)) = first.take() else { break };
+        let room = max - all.as_ref().map_or(0, |all| all.messages.len() as u32);
+        let is_ready = matches!(probed, Ok(true));
+        let taken = match probed {
+            // leases that have begun do not wait for a failover
+            Ok(true) if all.is_some() => {
+                timeout(PAUSE, take(source.clone(), room, lease_ms)).await.unwrap_or(Ok(None))
+            }
+            Ok(true) => take(source.clone(), room, lease_ms).await,
+            other => other.map(|_| None),
+        };
+        match (taken, &mut all) {
+            (Ok(Some(more)), None) => all = Some(more),
+            (Ok(Some(more)), Some(all)) => {
+                if all.held.bytes() + more.held.bytes() > ANSWER_BYTES_MAX {
+                    break;
+                }
+                all.messages.extend(more.messages);
+                all.held += more.held;
+                all.handover.0.extend(more.handover.0);
+            }
+            // another consumer was faster
+            (Ok(None), None) if is_ready && Instant::now() < until => {
+                probes.push(probe(source, until));
+            }
+            (Err(error), None) if is_passing(&error) => continue,
+            (Err(error), None) if !is_gone(&error) => return Err(error),
+            _ => {}
+        }
+        failure = None;
+        limit = match &all {
+            Some(all) if all.messages.len() >= max as usize => break,
+            Some(all) if all.held.bytes() > ANSWER_BYTES_MAX / 3 => break,
+            Some(_) => Instant::now() + GATHER,
+            None => until.max(Instant::now()) + LATE_MAX,
+        };
+    }
+    if all.is_none() && !waits {
+        sleep(wait.min(PAUSE)).await;
+    }
+    failure.map_or(Ok(all), Err)
+}
+
+fn request(source: &Source) -> v1::PullMessagesRequest {
+    v1::PullMessagesRequest {
+        subscription: source.place.subscription.clone(),
+        topic: source.place.topic.clone(),
+        partition: Some(source.place.partition),
+        consumer: source.consumer.clone(),
+        ..Default::default()
+    }
+}
+
+/// Waits until a message is ready for the consumer. The result is false if the time is over before.
+async fn probe(source: Arc<Source>, until: Instant) -> (Arc<Source>, Result<bool, Error>) {
+    let (of, wait) = (&source, || until.duration_since(Instant::now()));
+    let call = |peer| async move {
+        let Some(peer) = peer else {
+            let subscriptions = &of.caller.broker().subscriptions;
+            return subscriptions.probe(&of.permit()?, &of.consumer, wait()).await;
+        };
+        let wait_ms = ms(wait()) as u32;
+        let request = v1::PullMessagesRequest { probe: true, wait_ms, ..request(of) };
+        Ok(SubscriberClient::new(peer).pull(request).await.map_err(from_peer)?.into_inner().ready)
+    };
+    let is_ready = of.caller.at_leader(of.at(), wait(), call).await;
+    (source, is_ready)
+}
+
+/// Leases the messages that are ready in one partition.
+async fn take(
+    source: Arc<Source>,
+    max: u32,
+    lease_ms: Option<u64>,
+) -> Result<Option<Received>, Error> {
+    let call = |peer| {
+        let source = source.clone();
+        async move {
+            let Some(peer) = peer else { return take_here(&source, max, lease_ms).await };
+            // A task receives the answer of a cancelled call, and so releases its messages.
+            let task = tokio::spawn(timeout(PATIENCE, async move {
+                let request = v1::PullMessagesRequest {
+                    messages_max: Some(max),
+                    lease_ms,
+                    ..request(&source)
+                };
+                let mut leader = SubscriberClient::new(peer)
+                    .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
+                let answer = leader.pull(request).await.map_err(from_peer)?.into_inner();
+                let (messages, bytes) = source.decode(answer.messages);
+                let leases = source.leases(&messages);
+                // the pull itself may hold the memory, so the wait is limited
+                let held = timeout(PAUSE, source.answers.take(bytes)).await;
+                let held = held.ok().filter(|_| bytes > 0);
+                Ok(held.map(|held| source.received(messages, held, leases)))
+            }));
+            let answer = task.await.map_err(|_| Error::stopping())?;
+            answer.map_err(|_| unreachable("it does not answer"))?
+        }
+    };
+    source.caller.at_leader(source.at(), Duration::ZERO, call).await
+}
+
+async fn take_here(
+    source: &Arc<Source>,
+    max: u32,
+    lease_ms: Option<u64>,
+) -> Result<Option<Received>, Error> {
+    let Source { caller, consumer, answers, .. } = &**source;
+    let (place, broker, limits) = (source.permit()?, caller.broker(), (max.into(), Duration::ZERO));
+    broker.quotas().admit_pull(&caller.session).await?;
+    let pulled = broker.subscriptions.pull_leased(&place, consumer, limits, lease_ms, answers);
+    let (messages, Some((held, release))) = pulled.await? else { return Ok(None) };
+    release.cancel();
+    let leases = source.leases(&messages);
+    Ok(Some(source.received(messages, held, leases)))
+}

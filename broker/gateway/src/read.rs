@@ -1,0 +1,318 @@
+//! Reading the logs of a topic by offset, at any broker.
+
+use crate::gateway::{CALLS_MAX, Gateway};
+use crate::links::{Caller, from_peer, is_passing, once_known};
+use crate::settle::ms;
+use futures::{StreamExt as _, TryStreamExt as _};
+use std::fmt::{self, Display, Formatter};
+use std::str::FromStr;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use weir_engine::budget::{Answers, Held};
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::fetch::{Offsets, Position};
+use weir_engine::model::LogBatch;
+use weir_engine::subscribe::dispatcher::owned;
+use weir_engine::unpack::Unpacker;
+use weir_proto::v1::{self, log_client::LogClient};
+use weir_records::Record;
+use weir_security::{Action, Session};
+
+/// Size of the batches of one fetch, in bytes.
+const FETCH_BYTES: usize = 256 << 10;
+/// Memory of decoded records after which a fetch ends, in bytes.
+const DECODED_BYTES: usize = 1 << 20;
+/// Longest wait of a fetch.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// Interval at which an idle reader looks for new partitions.
+const GROWTH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Start of a reader.
+#[derive(Clone, Debug)]
+pub enum ReadFrom {
+    /// The oldest retained records.
+    Earliest,
+    /// The ends of the logs.
+    Latest,
+    /// The first records that were appended at or after this time, in ms since the epoch.
+    Time(u64),
+    /// The position of an earlier reader. Partitions that it lacks are read from offset 0.
+    Position(ReadPosition),
+}
+
+/// A position in all partitions of a topic. Its text is `TOPICID-OFFSET.OFFSET.OFFSET`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadPosition {
+    /// Id of the topic.
+    pub topic_id: u64,
+    /// Next offset of each partition.
+    pub offsets: Vec<u64>,
+}
+
+impl ReadPosition {
+    /// Sets the next offset of a partition, which may be new.
+    pub fn advance(&mut self, partition: u32, next_offset: u64) {
+        self.offsets.resize(self.offsets.len().max(partition as usize + 1), 0);
+        self.offsets[partition as usize] = next_offset;
+    }
+}
+
+impl Display for ReadPosition {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.topic_id)?;
+        let separators = std::iter::once('-').chain(std::iter::repeat('.'));
+        separators.zip(&self.offsets).try_for_each(|(before, at)| write!(f, "{before}{at}"))
+    }
+}
+
+impl FromStr for ReadPosition {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let position = text.split_once('-').and_then(|(id, offsets)| {
+            let offsets = offsets.split('.').map(|at| at.parse().ok()).collect::<Option<_>>()?;
+            Some(Self { topic_id: id.parse().ok()?, offsets })
+        });
+        let text = "the position is invalid; pass it on exactly as it was received";
+        position.ok_or_else(|| Error::new(ErrorKind::InvalidOffsets, text))
+    }
+}
+
+/// A record in a log.
+#[derive(Clone, Debug)]
+pub struct LogRecord {
+    /// Offset in the partition.
+    pub offset: u64,
+    /// Time at which the leader appended it, in ms since the epoch.
+    pub append_time_ms: u64,
+    /// The record.
+    pub record: Record,
+}
+
+/// Records of one partition. Batches that cannot be decoded are left out.
+#[derive(Debug)]
+pub struct Records {
+    /// Partition of the topic.
+    pub partition: u32,
+    /// The records in order.
+    pub records: Vec<LogRecord>,
+    /// Offset at which reading continues.
+    pub next_offset: u64,
+    /// Offset after the last committed record.
+    pub high_watermark: u64,
+    /// Memory of the records in the budget.
+    pub held: Held,
+}
+
+/// Reads all partitions of a topic, through failovers. It is one fetch ahead in each partition.
+pub struct Reader {
+    caller: Caller,
+    answers: Answers,
+    topic: String,
+    position: ReadPosition,
+    /// number of partitions that are being read
+    started: u32,
+    fetches: JoinSet<Result<Records, Error>>,
+}
+
+impl Reader {
+    /// The position after all records that were returned.
+    pub fn position(&self) -> &ReadPosition {
+        &self.position
+    }
+
+    /// Waits for at least one record. The call may be cancelled. An error is final.
+    pub async fn next(&mut self) -> Result<Records, Error> {
+        loop {
+            // the fetch of the first partition reports a deleted topic
+            while self.started == 0
+                || self.caller.broker().partition_route(&self.topic, self.started).is_some()
+            {
+                self.start(self.started);
+                self.started += 1;
+            }
+            let next = tokio::time::timeout(GROWTH_INTERVAL, self.fetches.join_next()).await;
+            let Ok(next) = next else { continue };
+            let next = next.and_then(Result::ok).ok_or_else(Error::stopping)??;
+            self.position.advance(next.partition, next.next_offset);
+            self.start(next.partition);
+            if !next.records.is_empty() {
+                return Ok(next);
+            }
+        }
+    }
+
+    fn start(&mut self, partition: u32) {
+        let offset = self.position.offsets.get(partition as usize).copied().unwrap_or(0);
+        let (topic, topic_id) = (self.topic.clone(), self.position.topic_id);
+        let from = Position { topic, topic_id, partition, offset };
+        let (caller, answers) = (self.caller.clone(), self.answers.clone());
+        self.fetches.spawn(async move {
+            loop {
+                match fetch(&caller, &from, WAIT_MAX, &answers).await {
+                    Err(error) if is_passing(&error) || error.kind == ErrorKind::Throttled => {}
+                    fetched => return fetched,
+                }
+                tokio::time::sleep(weir_client::follow::BACKOFF_MAX).await;
+            }
+        });
+    }
+}
+
+impl Gateway {
+    /// Opens a reader of all partitions of a topic, including those that are added later.
+    pub async fn read(
+        &self,
+        session: &Session,
+        topic: &str,
+        from: ReadFrom,
+        answers: &Answers,
+    ) -> Result<Reader, Error> {
+        let route = once_known(|| self.broker().topic_route(session, Action::Read, topic)).await?;
+        let caller = self.admit(session).await?;
+        let offsets = if let ReadFrom::Position(ReadPosition { topic_id, offsets }) = from {
+            route.check(topic, topic_id, (offsets.len() as u32).checked_sub(1))?;
+            offsets
+        } else {
+            let time_ms = if let ReadFrom::Time(time_ms) = from { Some(time_ms) } else { None };
+            let is_earliest = matches!(from, ReadFrom::Earliest);
+            futures::stream::iter(0..route.partitions)
+                .map(|partition| self.offsets(session, topic, partition, time_ms))
+                .buffered(CALLS_MAX)
+                .map_ok(|offsets| if is_earliest { offsets.start } else { offsets.found })
+                .try_collect()
+                .await?
+        };
+        let position = ReadPosition { topic_id: route.id, offsets };
+        let (topic, answers) = (topic.to_owned(), answers.clone());
+        Ok(Reader { caller, answers, topic, position, started: 0, fetches: JoinSet::new() })
+    }
+
+    /// Reads about 256 KiB of one partition. Waits for the first record, at most 30 s.
+    pub async fn fetch(
+        &self,
+        session: &Session,
+        from: &Position,
+        wait: Duration,
+        answers: &Answers,
+    ) -> Result<Records, Error> {
+        self.broker().topic_route(session, Action::Read, &from.topic)?;
+        fetch(&self.admit(session).await?, from, wait.min(WAIT_MAX), answers).await
+    }
+
+    /// Returns the ends of a log, and the first offset at or after a time in ms since the epoch.
+    pub async fn offsets(
+        &self,
+        session: &Session,
+        topic: &str,
+        partition: u32,
+        time_ms: Option<u64>,
+    ) -> Result<Offsets, Error> {
+        let topic_id = self.broker().topic_route(session, Action::Read, topic)?.id;
+        let call = |peer| async move {
+            let topic = topic.to_owned();
+            let Some(peer) = peer else {
+                let of = Position { topic, topic_id, partition, offset: 0 };
+                return self.broker().offsets(session, &of, time_ms).await;
+            };
+            let partition = Some(partition);
+            let request = v1::ListOffsetsRequest { topic, partition, time_ms, topic_id };
+            let answer = LogClient::new(peer).list_offsets(request).await.map_err(from_peer)?;
+            let v1::ListOffsetsResponse { start_offset, high_watermark, offset, .. } =
+                answer.into_inner();
+            Ok(Offsets { topic_id, start: start_offset, high_watermark, found: offset })
+        };
+        self.at_leader(session, topic, partition, call).await
+    }
+}
+
+async fn fetch(
+    caller: &Caller,
+    from: &Position,
+    wait: Duration,
+    answers: &Answers,
+) -> Result<Records, Error> {
+    let mut reserved: Option<Held> = None;
+    loop {
+        // a local leader reserves for the same connection, and must not wait for `reserved`
+        let own = reserved.is_some().then(|| caller.broker().budget().answers(Default::default()));
+        let (batches, high_watermark) =
+            batches(caller, from, wait, own.as_ref().unwrap_or(answers)).await?;
+        let bytes_max = reserved.as_ref().map_or(DECODED_BYTES, Held::bytes);
+        let (records, next_offset, bytes) =
+            decode(caller.broker().unpacker(), batches, from.offset, bytes_max).await;
+        let held = reserved.filter(|held| held.bytes() >= bytes);
+        if let Some(held) = held.or_else(|| answers.try_take(bytes)) {
+            let partition = from.partition;
+            return Ok(Records { partition, records, next_offset, high_watermark, held });
+        }
+        drop(records); // no memory is used while waiting
+        reserved = Some(answers.take(bytes).await);
+    }
+}
+
+/// Returns batches and the high watermark.
+async fn batches(
+    caller: &Caller,
+    from: &Position,
+    wait: Duration,
+    answers: &Answers,
+) -> Result<(Vec<LogBatch>, u64), Error> {
+    let call = |peer| async move {
+        let Some(peer) = peer else {
+            let fetch = caller.broker().fetch(&caller.session, from, (FETCH_BYTES, wait), answers);
+            let (fetched, _) = fetch.await?;
+            return Ok((fetched.batches, fetched.high_watermark));
+        };
+        let request = v1::FetchRequest {
+            topic: from.topic.clone(),
+            topic_id: from.topic_id,
+            partition: Some(from.partition),
+            offset: from.offset,
+            bytes_max: Some(FETCH_BYTES.min(answers.answer_bytes_max()) as u32),
+            wait_ms: ms(wait) as u32,
+        };
+        let mut log = LogClient::new(peer).max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
+        let answer = log.fetch(request).await.map_err(from_peer)?.into_inner();
+        caller.count_bytes(answer.batches.iter().map(|batch| batch.batch.len()).sum());
+        let batch = |v1::Batch { base_offset, count, leader_epoch, append_time_ms, batch }| {
+            LogBatch { base_offset, count, term: leader_epoch, append_time_ms, data: batch }
+        };
+        Ok((answer.batches.into_iter().map(batch).collect(), answer.high_watermark))
+    };
+    caller.at_leader((&from.topic, from.partition), wait, call).await
+}
+
+/// Decodes records from offset `next` on: those that fit into `bytes_max`, and at least one.
+/// Returns them with the following offset and their memory in bytes.
+async fn decode(
+    unpacker: &Unpacker,
+    batches: Vec<LogBatch>,
+    mut next: u64,
+    bytes_max: usize,
+) -> (Vec<LogRecord>, u64, usize) {
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    for batch in batches {
+        let mut need = Unpacker::need(&batch.data);
+        let unpacked = loop {
+            match unpacker.unpack(&batch.data, need, unpacker.reserve(need).await).await {
+                Ok(unpacked) => break unpacked,
+                Err(larger) => need = larger,
+            }
+        };
+        let all = (batch.base_offset..).zip(unpacked.records.iter().flatten());
+        for (offset, record) in all.filter(|(offset, _)| *offset >= next) {
+            let size = size_of::<LogRecord>()
+                + size_of_val(&record.headers[..])
+                + weir_records::encoded_bytes_max(record);
+            if bytes > 0 && bytes + size > bytes_max {
+                return (records, offset, bytes);
+            }
+            bytes += size;
+            let record = owned(record.clone());
+            records.push(LogRecord { offset, append_time_ms: batch.append_time_ms, record });
+        }
+        next = batch.end_offset();
+    }
+    (records, next, bytes)
+}

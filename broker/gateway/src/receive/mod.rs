@@ -1,0 +1,290 @@
+//! One consumer of all partitions of a subscription. A single task keeps it attached to each
+//! leader, adds new partitions, and divides its credit each second.
+
+mod attachment;
+mod shares;
+
+pub use attachment::Lease;
+pub use shares::Credit;
+
+use crate::gateway::Gateway;
+use crate::links::{Caller, is_passing, once_known, unreachable};
+use crate::received::{Received, Source, is_gone};
+use attachment::{Attachment, Event, Events, Requests};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use shares::{Key, Order, Shares};
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+use weir_client::follow::{self, BACKOFF_MAX};
+use weir_engine::budget::Answers;
+use weir_engine::error::Error;
+use weir_engine::subscribe::SubscriptionPartition;
+use weir_security::{Action, Session};
+
+/// Interval at which credit is divided and new partitions are added.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Responses of one partition that may wait for their handover.
+const TURNS: u32 = 2;
+/// Time within which a leader must end a stream that is closed.
+const CLOSE_WITHIN: Duration = Duration::from_secs(5);
+
+/// A request for a stream of messages.
+#[derive(Clone, Debug, Default)]
+pub struct ReceiveSpec {
+    /// Name of the consumer.
+    pub consumer: String,
+    /// Limit of unsettled messages. They may be settled at any broker.
+    pub credit: Credit,
+    /// Duration of the leases.
+    pub lease: Lease,
+}
+
+/// Receives the messages of a subscription. Dropping it detaches the consumer.
+pub struct Receiver {
+    /// has at most [`TURNS`] responses of each partition
+    received: mpsc::UnboundedReceiver<Result<Box<Received>, Error>>,
+    failure: Option<Error>,
+    consumer: Arc<Consumer>,
+    task: JoinHandle<()>,
+}
+
+impl Receiver {
+    /// Waits for messages of one partition: about 1 MiB at most, or a single one. The call may be
+    /// cancelled. An error is final; a failover causes no error.
+    pub async fn next(&mut self) -> Result<Received, Error> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+        let next = self.received.recv().await.unwrap_or_else(|| Err(Error::stopping()));
+        next.map(|received| *received).inspect_err(|failure| {
+            self.set_clean(true); // the consumer has not failed
+            self.received.close();
+            self.failure = Some(failure.clone());
+        })
+    }
+
+    /// Changes the credit. Messages that are leased already remain so.
+    pub fn set_credit(&self, credit: Credit) {
+        self.consumer.divide_after(|shares| shares.credit = credit);
+    }
+
+    /// Sets whether the end releases unsettled messages without counting their deliveries. By
+    /// default they count, as for a lost connection.
+    pub fn set_clean(&self, is_clean: bool) {
+        self.consumer.is_clean.store(is_clean, Ordering::Release);
+    }
+
+    /// Detaches cleanly, and waits for the leaders, at most 5 s.
+    pub async fn close(self) {
+        self.set_clean(true);
+        drop(self.received);
+        let _ = timeout(CLOSE_WITHIN, self.task).await;
+    }
+}
+
+impl Gateway {
+    /// Attaches a consumer to all partitions of a subscription, including those that are added
+    /// later. Partitions without a leader are attached as soon as they have one.
+    pub async fn receive(
+        &self,
+        session: &Session,
+        subscription: &str,
+        spec: ReceiveSpec,
+        answers: &Answers,
+    ) -> Result<Receiver, Error> {
+        weir_rpc::bounds::consumer(&spec.consumer)?;
+        spec.lease.check()?;
+        let (out, received) = mpsc::unbounded_channel();
+        let consumer = Arc::new(Consumer {
+            caller: self.caller(session.clone()),
+            subscription: subscription.to_owned(),
+            name: spec.consumer,
+            lease: spec.lease,
+            answers: answers.clone(),
+            shares: watch::Sender::default(),
+            is_clean: AtomicBool::new(false),
+            out,
+        });
+        // One after the other: of two consumers of an exclusive subscription, one gets everything.
+        let mut first = Vec::new();
+        for place in once_known(|| consumer.partitions()).await? {
+            let source = consumer.source(place);
+            match attachment::open(&source, spec.lease).await {
+                Err(error) if !is_passing(&error) && !is_gone(&error) => return Err(error),
+                attached => first.push((source, attached.ok())),
+            }
+        }
+        consumer.divide_after(|shares| {
+            shares.credit = spec.credit;
+            let attached = first.iter().filter(|(_, attached)| attached.is_some());
+            attached.for_each(|(source, _)| shares.open(key(&source.place)));
+        });
+        let task = tokio::spawn(consumer.clone().run(first));
+        Ok(Receiver { received, failure: None, consumer, task })
+    }
+}
+
+fn key(place: &SubscriptionPartition) -> Key {
+    (place.topic_id, place.partition)
+}
+
+/// State that a receiver shares with its task.
+struct Consumer {
+    caller: Caller,
+    subscription: String,
+    name: String,
+    lease: Lease,
+    answers: Answers,
+    shares: watch::Sender<Shares>,
+    is_clean: AtomicBool,
+    out: mpsc::UnboundedSender<Result<Box<Received>, Error>>,
+}
+
+impl Consumer {
+    fn partitions(&self) -> Result<Vec<SubscriptionPartition>, Error> {
+        let (all, session) = (&self.caller.broker().subscriptions, &self.caller.session);
+        all.partitions(session, Action::Consume, &self.subscription, None, None)
+    }
+
+    fn source(&self, place: SubscriptionPartition) -> Arc<Source> {
+        let (caller, answers) = (self.caller.clone(), self.answers.clone());
+        Arc::new(Source { caller, place, consumer: self.name.clone(), answers })
+    }
+
+    fn divide_after(&self, change: impl FnOnce(&mut Shares)) {
+        self.shares.send_if_modified(|shares| {
+            change(shares);
+            shares.divide()
+        });
+    }
+
+    async fn run(self: Arc<Self>, first: Vec<(Arc<Source>, Option<Attachment>)>) {
+        let mut open: HashSet<Key> = first.iter().map(|(source, _)| key(&source.place)).collect();
+        let mut all: FuturesUnordered<_> =
+            first.into_iter().map(|(source, attached)| self.follow(source, attached)).collect();
+        let mut seen = None;
+        loop {
+            tokio::select! {
+                () = self.out.closed() => break,
+                Some((key, error)) = all.next() => {
+                    open.remove(&key);
+                    seen = None;
+                    // the next interval finds out whether the subscription remains
+                    if !is_gone(&error) {
+                        let _ = self.out.send(Err(error));
+                    }
+                    continue;
+                }
+                () = sleep(INTERVAL) => self.divide_after(|_| {}),
+            }
+            let version = Some(self.caller.broker().routes_version());
+            match (seen != version).then(|| self.partitions()) {
+                Some(Ok(places)) => {
+                    seen = version;
+                    let new = places.into_iter().filter(|place| open.insert(key(place)));
+                    all.extend(new.map(|place| self.follow(self.source(place), None)));
+                }
+                Some(Err(error)) if !is_passing(&error) => drop(self.out.send(Err(error))),
+                _ => {}
+            }
+        }
+        let _ = timeout(CLOSE_WITHIN, all.count()).await;
+    }
+
+    /// Serves a partition through failovers, until it fails finally or the receiver is closed.
+    async fn follow(&self, source: Arc<Source>, mut first: Option<Attachment>) -> (Key, Error) {
+        let (key, turns) = (key(&source.place), Arc::new(Semaphore::new(TURNS as usize)));
+        let mut backoff = follow::backoff();
+        loop {
+            let attach = async {
+                if let Some(first) = first.take() {
+                    return Ok(first);
+                }
+                sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
+                // a consumer that reads nothing gets no further leases
+                drop(turns.acquire().await);
+                let attached = Box::pin(attachment::open(&source, self.lease)).await?;
+                self.divide_after(|shares| shares.open(key));
+                backoff = follow::backoff();
+                Ok(attached)
+            };
+            let attached = tokio::select! {
+                biased;
+                attached = attach => attached,
+                () = self.out.closed() => Err(Error::stopping()),
+            };
+            let error = match attached {
+                Ok(attached) => self.serve(&source, attached, &turns).await,
+                Err(error) => error,
+            };
+            if self.out.is_closed() || !is_passing(&error) {
+                return (key, error);
+            }
+            self.caller.metrics().retried(error.kind.reason());
+        }
+    }
+
+    /// Serves one stream, and returns the reason for its end.
+    async fn serve(&self, source: &Source, attached: Attachment, turns: &Arc<Semaphore>) -> Error {
+        let (Attachment { leader, requests, mut events }, key) = (attached, key(&source.place));
+        let error = tokio::select! {
+            biased;
+            () = self.out.closed() => Error::stopping(),
+            error = self.deliver(key, &mut events, turns) => error,
+            error = self.order(key, &requests) => error,
+            error = self.caller.replaced(source.at(), leader) => error,
+        };
+        if !self.out.is_closed() {
+            self.divide_after(|shares| shares.close(key));
+            return error;
+        }
+        let close = async {
+            // messages that were never handed out are released first, so that they do not count
+            requests.send(Order::default()).await;
+            drop(timeout(INTERVAL, turns.acquire_many(TURNS)).await);
+            requests.end(self.is_clean.load(Ordering::Acquire)).await;
+            while let Some(Ok(_)) = events.next().await {}
+        };
+        Box::pin(close).await;
+        error
+    }
+
+    async fn deliver(&self, key: Key, events: &mut Events, turns: &Arc<Semaphore>) -> Error {
+        loop {
+            let turn = turns.clone().acquire_owned().await.ok();
+            match events.next().await.unwrap_or_else(|| Err(unreachable("it ended the stream"))) {
+                Ok(Event::Messages(mut received)) => {
+                    self.shares.send_if_modified(|shares| {
+                        shares.delivered(key, received.messages.len());
+                        false
+                    });
+                    received.handover.0[0].turn = turn;
+                    let _ = self.out.send(Ok(received));
+                }
+                Ok(Event::Report(number, leased)) => {
+                    self.shares.send_if_modified(|shares| shares.reported(key, number, leased));
+                }
+                Err(error) => return error,
+            }
+        }
+    }
+
+    /// Sends each change of the partition's share to its leader.
+    async fn order(&self, key: Key, requests: &Requests) -> Error {
+        let (mut shares, mut last) = (self.shares.subscribe(), Order::default());
+        loop {
+            let changed = shares.wait_for(|shares| shares.order(key) != last);
+            let Ok(order) = changed.await.map(|shares| shares.order(key)) else {
+                return Error::stopping();
+            };
+            last = order;
+            requests.send(order).await;
+        }
+    }
+}

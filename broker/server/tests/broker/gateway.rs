@@ -1,0 +1,339 @@
+//! The gateway in a cluster of three brokers, without a listener.
+
+use crate::secured::until;
+use crate::trio::Trio;
+use futures::future::join_all;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::timeout;
+use weir_checker::{Event, History, Log, RecordPosition};
+use weir_engine::budget::Answers;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::fetch::Position;
+use weir_engine::model::RaftGroupId;
+use weir_engine::subscribe::seek::Target;
+use weir_gateway::{
+    AckId, Credit, Gateway, Outgoing, Publish, Published, PullSpec, ReadFrom, ReceiveSpec,
+    Received, ReceivedMessage, Receiver, Settlement,
+};
+use weir_proto::v1::{self, SubscriptionMode};
+use weir_records::{Record, partition_of};
+use weir_security::Session;
+
+const TOPIC: &str = "default/t.a";
+const SUBSCRIPTION: &str = "default/s";
+const FORWARDED: &str = "weir_forwarded_requests_total{protocol=\"inproc\"}";
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A client of one broker.
+struct At {
+    gateway: Gateway,
+    session: Session,
+    answers: Answers,
+}
+
+async fn start(partitions: u32, mode: SubscriptionMode) -> (Trio, [At; 3]) {
+    let trio = Trio::open().await;
+    trio.topic(TOPIC, partitions).await;
+    let (topic, ack_deadline_ms) = ("t.*".into(), Some(600_000));
+    let spec =
+        v1::SubscriptionSpec { topic, mode: mode.into(), ack_deadline_ms, ..Default::default() };
+    trio.subscribe(SUBSCRIPTION, spec).await;
+    let clients = [0, 1, 2].map(|at| At {
+        gateway: trio.brokers[at].gateway().clone(),
+        session: Session::default(),
+        answers: trio.brokers[at].api().budget().answers(Default::default()),
+    });
+    (trio, clients)
+}
+
+fn keyed(key: u64) -> Outgoing {
+    Record { key: Some(key.to_string().into()), ..Default::default() }.into()
+}
+
+fn key_of(record: &Record) -> u64 {
+    weir_gateway::message::text_key(record).parse().unwrap()
+}
+
+fn handed_out(received: Received) -> Vec<ReceivedMessage> {
+    received.handover.complete();
+    received.messages
+}
+
+/// Receives at least `count` messages.
+async fn receive(receiver: &mut Receiver, count: usize) -> Vec<ReceivedMessage> {
+    let mut all = Vec::new();
+    while all.len() < count {
+        all.extend(handed_out(timeout(PATIENCE, receiver.next()).await.unwrap().unwrap()));
+    }
+    all
+}
+
+impl At {
+    async fn publish(
+        &self,
+        topic: &str,
+        messages: impl IntoIterator<Item = Outgoing>,
+    ) -> Vec<Result<Published, Error>> {
+        let (topic, messages) = (topic.into(), messages.into_iter().collect());
+        let request = Publish { topic, messages, ..Default::default() };
+        self.gateway.publish(&self.session, request).await.unwrap()
+    }
+
+    async fn pull(&self, messages_max: u32) -> Received {
+        let spec = PullSpec { messages_max, wait: PATIENCE, ..Default::default() };
+        self.gateway.pull(&self.session, SUBSCRIPTION, spec, &self.answers).await.unwrap()
+    }
+
+    async fn open(&self, consumer: &str, messages: u32) -> Result<Receiver, Error> {
+        let credit = Credit { messages, bytes: None };
+        let spec = ReceiveSpec { consumer: consumer.into(), credit, ..Default::default() };
+        self.gateway.receive(&self.session, SUBSCRIPTION, spec, &self.answers).await
+    }
+
+    async fn settle(
+        &self,
+        ids: impl IntoIterator<Item = AckId>,
+        how: Settlement,
+    ) -> Vec<Option<ErrorKind>> {
+        let items: Vec<_> = ids.into_iter().map(|id| (id, how.clone())).collect();
+        let results = self.gateway.settle(&self.session, SUBSCRIPTION, &items).await.unwrap();
+        results.into_iter().map(|result| result.err().map(|error| error.kind)).collect()
+    }
+
+    async fn ack(&self, messages: &[ReceivedMessage]) -> Vec<Option<ErrorKind>> {
+        self.settle(messages.iter().map(|message| message.ack_id), Settlement::Ack).await
+    }
+
+    /// Returns the offsets and keys of a partition.
+    async fn log(&self, partition: u32) -> Vec<(u64, u64)> {
+        let mut from = Position { topic: TOPIC.into(), topic_id: 0, partition, offset: 0 };
+        let mut all = Vec::new();
+        loop {
+            let read = self.gateway.fetch(&self.session, &from, Duration::ZERO, &self.answers);
+            let read = read.await.unwrap();
+            all.extend(read.records.iter().map(|read| (read.offset, key_of(&read.record))));
+            from.offset = read.next_offset;
+            if from.offset == read.high_watermark {
+                return all;
+            }
+        }
+    }
+}
+
+async fn move_leader(trio: &Trio, partition: u32) {
+    let group =
+        RaftGroupId(trio.brokers[0].view.metadata().topics[TOPIC].groups[partition as usize]);
+    let to = &trio.brokers[trio.follower(TOPIC, partition).await];
+    until("the leadership has moved", async || {
+        trio.brokers.iter().for_each(|broker| broker.transfer_leadership(group, to.broker));
+        to.view.serves(group)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hundred_moves_of_leaders_lose_and_duplicate_nothing_and_no_call_takes_two_hops() {
+    let (trio, [entry, ..]) = start(4, SubscriptionMode::KeyShared).await;
+    let (history, is_moving) = (RefCell::new(History::default()), Cell::new(true));
+    let (stored, read) = (RefCell::new(BTreeSet::new()), RefCell::new(BTreeSet::new()));
+    let note = |event| history.borrow_mut().push(event);
+    let publish = async |producer: u64| {
+        for value in (producer..).step_by(8).take_while(|_| is_moving.get()) {
+            note(Event::Offered { producer, value });
+            match entry.publish(TOPIC, [keyed(value)]).await.remove(0) {
+                Ok(Published { partition, offset, .. }) => {
+                    note(Event::Acked { value, at: RecordPosition { partition, offset } });
+                    stored.borrow_mut().insert(value);
+                }
+                Err(error) => assert_eq!(error.kind, ErrorKind::LeadershipLost, "{error}"),
+            }
+        }
+    };
+    let moves = async {
+        for _ in 0..25 {
+            let before = read.borrow().len();
+            join_all((0..4).map(|partition| move_leader(&trio, partition))).await;
+            until("messages flow", async || read.borrow().len() > before).await;
+        }
+        is_moving.set(false);
+    };
+    let consume = async {
+        let (mut receiver, mut acked) = (entry.open("c", 100).await.unwrap(), BTreeSet::new());
+        loop {
+            let messages = receive(&mut receiver, 1).await;
+            for (message, failure) in messages.iter().zip(entry.ack(&messages).await) {
+                let at = RecordPosition { partition: message.partition, offset: message.offset };
+                note(Event::Read { at, value: key_of(&message.record) });
+                read.borrow_mut().insert(key_of(&message.record));
+                match failure {
+                    None => assert!(acked.insert(at), "{at:?} was delivered after its ack"),
+                    Some(kind) => assert_eq!(kind, ErrorKind::AckIdExpired),
+                }
+            }
+        }
+    };
+    let run = async {
+        tokio::join!(join_all((0..8).map(publish)), moves);
+        until("all is delivered", async || stored.borrow().is_subset(&read.borrow())).await;
+    };
+    tokio::select! { () = run => {}, () = consume => {} }
+    let log = async |partition| Log {
+        of: "leader".into(),
+        partition,
+        start: 0,
+        records: entry.log(partition).await,
+    };
+    let logs = join_all((0..4).map(log)).await;
+    history.borrow().check(&logs).assert_clean();
+    let retries = "weir_forward_retries_total{reason=\"NOT_LEADER\"}";
+    let bytes = "weir_forwarded_bytes_total{protocol=\"inproc\"}";
+    for series in [FORWARDED, bytes, retries, "weir_forward_seconds_count"] {
+        let counts = join_all((0..3).map(|at| trio.metric(at, series))).await;
+        assert!(counts[0] > 0.0 && counts[1..] == [0.0; 2], "{series}: {counts:?}");
+    }
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_reach_their_partitions_and_a_message_that_is_too_large_fails_alone() {
+    let (trio, clients) = start(3, SubscriptionMode::Shared).await;
+    let sized = |key| {
+        let bytes = if key == 4 { 1_100_000 } else { 300_000 };
+        Record { value: Some(vec![0; bytes].into()), ..keyed(key).record }.into()
+    };
+    for (at, client) in clients.iter().enumerate() {
+        let results = client.publish(TOPIC, (0..12).map(sized)).await;
+        let logs = join_all((0..3).map(|partition| client.log(partition))).await;
+        assert_eq!(logs.concat().len(), 11 * (at + 1));
+        for (key, result) in (0..).zip(results) {
+            let log = &logs[partition_of(format!("{key}").as_bytes(), 3) as usize];
+            match result {
+                Ok(published) => assert!(log.contains(&(published.offset, key))),
+                Err(error) => assert_eq!((key, error.kind), (4, ErrorKind::TooLarge)),
+            }
+        }
+    }
+    let ids = trio.brokers[0].view.metadata().next_producer_id;
+    let mut positions = Vec::new();
+    for client in &clients {
+        client.publish(TOPIC, (0..12).map(keyed)).await;
+        let once = Outgoing { id: Some("once".into()), ..Default::default() };
+        positions.extend(client.publish(TOPIC, [once.clone(), once]).await.into_iter().flatten());
+        let later = Outgoing { deliver_at_ms: Some(weir_records::now_ms() + 900_000), ..keyed(1) };
+        let Published { topic_id, partition, offset, .. } =
+            client.publish(TOPIC, [later]).await.remove(0).unwrap();
+        let at = Position { topic: TOPIC.into(), topic_id, partition, offset };
+        let cancel = || client.gateway.cancel_scheduled(&client.session, &at);
+        cancel().await.unwrap();
+        assert_eq!(cancel().await.unwrap_err().kind, ErrorKind::NotScheduled);
+    }
+    assert_eq!(positions, [positions[0]; 6]);
+    assert_eq!(trio.brokers[0].view.metadata().next_producer_id, ids, "calls share producers");
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pulls_wait_for_all_partitions_and_each_ack_id_has_its_own_outcome() {
+    let (trio, [a, b, c]) = start(3, SubscriptionMode::KeyShared).await;
+    assert!(timeout(Duration::from_millis(60), a.pull(5)).await.is_err(), "a cancelled wait");
+    let (first, _) = tokio::join!(a.pull(5), b.publish(TOPIC, (0..30).map(keyed)));
+    drop(first); // never handed out
+    let mut all = Vec::new();
+    while all.len() < 30 {
+        let more = handed_out(a.pull(7).await);
+        assert!((1..=7).contains(&more.len()) && more.iter().all(|m| m.delivery_attempt == 1));
+        all.extend(more);
+    }
+    let (id, expired) = (all[0].ack_id, Some(ErrorKind::AckIdExpired));
+    let ids = [
+        AckId { subscription_id: id.subscription_id + 1, ..id },
+        AckId { partition: 3, ..id },
+        AckId { lease: id.lease ^ 1, ..id },
+        id,
+    ];
+    let nack = Settlement::Nack { delay: Some(Duration::ZERO) };
+    assert_eq!(c.settle(ids, nack).await, [expired, expired, expired, None]);
+    let again = handed_out(b.pull(7).await);
+    assert_eq!((again.len(), again[0].offset, again[0].delivery_attempt), (1, id.offset, 2));
+    assert_eq!(b.ack(&all).await, [&[expired][..], &[None; 29]].concat());
+    c.gateway.seek(&c.session, SUBSCRIPTION, None, Target::Earliest).await.unwrap();
+    assert_eq!(receive(&mut a.open("c", 300).await.unwrap(), 30).await.len(), 30);
+    assert_eq!(a.ack(&again).await, [expired]);
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn credit_moves_to_a_new_topic_and_returns_with_settlements_at_another_broker() {
+    let (trio, [a, b, _]) = start(3, SubscriptionMode::Shared).await;
+    let mut receiver = a.open("c", 40).await.unwrap();
+    trio.topic("t.b", 1).await;
+    b.publish("default/t.b", (0..200).map(keyed)).await;
+    let mut held = receive(&mut receiver, 20).await; // twice its equal share
+    let mut count = 0;
+    loop {
+        while let Ok(more) = timeout(Duration::from_millis(10), receiver.next()).await {
+            held.extend(handed_out(more.unwrap()));
+        }
+        assert!(held.len() <= 40 && b.ack(&held).await.iter().all(Option::is_none));
+        count += held.len();
+        if count == 200 {
+            break;
+        }
+        held = receive(&mut receiver, 1).await;
+    }
+    assert!(trio.metric(0, "weir_forwarded_streams").await > 0.0);
+    receiver.close().await;
+    until("streams end", async || trio.metric(0, "weir_forwarded_streams").await == 0.0).await;
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_lost_consumer_counts_deliveries_and_only_those_that_it_was_handed() {
+    let (trio, clients) = start(1, SubscriptionMode::Exclusive).await;
+    for client in &clients {
+        client.publish(TOPIC, [keyed(1)]).await;
+        for (step, attempt) in [("close", 1), ("unseen", 1), ("lose", 1), ("ack", 2)] {
+            let mut opened = None;
+            until("the earlier consumer has left", async || {
+                opened = client.open(step, 1).await.ok();
+                opened.is_some()
+            })
+            .await;
+            assert_eq!(client.open("other", 1).await.err().unwrap().kind, ErrorKind::Exclusive);
+            let mut receiver = opened.unwrap();
+            let received = receiver.next().await.unwrap();
+            assert_eq!(received.messages[0].delivery_attempt, attempt, "{step}");
+            receiver.set_clean(step == "close");
+            match step {
+                "unseen" => drop((receiver, received)),
+                "ack" => assert_eq!(client.ack(&handed_out(received)).await, [None]),
+                _ => drop(handed_out(received)),
+            }
+        }
+    }
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_resumes_at_another_broker_and_follows_growth_and_leaders() {
+    let (trio, [a, b, _]) = start(2, SubscriptionMode::Shared).await;
+    a.publish(TOPIC, (100..110).map(keyed)).await;
+    let mut reader = a.gateway.read(&a.session, TOPIC, ReadFrom::Latest, &a.answers).await.unwrap();
+    a.publish(TOPIC, (0..20).map(keyed)).await;
+    let mut read = reader.next().await.unwrap().records;
+    let from = ReadFrom::Position(reader.position().to_string().parse().unwrap());
+    let mut reader = b.gateway.read(&b.session, TOPIC, from, &b.answers).await.unwrap();
+    read.extend(reader.next().await.unwrap().records);
+    trio.topic(TOPIC, 3).await;
+    move_leader(&trio, 0).await;
+    a.publish(TOPIC, (20..40).map(keyed)).await;
+    while read.len() < 40 {
+        read.extend(timeout(PATIENCE, reader.next()).await.unwrap().unwrap().records);
+    }
+    let mut keys: Vec<u64> = read.iter().map(|read| key_of(&read.record)).collect();
+    keys.sort_unstable();
+    assert_eq!((keys, reader.position().offsets.len()), ((0..40).collect(), 3));
+    trio.stop().await;
+}

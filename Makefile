@@ -37,8 +37,12 @@ unit: deps rocksdb ## run the tests of all crates, the simulations, and the coun
 	$(TEST) --doc
 	$(TEST) --test instructions -- --ignored --nocapture
 
+# Most system tests wait, so several run at a time. Those in ALONE need the processors, or depend on timing.
+THREADS ?= 6
+ALONE := memory:: renewed_tokens_and_certificates
 system: examples ## run the tests with clusters of broker processes, and the examples
-	$(TEST) --test system -- --nocapture
+	$(TEST) --test system -- --nocapture --test-threads $(THREADS) $(addprefix --skip ,$(ALONE))
+	$(TEST) --test system -- --nocapture --test-threads 1 $(ALONE)
 
 # Needs no RocksDB, so failures are reported before its C++ code is compiled.
 fast: deps ## check format, lint and the patterns of the mutations
@@ -77,7 +81,7 @@ soak: build ## run load, faults and checks for MINUTES (2); draw memory, open fi
 	OUT=$(abspath $(or $(OUT),soak)) $(TEST) --test system -- --ignored --nocapture soak::
 
 memory: build ## measure a broker's memory with slow readers and large batches, and the latency of other clients
-	$(TEST) --test system -- --nocapture memory::
+	LOAD_SECONDS=10 $(TEST) --test system -- --nocapture --test-threads 1 memory::
 
 away: build ## stop a broker for AWAY seconds (90) under full load; measure the time until it is in sync, and disk sizes
 	AWAY=$(or $(AWAY),90) $(TEST) --test system -- --ignored --nocapture away::

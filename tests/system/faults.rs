@@ -74,9 +74,9 @@ async fn fault_02_no_publish_fails_when_a_follower_is_killed() {
     let writer = Writer::start(&client, "t", 1).await;
     let mut stayed = 0;
     for _ in 0..3 {
-        writer.wait_for_acks(1_000).await;
         let before = settled_leader(&client, "t").await;
         let follower = ["weir-0", "weir-1", "weir-2"].into_iter().find(|n| *n != before.1).unwrap();
+        writer.surge().await;
         writer.take_gap();
         let pid = cluster.pid(follower);
         cluster.kill(follower);
@@ -99,7 +99,7 @@ async fn fault_03_a_paused_leader_acknowledges_nothing_afterwards_and_names_its_
     let cluster = Cluster::start(3);
     let client = Client::new(&cluster.servers).unwrap();
     let writer = Writer::start(&client, "t", 1).await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    writer.surge().await;
     let (old, name) = leader(&client, "t").await;
     let address = client.cluster().address(old).unwrap();
     let mut publisher =
@@ -168,7 +168,7 @@ async fn fault_07_without_a_majority_nothing_is_acknowledged_and_no_acknowledged
     });
     let client = Client::new(&cluster.servers).unwrap();
     let writer = Writer::start(&client, "t", 3).await;
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    writer.surge().await;
     let (seen, _) = writer.finish().await;
     ["weir-0", "weir-1"].into_iter().for_each(|name| cluster.kill(name));
     let begun = Instant::now();
@@ -208,7 +208,7 @@ async fn fault_08_acknowledged_records_survive_a_power_loss_of_all_brokers() {
         let client = Client::new(&cluster.servers).unwrap();
         let topic = format!("t{round}");
         let writer = Writer::start(&client, &topic, 3).await;
-        writer.wait_for_acks(2_000).await;
+        writer.surge().await;
         down = cluster.kill_all();
         let seen = writer.abandon();
         let cut = power.cut(&folder);
@@ -236,7 +236,7 @@ async fn fault_08_unsynced_records_are_lost_in_a_power_loss() {
         v1::TopicSpec { partitions: 1, replicas: 3, quorum_memory: true, ..Default::default() };
     make_topic_of(&client, "t", spec).await;
     let writer = Writer::start_on(&client, "t").await;
-    writer.wait_for_acks(2_000).await;
+    writer.surge().await;
     let down = cluster.kill_all();
     let seen = writer.abandon();
     power.cut(&folder);
@@ -269,7 +269,7 @@ async fn fault_09_the_leader_replaces_a_torn_unsynced_tail() {
     let power = Power::new();
     let (cluster, client, folder) = power.start();
     let writer = Writer::start(&client, "t", 3).await;
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    writer.surge().await;
     let down = cluster.kill_all();
     let seen = writer.abandon();
     let cut = power.cut(&folder.join("weir-1"));
@@ -291,7 +291,7 @@ async fn fault_11_a_failed_sync_ends_the_process_and_the_other_brokers_serve() {
     let power = Power::new();
     let (cluster, client, folder) = power.start();
     let writer = Writer::start(&client, "t", 3).await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    writer.surge().await;
     let (_, name) = leader(&client, "t").await;
     let before = cluster.pid(&name).unwrap();
     power.fail(&folder.join(&name));
@@ -365,8 +365,9 @@ fn fill(cluster: &Cluster, name: &str) -> PathBuf {
 async fn fault_12_leadership_moves_off_a_full_disk_until_space_is_free_again() {
     let Some((cluster, client, small)) = on_small_disks() else { return };
     let writer = Writer::start(&client, "t", 3).await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    writer.surge().await;
     let (id, name) = leader(&client, "t").await;
+    writer.surge_for(Duration::from_secs(2));
     let ballast = fill(&cluster, &name);
     let took = another_leads(&client, "t", id).await;
     writer.take_gap();
@@ -392,7 +393,7 @@ async fn fault_12_publishers_are_refused_while_a_majority_of_the_disks_is_full()
     make_topic(&client, "asked", 1, 3).await;
     // A low rate, so that a broker that ends in the middle of a write can open its store again
     // within its reserve.
-    let writer = Writer::start_paced(&client, "t", Duration::from_millis(100)).await;
+    let writer = Writer::start_on(&client, "t").await;
     make_subscription(&client, "reader", "asked", v1::SubscriptionMode::Exclusive).await;
     for _ in 0..3 {
         publish(&client, "asked", PATIENCE).await.unwrap();
@@ -611,7 +612,7 @@ async fn fault_22_the_store_of_a_rolled_back_volume_is_replaced_and_rebuilt() {
     let cluster = Down::new().start(|_| {});
     let client = Client::new(&cluster.servers).unwrap();
     let writer = Writer::start(&client, "t", 3).await;
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    writer.surge().await;
     let (first, _) = writer.finish().await;
     let down = cluster.kill_all();
     let (now, old) = (down.data.path().join("weir-1"), down.data.path().join("copy"));
@@ -619,7 +620,7 @@ async fn fault_22_the_store_of_a_rolled_back_volume_is_replaced_and_rebuilt() {
     let cluster = down.start(|_| {});
     let client = Client::new(&cluster.servers).unwrap();
     let writer = Writer::start(&client, "later", 3).await;
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    writer.surge().await;
     let (later, _) = writer.finish().await;
     in_sync(&client, "later", 3).await;
     let id = |client: &Client| {

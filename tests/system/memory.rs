@@ -22,8 +22,6 @@ use weir_records::{self as records, Compression, Record};
 /// Two budgets of 256 MiB, for messages in flight and for decompressed records, and 128 MiB for
 /// everything else.
 const RSS_MIB_MAX: u64 = 640;
-/// Shortest duration of the load. It lasts until all readers that must be served were served.
-const LOADED_FOR: Duration = Duration::from_secs(10);
 /// Number of publishes of another client that must be acknowledged under load.
 const SERVED_MIN: usize = 200;
 /// Number of messages with large headers.
@@ -38,6 +36,12 @@ const DELIVERIES_MAX: u64 = 3;
 /// Largest number of dead letters that are redriven. Each is written twice, so this limits the disk
 /// usage.
 const REDRIVEN_MAX: u64 = 10 * REFUSED;
+
+/// Returns the shortest duration of the load, which `make memory` raises. The load lasts until all
+/// readers that must be served were served.
+fn load_time_min() -> Duration {
+    Duration::from_secs(std::env::var("LOAD_SECONDS").map_or(3, |text| text.parse().unwrap()))
+}
 
 /// Returns the resident memory of the broker in MiB.
 fn rss_mib(cluster: &Cluster) -> u64 {
@@ -352,7 +356,7 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
             && refused > DELIVERIES_MAX * REFUSED
             && seen.get("h").is_some_and(|count| *count >= LARGE_HEADERS)
             && served >= SERVED_MIN;
-        if all && begun.elapsed() > LOADED_FOR {
+        if all && begun.elapsed() > load_time_min() {
             break;
         }
         assert!(
@@ -377,7 +381,7 @@ async fn slow_readers_compressed_batches_and_dead_letters_stay_within_the_memory
     let cluster = Cluster::start(1);
     prepare(&cluster).await;
     let other = Other::start(&cluster);
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    tokio::time::sleep(load_time_min() / 3).await;
     let usual = other.p99();
     let other = Other::start(&cluster);
     let (rss_mib, pulled) = load(&cluster, &other).await;

@@ -40,7 +40,8 @@ async fn begin(count: usize, replicas: u32) -> (Net, Client, Writer) {
     let spec = v1::TopicSpec { partitions: 1, replicas, ..Default::default() };
     cluster::make_topic_of(&client, "t", spec).await;
     let writer = Writer::start_on(&client, "t").await;
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    cluster::in_sync(&client, "t", replicas as usize).await;
+    writer.surge().await;
     (net, client, writer)
 }
 
@@ -72,7 +73,7 @@ async fn wait_for_more_acks(writer: &Writer) -> Duration {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fault_04_a_leader_cut_from_its_followers_acknowledges_nothing_and_steps_down() {
-    if !inside("fault_04_a_leader_cut_from_its_followers_acknowledges_nothing_and_steps_down") {
+    if !inside() {
         return;
     }
     let (net, client, writer) = begin(3, 3).await;
@@ -106,7 +107,7 @@ async fn fault_04_a_leader_cut_from_its_followers_acknowledges_nothing_and_steps
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fault_05_after_a_one_way_cut_there_is_one_leader_and_terms_grow_slowly() {
-    if !inside("fault_05_after_a_one_way_cut_there_is_one_leader_and_terms_grow_slowly") {
+    if !inside() {
         return;
     }
     let (net, client, writer) = begin(3, 3).await;
@@ -139,9 +140,7 @@ async fn fault_05_after_a_one_way_cut_there_is_one_leader_and_terms_grow_slowly(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fault_06_with_a_bridge_between_two_sides_each_term_has_one_leader_and_one_side_commits() {
-    if !inside(
-        "fault_06_with_a_bridge_between_two_sides_each_term_has_one_leader_and_one_side_commits",
-    ) {
+    if !inside() {
         return;
     }
     let (net, client, writer) = begin(5, 5).await;
@@ -171,7 +170,7 @@ async fn fault_06_with_a_bridge_between_two_sides_each_term_has_one_leader_and_o
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lossy_or_slow_network_delays_records_and_loses_none() {
-    if !inside("a_lossy_or_slow_network_delays_records_and_loses_none") {
+    if !inside() {
         return;
     }
     let (net, client, writer) = begin(3, 3).await;
@@ -183,6 +182,7 @@ async fn a_lossy_or_slow_network_delays_records_and_loses_none() {
     // 12 keys with 20 records of 1 KiB in flight to two followers: more than the links carry in 100
     // ms
     net.slow(20, 100);
+    writer.surge_for(Duration::from_secs(6));
     let slow = wait_for_more_acks(&writer).await;
     tokio::time::sleep(Duration::from_secs(6)).await;
     println!(

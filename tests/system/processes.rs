@@ -13,14 +13,23 @@ use weir_proto::v1;
 async fn fault_01_no_acknowledged_record_is_lost_when_brokers_are_killed_one_after_the_other() {
     let cluster = Cluster::start(3);
     let client = Client::new(&cluster.servers).unwrap();
-    let writer = Writer::start(&client, "t", 6).await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let kills = std::env::var("KILLS").ok().and_then(|v| v.parse().ok()).unwrap_or(30);
-    let mut gaps = Vec::new();
+    make_topic(&client, "t", 6, 3).await;
+    // With KILLS, the gaps are measured under full load, and leaders have time to move back.
+    let measured = std::env::var("KILLS").ok().and_then(|v| v.parse().ok());
+    let (writer, interval) = match measured {
+        Some(_) => (Writer::start_paced(&client, "t", Duration::ZERO).await, 3_500),
+        None => (Writer::start_on(&client, "t").await, 0),
+    };
+    let (kills, mut gaps) = (measured.unwrap_or(30), Vec::new());
     for at in 0..kills {
+        let name = ["weir-0", "weir-1", "weir-2"][at % 3];
+        let before = cluster.pid(name);
+        writer.surge().await;
         writer.take_gap();
-        cluster.kill(["weir-0", "weir-1", "weir-2"][at % 3]);
-        tokio::time::sleep(Duration::from_millis(3_500)).await;
+        cluster.kill(name);
+        tokio::time::sleep(Duration::from_millis(interval)).await;
+        cluster.started_again(name, before).await;
+        cluster.ready(at % 3).await;
         gaps.push(writer.take_gap());
     }
     let (seen, unknown) = writer.finish().await;
@@ -58,9 +67,11 @@ async fn acknowledged_records_survive_when_all_brokers_are_killed_at_once() {
     let client = Client::new(&cluster.servers).unwrap();
     let writer = Writer::start(&client, "t", 3).await;
     for _ in 0..3 {
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        writer.surge().await;
         ["weir-0", "weir-1", "weir-2"].into_iter().for_each(|name| cluster.kill(name));
-        tokio::time::sleep(Duration::from_secs(4)).await;
+        for at in 0..3 {
+            cluster.ready(at).await;
+        }
     }
     let (seen, unknown) = writer.finish().await;
     println!("3 times all killed, {} records acknowledged, {unknown} unknown", seen.acknowledged());
@@ -73,13 +84,13 @@ async fn fault_13_a_broker_whose_folder_is_removed_is_rebuilt_from_the_others() 
     let cluster = Cluster::start(3);
     let client = Client::new(&cluster.servers).unwrap();
     make_topic(&client, "t", 3, 3).await;
-    let writer = Writer::start_paced(&client, "t", Duration::from_millis(10)).await;
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    let writer = Writer::start_on(&client, "t").await;
+    writer.surge().await;
     lose_volume(&cluster, "weir-1");
     replaced(&client, "t", 2).await;
     // the rebuilt broker and one other are a majority, so their data must be complete
     cluster.kill("weir-2");
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    writer.surge().await;
     let (seen, unknown) = writer.finish().await;
     println!("rebuilt; {} records acknowledged, {unknown} unknown", seen.acknowledged());
     check(&client, "t", 3, &seen).await;
@@ -111,9 +122,9 @@ async fn a_cluster_survives_the_replacement_of_all_brokers_that_formed_it() {
     let client = Client::new(&cluster.servers).unwrap();
     make_topic(&client, "t", 3, 3).await;
     // each broker receives all data again, at a limited rate
-    let writer = Writer::start_paced(&client, "t", Duration::from_millis(10)).await;
+    let writer = Writer::start_on(&client, "t").await;
     for name in ["weir-0", "weir-1", "weir-2", "weir-1"] {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        writer.surge().await;
         let id = |c: &weir_client::Cluster| {
             c.metadata.brokers.iter().find(|b| b.name == name).map_or(0, |b| b.id)
         };

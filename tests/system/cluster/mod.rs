@@ -6,10 +6,11 @@ pub(crate) mod net;
 pub(crate) mod power;
 pub(crate) mod writer;
 
+use std::cell::RefCell;
 use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use weir_client::consumer::{From, Message, read_partition};
@@ -31,11 +32,7 @@ pub(crate) fn program() -> &'static str {
     PATH.to_str().unwrap()
 }
 
-/// Only one cluster runs at a time, because failover times are measured.
-static TURN: Mutex<()> = Mutex::new(());
-
 pub(crate) struct Cluster {
-    _turn: std::sync::MutexGuard<'static, ()>,
     serve: Child,
     pub(crate) servers: String,
     /// Output of `weir serve`.
@@ -51,9 +48,7 @@ impl Cluster {
     }
 
     pub(crate) fn start_in(data: tempfile::TempDir, brokers: u32) -> Self {
-        Self::start_with(data, brokers, |serve| {
-            serve.args(["--listen", "127.0.0.1:0"]);
-        })
+        Down { data, port: free_port(), brokers }.start(|_| {})
     }
 
     /// Starts a cluster with additional arguments and variables for `weir serve`.
@@ -62,7 +57,6 @@ impl Cluster {
         brokers: u32,
         more: impl FnOnce(&mut Command),
     ) -> Self {
-        let turn = TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let mut serve = serve(data.path(), brokers);
         more(&mut serve);
         let mut serve = serve.spawn().unwrap();
@@ -73,15 +67,7 @@ impl Cluster {
         let list = said["brokers"].as_array().unwrap().clone();
         let servers: Vec<&str> = list.iter().map(|b| b["client"].as_str().unwrap()).collect();
         let metrics = list.iter().map(|b| b["metrics"].as_str().unwrap().to_owned()).collect();
-        Self {
-            _turn: turn,
-            serve,
-            servers: servers.join(","),
-            printed: said,
-            metrics,
-            brokers,
-            data,
-        }
+        Self { serve, servers: servers.join(","), printed: said, metrics, brokers, data }
     }
 
     /// Returns the metrics of a broker in the format of Prometheus.
@@ -109,7 +95,12 @@ impl Cluster {
         pid_of(&self.data.path().join(name))
     }
 
+    /// Kills a broker. If it was killed before, this waits until it has been started again.
     pub(crate) fn kill(&self, name: &str) {
+        let end = Instant::now() + PATIENCE;
+        while self.pid(name).is_none() && Instant::now() < end {
+            std::thread::sleep(Duration::from_millis(50));
+        }
         self.signal(name, "-KILL");
     }
 
@@ -137,6 +128,15 @@ impl Cluster {
         until("another process", async || match self.pid(name) {
             now if now.is_some() && now != before => Ok(()),
             now => Err(now),
+        })
+        .await;
+    }
+
+    /// Waits until a broker reports that it is ready.
+    pub(crate) async fn ready(&self, at: usize) {
+        until("the broker is ready", async || match self.try_get(at, "/readyz").await {
+            Ok(answer) if answer.contains("200 OK") => Ok(()),
+            other => Err(other),
         })
         .await;
     }
@@ -226,17 +226,24 @@ pub(crate) fn runs(pid: &str) -> bool {
 }
 
 /// Returns a port for clients of the first broker, from which three brokers can listen; the metrics
-/// ports begin 40 ports above. No other test of this program gets the same port. It is below the
-/// range that the system uses for outgoing connections, so no other process takes it while a broker
-/// is down.
+/// ports begin 40 ports above. No other test gets these ports until the calling test has ended.
+/// They are below those of outgoing connections and those that `weir serve` chooses, so no other
+/// process takes one while a broker is down.
 pub(crate) fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let free = |port: u16| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let all =
-        |port: &u16| (0..3).all(|b| (0..3).all(|p| free(port + 10 * b + p)) && free(port + 40 + b));
-    let first = (std::process::id() % 200) as u16;
-    let next = || 20_000 + 50 * (first.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 200);
-    std::iter::repeat_with(next).find(all).unwrap()
+    thread_local! {
+        /// The last port of each block of this test. It is bound, which reserves the block.
+        static RESERVED: RefCell<Vec<TcpListener>> = const { RefCell::new(Vec::new()) };
+    }
+    let bind = |port: u16| TcpListener::bind(("127.0.0.1", port));
+    loop {
+        let port = 2_000 + 50 * fastrand::u16(..100);
+        if let Ok(last) = bind(port + 49)
+            && (port..port + 49).all(|port| bind(port).is_ok())
+        {
+            RESERVED.with_borrow_mut(|reserved| reserved.push(last));
+            return port;
+        }
+    }
 }
 
 /// A stopped cluster, with its data and ports.
@@ -268,7 +275,6 @@ impl Down {
 
     /// Starts a cluster that must fail to start. Returns its standard error.
     pub(crate) fn refused(&self) -> String {
-        let _turn = TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let mut serve = serve(self.data.path(), self.brokers);
         let serve = serve.args(self.addresses()).stderr(Stdio::piped()).spawn().unwrap();
         // if it starts nevertheless, it is stopped with its brokers
@@ -502,13 +508,14 @@ async fn read(client: &Client, topic: &str, partition: u32, mut take: impl FnMut
 
 /// Waits until `ask` succeeds. Panics with its last error if it never does.
 pub(crate) async fn until<T: std::fmt::Debug>(what: &str, ask: impl AsyncFn() -> Result<(), T>) {
-    let end = Instant::now() + PATIENCE;
+    let (end, mut pause) = (Instant::now() + PATIENCE, Duration::from_millis(10));
     loop {
         match ask().await {
             Ok(()) => return,
             Err(seen) => assert!(Instant::now() < end, "{what}: {seen:?}"),
         }
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        tokio::time::sleep(pause).await;
+        pause = (2 * pause).min(Duration::from_millis(200));
     }
 }
 

@@ -25,14 +25,15 @@ fn must(args: &[&str]) {
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Runs a test of this program again in a new namespace. Returns true in that second run, which
+/// Runs the calling test again in a new namespace. Returns true in that second run, which
 /// must execute the test.
-pub(crate) fn inside(test: &str) -> bool {
+pub(crate) fn inside() -> bool {
     if std::env::var_os(INSIDE).is_some() {
         return true;
     }
-    let _turn = super::TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let namespace = format!("weir-{}-{test}", std::process::id());
+    let thread = std::thread::current();
+    let test = thread.name().expect("the thread of a test has its name");
+    let namespace = format!("weir-{:x}", fastrand::u64(..));
     if !run(&["iptables", "--version"]) || !run(&["ip", "netns", "add", &namespace]) {
         println!(
             "network namespaces cannot be made here (root with iproute2 and iptables can): \
@@ -42,9 +43,12 @@ pub(crate) fn inside(test: &str) -> bool {
     }
     let mut again = Command::new("ip");
     again.args(["netns", "exec", &namespace]).arg(std::env::current_exe().unwrap());
-    let status = again.args(["--exact", test, "--nocapture"]).env(INSIDE, &namespace).status();
+    let output = again.args(["--exact", test, "--nocapture"]).env(INSIDE, &namespace).output();
     run(&["ip", "netns", "del", &namespace]);
-    assert!(status.unwrap().success(), "see above");
+    let output = output.unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    println!("{printed}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(printed.contains("ok. 1 passed"), "the test failed or did not run; see above");
     false
 }
 

@@ -1,6 +1,6 @@
 //! Load with a recorded history, which is compared with the stored records at the end.
 
-use super::{make_topic, read, until};
+use super::{PATIENCE, make_topic, read, until};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,12 @@ use weir_client::{Client, Record};
 /// Offered and acknowledged records, each identified by key and number.
 pub(crate) type Seen = History<(u32, u64)>;
 
+/// Usual pause after twenty records of a key. It leaves the processors to other tests.
+const PAUSE: Duration = Duration::from_millis(100);
+
 pub(crate) struct Writer {
+    /// Time until which the writer does not pause.
+    surge_end: Arc<Mutex<Instant>>,
     stop: Arc<AtomicBool>,
     seen: Arc<Mutex<Seen>>,
     /// Last acknowledgement of each key, and the longest gap between two of them.
@@ -31,12 +36,13 @@ impl Writer {
 
     /// Writes to an existing topic.
     pub(crate) async fn start_on(client: &Client, topic: &str) -> Self {
-        Self::start_paced(client, topic, Duration::ZERO).await
+        Self::start_paced(client, topic, PAUSE).await
     }
 
     /// Writes to an existing topic, with a pause after each twenty records of a key.
     pub(crate) async fn start_paced(client: &Client, topic: &str, pause: Duration) -> Self {
         let mut writer = Self {
+            surge_end: Arc::new(Mutex::new(Instant::now())),
             stop: Arc::default(),
             seen: Arc::default(),
             last_ack: Arc::default(),
@@ -48,6 +54,7 @@ impl Writer {
             let (producer, seen, stop) =
                 (producer.clone(), writer.seen.clone(), writer.stop.clone());
             let (last_ack, unknown) = (writer.last_ack.clone(), writer.unknown.clone());
+            let surge_end = writer.surge_end.clone();
             writer.tasks.push(tokio::spawn(async move {
                 let mut number = 0u64;
                 while !stop.load(Ordering::Relaxed) {
@@ -86,11 +93,24 @@ impl Writer {
                             }
                         }
                     }
-                    tokio::time::sleep(pause).await;
+                    let surges = Instant::now() < *surge_end.lock().unwrap();
+                    tokio::time::sleep(if surges { Duration::ZERO } else { pause }).await;
                 }
             }));
         }
         writer
+    }
+
+    /// Writes without pauses, so that a fault right after the call meets records in flight.
+    pub(crate) async fn surge(&self) {
+        self.surge_for(PATIENCE);
+        self.wait_for_acks(2_000).await;
+        self.surge_for(Duration::from_millis(300));
+    }
+
+    /// Writes without pauses for some time.
+    pub(crate) fn surge_for(&self, time: Duration) {
+        *self.surge_end.lock().unwrap() = Instant::now() + time;
     }
 
     /// Returns the longest gap between two acknowledgements of one key since the last call. Each

@@ -17,7 +17,7 @@ CRATE_TESTS = $(filter-out system,$(sort $(shell cargo metadata --no-deps --form
 # Folder in which scripts find the programs.
 export WEIR_BIN_DIR ?= $(abspath $(or $(CARGO_TARGET_DIR),target))/release
 
-.PHONY: help run test fast unit system examples e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-reach bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
+.PHONY: help run test fast unit system examples clients stubs e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-reach bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
 
 help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
@@ -56,6 +56,13 @@ build: deps rocksdb
 
 examples: build ## run five examples of typical uses of a message queue against a local cluster
 	./examples/stories/run.sh
+
+clients: build ## test clients in Python, Go, Node and Java; ADAPTERS=a,b and SCENARIOS=c,d select by parts of names
+	$(TEST) --test system -- --ignored --nocapture --test-threads 1 clients::$(if $(SCENARIOS),table) --skip reach::
+
+stubs: ## generate the Python and Go packages of weir.v1 into OUT (target/stubs); needs Python, and no protoc
+	@./clients/stubs/build.sh python
+	@./clients/stubs/build.sh go || [ $$? = 3 ]
 
 e2e: build $(if $(KUBECONFIG),,deps-e2e) ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)
 	./e2e/run.sh

@@ -1,0 +1,39 @@
+// Publishes an order at any broker, and prints the messages of a subscription.
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"weir.dev/stubs/weirv1"
+)
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err) // a service repeats the call if the code is Unavailable
+	}
+	return value
+}
+
+func main() {
+	ctx, plain := context.Background(), grpc.WithTransportCredentials(insecure.NewCredentials())
+	channel := must(grpc.NewClient(os.Getenv("WEIR_SERVER"), plain))
+	publisher, subscriber := weirv1.NewPublisherClient(channel), weirv1.NewSubscriberClient(channel)
+	order := &weirv1.Message{Key: []byte("customer-7"), Value: []byte("two coffees")}
+	must(publisher.Publish(ctx, &weirv1.PublishRequest{
+		Topic: "orders", Messages: []*weirv1.Message{order}, MessageId: "order-1",
+	}))
+	stream := must(subscriber.Receive(ctx, &weirv1.ReceiveRequest{Subscription: "mailer"}))
+	for {
+		for _, got := range must(stream.Recv()).Messages {
+			fmt.Println(string(got.Message.Value))
+			must(subscriber.AcknowledgeIds(ctx, &weirv1.AcknowledgeIdsRequest{
+				Subscription: "mailer", AckIds: []string{got.AckId},
+			}))
+		}
+	}
+}

@@ -250,9 +250,16 @@ impl Engine {
     /// Proposes a metadata command at the leader of the metadata group. Returns the id of the new
     /// broker or the first new producer id, and 0 for other commands.
     pub async fn propose(&self, command: impl Into<Command>) -> Result<u64, Error> {
+        // The caller has named no partition, so it cannot follow a leader.
+        let moved = |error: Error| match error.kind {
+            ErrorKind::NotLeader => {
+                Error::new(ErrorKind::NoController, "the metadata leader has changed; retry")
+            }
+            _ => error,
+        };
         let controller = self.view.controller();
         if controller == Some(self.view.broker) {
-            return Ok(self.driver.propose(command.into()).await?.number);
+            return Ok(self.driver.propose(command.into()).await.map_err(moved)?.number);
         }
         let meta = self.view.metadata();
         let controller = controller.and_then(|id| meta.broker(id)).ok_or_else(|| {
@@ -265,7 +272,7 @@ impl Engine {
                 let text = format!("cannot reach the metadata leader at {address}: {why}");
                 Error::new(ErrorKind::NoController, text)
             }
-            _ => error,
+            _ => moved(error),
         })?;
         // waits until the result is applied here, so that the caller's next request sees it
         let mut seen = self.view.metadata.subscribe();

@@ -249,6 +249,14 @@ impl Pull {
         self.requests.send(request).await.map_err(|_| Error::Closed)
     }
 
+    /// Moves a message to the dead-letter topic now, with a reason. It grants no credit.
+    pub async fn reject(&self, offset: u64, reason: &str) -> Result<(), Error> {
+        let reject = Some(reason.chars().take(255).collect());
+        let nack = v1::Nacked { start: offset, end: offset + 1, reject, ..Default::default() };
+        let request = v1::PullRequest { nacks: vec![nack], ..Default::default() };
+        self.requests.send(request).await.map_err(|_| Error::Closed)
+    }
+
     /// Extends the lease of a message. `deadline` is counted from now, and is at most a day.
     pub async fn extend(&self, offset: u64, deadline: Duration) -> Result<(), Error> {
         self.answer(&[], &[], &[(offset, deadline)], 0).await

@@ -15,6 +15,8 @@ pub(super) enum Action {
     Ack(u64),
     Nack(u64, Option<Duration>),
     Extend(u64, Duration),
+    Release(u64),
+    Reject(u64, Box<str>),
 }
 
 /// A message that must be answered with [`Delivered::ack`] or [`Delivered::nack`]. If it is
@@ -131,6 +133,19 @@ impl Delivered {
     pub fn nack(mut self, delay: Option<Duration>) {
         self.is_answered = true;
         let _ = self.actions.send(Action::Nack(self.message.offset, delay));
+    }
+
+    /// Makes the message available again immediately, without counting a failed delivery.
+    pub fn release(mut self) {
+        self.is_answered = true;
+        let _ = self.actions.send(Action::Release(self.message.offset));
+    }
+
+    /// Moves the message to the dead-letter topic now, or drops it if the subscription has none.
+    /// The first 255 bytes of `reason` become the header `weir-dead-detail`.
+    pub fn reject(mut self, reason: &str) {
+        self.is_answered = true;
+        let _ = self.actions.send(Action::Reject(self.message.offset, reason.into()));
     }
 
     /// Extends the lease of the message. `deadline` is counted from now, and is at most a day.

@@ -238,7 +238,7 @@ impl SubscriptionPartition {
         receiver: &mut mpsc::UnboundedReceiver<Action>,
     ) -> Result<(), Error> {
         let (mut acks, mut nacks, mut extensions) = (Vec::new(), Vec::new(), Vec::new());
-        let mut dropped = 0;
+        let (mut dropped, mut released) = (0, Vec::new());
         let mut action = Some(first);
         while let Some(next) = action {
             match next {
@@ -246,6 +246,11 @@ impl SubscriptionPartition {
                 Action::Ack(offset) => acks.push(offset),
                 Action::Nack(offset, delay) => nacks.push((offset, delay)),
                 Action::Extend(offset, deadline) => extensions.push((offset, deadline)),
+                Action::Release(offset) => released.push(offset),
+                Action::Reject(offset, reason) => {
+                    pull.reject(offset, &reason).await?;
+                    dropped += 1;
+                }
             }
             action = (acks.len() + dropped < self.options.credit as usize)
                 .then(|| receiver.try_recv().ok())
@@ -253,9 +258,16 @@ impl SubscriptionPartition {
         }
         acks.sort_unstable();
         let more = credit.map_or(0, |credit| {
-            credit.answer(acks.len() + nacks.len() + dropped);
+            credit.answer(acks.len() + nacks.len() + released.len() + dropped);
             credit.grant()
         });
-        pull.answer(&acks, &nacks, &extensions, more).await
+        if released.is_empty() {
+            return pull.answer(&acks, &nacks, &extensions, more).await;
+        }
+        // A release may revoke later leases, so it follows their answers and precedes the credit.
+        pull.answer(&acks, &nacks, &extensions, 0).await?;
+        released.sort_unstable();
+        pull.release(&released).await?;
+        pull.answer(&[], &[], &[], more).await
     }
 }

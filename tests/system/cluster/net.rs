@@ -8,6 +8,10 @@ use std::process::{Child, Command, Stdio};
 /// Variable that is set when the test already runs in the namespace of the router.
 const INSIDE: &str = "WEIR_TEST_NAMESPACE";
 
+/// Without settings, only clients on loopback may create topics.
+const SETTINGS: &str = "listeners: [{name: grpc, tls: Off, authentication: [anonymous]}]
+authorization: {mode: Off, administrators: [anonymous]}";
+
 fn run(args: &[&str]) -> bool {
     Command::new(args[0])
         .args(&args[1..])
@@ -88,6 +92,7 @@ impl Net {
             must(&[&within[..], &["link", "set", "lo", "up"]].concat());
             must(&[&within[..], &["route", "add", "default", "via", &gate]].concat());
         }
+        std::fs::write(net.data.path().join("broker.yaml"), SETTINGS).unwrap();
         let peers: Vec<String> =
             (0..count).map(|at| format!("weir-{at}={}:7421", Self::host(at))).collect();
         for at in 0..count {
@@ -109,6 +114,7 @@ impl Net {
             &format!("weir-{at}"),
         ]);
         broker.arg("--data").arg(self.data.path().join(format!("weir-{at}")));
+        broker.arg("--settings").arg(self.data.path().join("broker.yaml"));
         for (listener, port) in
             [("client", 7420), ("peer", 7421), ("admin", 7422), ("metrics", 9464)]
         {

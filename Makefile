@@ -39,7 +39,7 @@ unit: deps rocksdb ## run the tests of all crates, the simulations, and the coun
 
 # Most system tests wait, so several run at a time. Those in ALONE need the processors, or depend on timing.
 THREADS ?= 6
-ALONE := memory:: renewed_tokens_and_certificates
+ALONE := clients:: memory:: renewed_tokens_and_certificates
 system: examples ## run the tests with clusters of broker processes, and the examples
 	$(TEST) --test system -- --nocapture --test-threads $(THREADS) $(addprefix --skip ,$(ALONE))
 	$(TEST) --test system -- --nocapture --test-threads 1 $(ALONE)

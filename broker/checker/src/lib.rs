@@ -5,6 +5,8 @@
 //! A record whose publish received no answer may or may not be stored. Only [`Event::Refused`]
 //! excludes that it is stored.
 
+mod deliveries;
+
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::fmt::{self, Debug, Display};
 
@@ -46,6 +48,17 @@ pub enum Event<V> {
     Leased { lease: Lease, consumer: u64, now_ms: u64, until_ms: u64 },
     /// The consumer returned or acknowledged the message.
     Released { lease: Lease, consumer: u64 },
+    /// The producer received an acknowledgement without a position.
+    Stored { value: V },
+    /// A consumer processes a message. Only [`History::check_deliveries`] uses this event and the
+    /// following ones.
+    Delivered { value: V },
+    /// A message was returned or left to expire, and may be delivered once more.
+    Returned { value: V },
+    /// The brokers reported no backlog: no message that was delivered so far may be redelivered.
+    NoBacklog,
+    /// A broker failed. From now on, acknowledgements and leases may be lost.
+    BrokerFailed,
 }
 
 /// The observations of all clients in the order of one observer: an event that ended before another
@@ -80,7 +93,7 @@ pub enum Verdict<V> {
     Lost { value: V, at: RecordPosition },
     /// A record is stored more than once.
     Duplicated { value: V, places: Vec<RecordPosition> },
-    /// A later record of a producer is stored before an earlier one.
+    /// A later record of a producer is stored or delivered before an earlier one.
     Reordered { producer: u64, earlier: V, later: V },
     /// Two different records were observed at one position.
     Diverging { at: RecordPosition, one: V, other: V },
@@ -94,13 +107,21 @@ pub enum Verdict<V> {
     WentBack { subscription: u64, partition: u32, from: u64, to: u64 },
     /// Two consumers had a lease of the same message at the same time.
     HeldTwice { lease: Lease, consumers: (u64, u64) },
+    /// A record that was acknowledged without a position, or delivered, is not in the final log.
+    NotStored { value: V },
+    /// No consumer processed a stored record.
+    Undelivered { value: V },
+    /// A message was redelivered without a reason.
+    Repeated { value: V },
 }
 
 impl<V> Verdict<V> {
     /// Returns the kind as one word.
     pub fn kind(&self) -> &'static str {
         match self {
-            Self::Lost { .. } => "lost",
+            Self::Lost { .. } | Self::NotStored { .. } => "lost",
+            Self::Undelivered { .. } => "undelivered",
+            Self::Repeated { .. } => "repeated",
             Self::Duplicated { .. } => "duplicated",
             Self::Reordered { .. } => "reordered",
             Self::Diverging { .. } => "diverging",
@@ -155,7 +176,7 @@ impl<V: Clone + Ord + Debug> History<V> {
 
     /// Returns the number of acknowledged records.
     pub fn acknowledged(&self) -> usize {
-        self.0.iter().filter(|e| matches!(e, Event::Acked { .. })).count()
+        self.0.iter().filter(|e| matches!(e, Event::Acked { .. } | Event::Stored { .. })).count()
     }
 
     /// Compares the history with the final logs. `logs` must contain at least one log of each
@@ -184,6 +205,10 @@ impl<V: Clone + Ord + Debug> History<V> {
                 Event::Refused { value } => {
                     let places = fin.places.get(value).into_iter().flatten();
                     out.extend(places.map(|at| Verdict::Undead { value: value.clone(), at: *at }));
+                    continue;
+                }
+                Event::Stored { value } if !fin.places.contains_key(value) => {
+                    out.push(Verdict::NotStored { value: value.clone() });
                     continue;
                 }
                 Event::Acked { value, at } => (value, *at, true),

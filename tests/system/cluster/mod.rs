@@ -249,7 +249,7 @@ pub(crate) fn free_port() -> u16 {
 /// A stopped cluster, with its data and ports.
 pub(crate) struct Down {
     pub(crate) data: tempfile::TempDir,
-    port: u16,
+    pub(crate) port: u16,
     brokers: u32,
 }
 

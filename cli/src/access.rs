@@ -155,7 +155,7 @@ async fn suggest(
     ClusterName { cluster }: ClusterName,
     output: Output,
 ) -> anyhow::Result<()> {
-    let since_ms = (crate::publish::now_ms() as u64).saturating_sub(since.as_millis() as u64);
+    let since_ms = weir_records::now_ms().saturating_sub(since.as_millis() as u64);
     let list = |broker| async move {
         let broker = AccessClient::new(broker);
         let mut broker = broker.max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);

@@ -188,7 +188,7 @@ mod tests {
             assert!(from(bad).unwrap_err().starts_with("use earliest, latest"), "{bad}");
         }
         let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
-        let now_ms = crate::publish::now_ms() as u64;
+        let now_ms = weir_records::now_ms();
         for read in [from, to] {
             assert!(
                 matches!(read(&now), Ok(From::Time(_)))

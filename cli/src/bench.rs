@@ -2,7 +2,6 @@
 
 mod share;
 
-use crate::publish::now_ms;
 use crate::{Output, args, usage};
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -18,6 +17,7 @@ use weir_broker::outln;
 use weir_client::consumer::{From, read_partition};
 use weir_client::producer::{Options, Position, Producer, Receipt};
 use weir_client::{Client, Compression, Record};
+use weir_records::now_ms;
 
 #[derive(Subcommand)]
 #[command(after_help = "Examples:
@@ -313,7 +313,7 @@ async fn produce_share(
     } else {
         Duration::from_secs_f64(load.producers as f64 / load.rate as f64)
     };
-    let (started, started_ms) = (Instant::now(), now_ms());
+    let (started, started_ms) = (Instant::now(), now_ms() as i64);
     // With a rate, each receipt is awaited immediately, so that its latency is measured exactly.
     let chunk_records = if load.rate > 0 { 1 } else { CHUNK };
     let mut chunk = Vec::with_capacity(chunk_records);
@@ -401,8 +401,11 @@ async fn latency(client: &Client, load: &Single) -> anyhow::Result<Measurement> 
         }
     };
     let value = Bytes::from(vec![b'x'; load.size]);
-    let record =
-        || Record { value: Some(value.clone()), timestamp_ms: now_ms(), ..Default::default() };
+    let record = || Record {
+        value: Some(value.clone()),
+        timestamp_ms: now_ms() as i64,
+        ..Default::default()
+    };
     let mut single = async || {
         let stored = producer.send_to(0, record()).await?;
         let Some(reader) = &mut reader else { return Ok(stored.await?) };

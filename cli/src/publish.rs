@@ -10,13 +10,14 @@ use std::ffi::OsString;
 use std::io::Read as _;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::sync::mpsc;
 use weir_broker::output;
 use weir_client::producer::{Options, Position, Producer};
 use weir_client::schedule::{Scheduled, schedule};
 use weir_client::{Client, Error, Record};
+use weir_records::now_ms;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -56,7 +57,7 @@ impl Publish {
             key,
             value: Some(value),
             headers: self.header.clone(),
-            timestamp_ms: now_ms(),
+            timestamp_ms: now_ms() as i64,
         };
         if let Some(lifetime) = self.expires_in {
             let ms = (self.delay.unwrap_or_default() + lifetime).as_millis() as i64;
@@ -64,11 +65,6 @@ impl Publish {
         }
         record
     }
-}
-
-/// Returns the current time in ms since the epoch.
-pub(crate) fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64)
 }
 
 /// Adds the remedy to the refusal of a message that is too large for its topic.

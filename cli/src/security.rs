@@ -1,6 +1,5 @@
 //! `weir whoami` and `weir security`.
 
-use crate::publish::now_ms;
 use crate::{Output, args};
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -9,6 +8,7 @@ use weir_client::transport::Transport;
 use weir_client::{Client, Error};
 use weir_proto::v1;
 use weir_proto::v1::security_client::SecurityClient;
+use weir_records::now_ms;
 
 /// Time within which each broker must answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -98,7 +98,7 @@ pub(crate) async fn security(
             output.done(lines.join("\n"), json)?;
         }
         Security::Revoke { principal, duration, cancel } => {
-            let until_ms = (!cancel).then(|| now_ms() as u64 + duration.as_millis() as u64);
+            let until_ms = (!cancel).then(|| now_ms() + duration.as_millis() as u64);
             let of = Some(v1::revocation::Of::Principal(principal.clone()));
             let request = v1::Revocation { of, until_ms: until_ms.unwrap_or(0) };
             let mut broker = SecurityClient::new(client.any_broker().await?);

@@ -20,9 +20,6 @@ const DESCRIBE_MAX: Duration = Duration::from_secs(2);
 /// Age after which a snapshot is taken again.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// Feature level from which brokers store policies, users, issuers and revocations.
-pub const LEVEL_SECURITY: u32 = 3;
-
 /// Why a call to the brokers failed.
 #[derive(Debug, Error, Clone)]
 pub enum BrokerError {

@@ -3,7 +3,7 @@
 //! [`Declared`].
 
 use crate::apply;
-use crate::brokers::{BrokerError, Brokers, LEVEL_SECURITY, Snapshot};
+use crate::brokers::{BrokerError, Brokers, Snapshot};
 use crate::cluster::RECONCILE_TIMEOUT;
 use crate::cluster::security::bundle;
 use crate::conditions::{ConditionUpdate, alike, figures_are_due, holds, merge, merge_known, own};
@@ -28,6 +28,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tonic::transport::Channel;
 use weir_crds::{ClusterRef, DeletionPolicy, StreamCluster};
+use weir_proto::levels;
 use weir_proto::v1;
 use weir_proto::v1::security_client::SecurityClient;
 
@@ -355,9 +356,9 @@ async fn apply_to_cluster<K: Declared>(
     let (brokers, address) = (&context.brokers, &*located.address);
     let uid = object.uid().unwrap_or_default();
     let mut snapshot = brokers.snapshot(address).await.map_err(blocked)?;
-    if K::GIVES_ACCESS && snapshot.metadata.feature_level < LEVEL_SECURITY {
+    if K::GIVES_ACCESS && snapshot.metadata.feature_level < levels::SECURITY {
         let message =
-            format!("the cluster needs feature level {LEVEL_SECURITY}; finalize its upgrade");
+            format!("the cluster needs feature level {}; finalize its upgrade", levels::SECURITY);
         return Err(Blocked { reason: Reason::FeatureLevelTooLow, message });
     }
     let lookup = Lookup { brokers, address, snapshot: &snapshot, name: &wanted.name };

@@ -3,7 +3,6 @@
 use crate::reason::{Blocked, Reason};
 use http_body_util::{BodyExt as _, Limited};
 use hyper_util::rt::TokioExecutor;
-use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use serde::Deserialize;
 use std::path::PathBuf;
@@ -108,7 +107,7 @@ async fn fetch(client: &Client) -> Result<Published, Error> {
             Err(error) => tracing::debug!(issuer, %error, "cannot read the issuer's own keys"),
         }
     }
-    Ok(Published { issuer, keys, seen_ms: Timestamp::now().as_millisecond() as u64 })
+    Ok(Published { issuer, keys, seen_ms: weir_proto::now_ms() })
 }
 
 fn is_public(issuer: &str) -> bool {

@@ -1,7 +1,6 @@
 //! Ends access that no resource declares any more: deleted ServiceAccounts, policies and users.
 //! Each cluster has its own loops, so that an unreachable one does not delay the others.
 
-use crate::brokers::LEVEL_SECURITY;
 use crate::context::Context;
 use crate::declared::ReconcileError;
 use crate::locate::admin_address;
@@ -17,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use weir_crds::StreamCluster;
 use weir_crds::access::{AccessPolicy, StreamUser};
+use weir_proto::levels;
 
 /// Interval at which the cache is searched for new clusters.
 const DISCOVER_EVERY: Duration = Duration::from_millis(500);
@@ -39,7 +39,7 @@ pub async fn run(context: &Context, policies: Store<AccessPolicy>, users: Store<
         loop {
             for cluster in context.clusters.get().map(Store::state).unwrap_or_default() {
                 let level = cluster.status.as_ref().and_then(|status| status.feature_level);
-                if level >= Some(LEVEL_SECURITY) && uids.insert(cluster.uid()) {
+                if level >= Some(levels::SECURITY) && uids.insert(cluster.uid()) {
                     running.push(upkeep.run_for(cluster));
                 }
             }

@@ -52,7 +52,7 @@ impl Declared for StreamUser {
             blocked
         })?;
         let (uid, applied) = (self.uid().unwrap_or_default(), applied.map_or(&[][..], |a| a));
-        let now_ms = Timestamp::now().as_millisecond() as u64;
+        let now_ms = weir_proto::now_ms();
         *wanted = context.verifiers.plan(&self.validate()?, &uid, &password, applied, now_ms);
         Ok(())
     }

@@ -15,6 +15,16 @@ pub mod pages;
 mod records;
 
 pub use weir_pattern::is_pattern;
+pub use weir_records::now_ms;
+
+/// Numbers of the feature levels that callers compare with `feature_level` in the metadata. The
+/// core defines them, and `weir-rpc` does not compile if one differs.
+pub mod levels {
+    /// Brokers store policies, users, issuers and revocations.
+    pub const SECURITY: u32 = 3;
+    /// Brokers serve further protocols, and know the settings that came with them.
+    pub const REACH: u32 = 4;
+}
 
 /// Metadata of a publish stream whose client accepts acknowledgements without an outcome. They
 /// report that a batch waits for a quota.

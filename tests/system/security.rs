@@ -5,11 +5,12 @@ use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use weir_client::consumer::Pull;
 use weir_client::producer::Producer;
 use weir_client::subscriber::Subscriber;
 use weir_client::{Builder, Client, Credential, Error, Record};
+use weir_proto::now_ms;
 use weir_proto::v1::SubscriptionMode::Exclusive;
 use weir_security::jwt::{Claims, LEEWAY_MS, Signer};
 use weir_tls::{Identity, Leaf};
@@ -23,10 +24,6 @@ const WITH_CERTIFICATES: &str = "
 listeners: [{name: grpc, authentication: [serviceAccount, certificate, plain]}]
 clientCertificates: {bundle: clients.crt}
 authorization: {sameNamespace: [Publish, Read, Consume], administrators: ['cert:CN=erp']}";
-
-fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
-}
 
 /// A secure cluster with the topic `t` and its exclusive subscription `s`.
 struct Secure {

@@ -80,9 +80,8 @@ impl Clock {
     /// Reads both clocks.
     #[allow(clippy::new_without_default)]
     pub fn new() -> Self {
-        let wall_ms =
-            || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64);
-        let (started, wall_ms) = read_clocks(|| (since_boot(), wall_ms(), since_boot()));
+        let (started, wall_ms) =
+            read_clocks(|| (since_boot(), weir_records::now_ms(), since_boot()));
         Self {
             started,
             wall_ms,

@@ -7,7 +7,6 @@ use anyhow::{Context as _, Result, ensure};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::SystemTime;
 use tokio::sync::watch;
 use weir_engine::audit::{Event, Kind, Outcome};
 use weir_engine::metrics::Metrics;
@@ -120,7 +119,7 @@ impl Reloader {
     }
 
     fn load(&self, contents: &Contents) -> Result<Loaded> {
-        let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        let now_ms = weir_proto::now_ms();
         contents.load(&self.config, &self.certificates, now_ms)
     }
 

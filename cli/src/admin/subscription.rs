@@ -327,7 +327,7 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
     let (full, topic) = (&found.name, spec.topic.clone());
     let rows = positions(client, found).await?;
     let many = weir_proto::is_pattern(&topic);
-    let now_ms = crate::publish::now_ms();
+    let now_ms = weir_records::now_ms() as i64;
     let age = |s: &v1::SubscriptionStatus| {
         s.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest as i64).max(0))
     };

@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use weir_proto::v1;
+use weir_records::now_ms;
 use weir_security::jwt::{Claims, Signer};
 use weir_security::settings::{CertificateFiles, Internal, InternalMode};
 use weir_security::{Principal, Subject};
@@ -38,10 +39,6 @@ pub(super) struct ClientFiles {
     pub(super) ca: PathBuf,
     pub(super) token: PathBuf,
     pub(super) admin_token: PathBuf,
-}
-
-fn now_ms() -> u64 {
-    crate::publish::now_ms() as u64
 }
 
 fn files(name: &str) -> CertificateFiles {

@@ -7,9 +7,10 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
 use kube::Api;
 use serde_json::json;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
+pub use weir_proto::now_ms;
 use weir_tls::Identity;
 use weir_tls::dial::Connector;
 
@@ -17,11 +18,6 @@ use weir_tls::dial::Connector;
 pub const SERVICE: &str = "default.weir.svc";
 /// Lifetime of the certificates that tests issue.
 pub const DAY: Duration = Duration::from_hours(24);
-
-/// Returns the time in ms since the epoch.
-pub fn now_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
-}
 
 /// Returns a connector for clients that trust the CAs of a PEM bundle.
 pub fn trusting(bundle: &str) -> anyhow::Result<Connector> {

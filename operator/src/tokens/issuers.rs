@@ -1,14 +1,14 @@
 //! Applies the token issuers of a StreamCluster to its brokers.
 
 use super::plan::{self, OWN, Own};
-use crate::brokers::{BrokerError, LEVEL_SECURITY, Snapshot};
+use crate::brokers::{BrokerError, Snapshot};
 use crate::conditions::{ConditionUpdate, holds, last_known};
 use crate::context::Context;
 use crate::reason::{Blocked, Reason};
-use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use weir_crds::StreamCluster;
 use weir_crds::cluster::access::TokenIssuer;
+use weir_proto::levels;
 use weir_proto::v1;
 use weir_security::jwt::Unverified;
 
@@ -28,7 +28,7 @@ pub async fn reconcile(
 ) {
     let before = cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
     let known = last_known(before, CONDITION);
-    let Some(snapshot) = snapshot.filter(|s| s.metadata.feature_level >= LEVEL_SECURITY) else {
+    let Some(snapshot) = snapshot.filter(|s| s.metadata.feature_level >= levels::SECURITY) else {
         return conditions.extend(known);
     };
     let applied = apply(context, cluster, address, snapshot).await.map_err(|e| e.to_string());
@@ -129,7 +129,7 @@ async fn own(
 ) -> (Vec<v1::Issuer>, Vec<Blocked>) {
     let lacks_key = snapshot.reports().any(|report| !report.unknown_key_ids.is_empty());
     let mut published = context.signing_keys.get(&context.client, lacks_key).await;
-    let (now_ms, mut defects) = (Timestamp::now().as_millisecond() as u64, Vec::new());
+    let (now_ms, mut defects) = (weir_proto::now_ms(), Vec::new());
     if let Some(entry) = cluster.spec.token_issuers.iter().find(|entry| entry.name == OWN) {
         match plan::with_declared(published.as_ref().ok(), entry, now_ms) {
             Ok(all) => published = Ok(all),

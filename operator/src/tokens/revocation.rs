@@ -7,7 +7,6 @@ use crate::brokers::BrokerError;
 use crate::context::Context;
 use futures::{StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::ServiceAccount;
-use k8s_openapi::jiff::Timestamp;
 use kube::api::PartialObjectMeta;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{Config, Event, watcher};
@@ -130,7 +129,7 @@ pub async fn compare(context: &Context, address: &str) -> Result<bool, CompareEr
 
 async fn revoke(context: &Context, address: &str, uid: &str) -> Result<(), BrokerError> {
     // a token may also be accepted during the outage grace, which is at most as long as its life
-    let until_ms = Timestamp::now().as_millisecond() as u64 + 2 * TOKEN_LIFETIME_MS_MAX;
+    let until_ms = weir_proto::now_ms() + 2 * TOKEN_LIFETIME_MS_MAX;
     let of = Some(v1::revocation::Of::ServiceAccountUid(uid.to_owned()));
     let request = v1::Revocation { of, until_ms };
     context.brokers.security(address, |mut at| async move { at.revoke(request).await }).await?;

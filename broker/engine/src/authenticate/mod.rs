@@ -19,8 +19,9 @@ use password::{Derivations, SCRAM_TOKEN_PREFIX};
 use recent::{Digest, Failures, Results, UnknownKeys};
 use ring::hmac;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use trust::{Cause, Trust};
+use weir_records::now_ms;
 use weir_security::settings::{Listener, Mechanism};
 use weir_security::{Channel, Origin, Principal, PrincipalKind, Session, jwt};
 
@@ -78,11 +79,6 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self::Undecided(error)
     }
-}
-
-/// Reads the wall clock. Issuers use theirs, so a correction must take effect, unlike in log time.
-fn now_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
 }
 
 fn not_ready(why: &str) -> Error {

@@ -3,7 +3,6 @@
 use super::series::{Series, counter, counters, create_series, gauge};
 use prometheus::{IntCounter, IntCounterVec, IntGauge};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::SystemTime;
 use weir_core::machine::metadata::security::Security;
 
 /// See the module.
@@ -31,7 +30,7 @@ impl Credentials {
     }
 
     pub(super) fn set(&self, security: &Security) {
-        let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        let now_ms = weir_records::now_ms();
         let in_force = security.revocations.values().filter(|r| now_ms < r.until_ms);
         self.revocations.set(in_force.count() as i64);
         let counted = self.counted.fetch_max(security.revocations_dropped, Ordering::Relaxed);

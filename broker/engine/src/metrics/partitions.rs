@@ -99,8 +99,7 @@ impl PartitionGauges {
         self.backlog_bytes.reset();
         self.oldest_seconds.reset();
         let BrokerStatus { broker: here, metadata, partitions, .. } = status;
-        let now_ms =
-            std::time::SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_millis() as u64);
+        let now_ms = weir_records::now_ms();
         let mut under_replicated = 0;
         let topics = || partitions.iter().filter(|(status, _)| !status.topic.is_empty());
         for (PartitionStatus { topic, partition, group }, backlogs) in topics() {

@@ -9,16 +9,11 @@ use weir_engine::messages::{Identity, Messages};
 use weir_engine::publish::{Appended, Batch, Outcomes, Producer};
 use weir_proto::v1;
 use weir_proto::v1::publisher_server::Publisher;
-use weir_records::{Record, Stamp};
+use weir_records::{Record, Stamp, now_ms};
 use weir_rpc::bounds;
 use weir_rpc::names::Names;
 use weir_rpc::status::{self, OrStatus as _};
 use weir_security::Session;
-
-fn now_ms() -> u64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    now.map_or(0, |d| d.as_millis() as u64)
-}
 
 /// Converts a message to a record; the current time is the default.
 pub(crate) fn record(m: v1::Message) -> Record {

@@ -21,7 +21,6 @@ use authority::{Authority, Phase};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
-use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource as _, ResourceExt as _};
 use plan::{DRAIN_MS_MAX, Input, Plan, Stored};
@@ -30,6 +29,7 @@ use state::{Files, STATE_FILE, State, file};
 use std::collections::BTreeMap;
 use weir_crds::StreamCluster;
 use weir_crds::cluster::listeners::Listener;
+use weir_proto::now_ms;
 use weir_security::settings::InternalMode;
 
 /// The pod of a broker that lacks the files is annotated again at this interval, because kubelet
@@ -48,10 +48,6 @@ pub(super) struct Security<'a> {
     /// The operator's Secrets as they were read, by name.
     secrets: BTreeMap<String, Secret>,
     bundle: Option<ConfigMap>,
-}
-
-fn now_ms() -> u64 {
-    Timestamp::now().as_millisecond() as u64
 }
 
 fn contents(secret: &Secret) -> Files {

@@ -5,12 +5,12 @@
 use super::authority::{Authority, Phase, Rotation};
 use super::files::{INTERNAL_BUNDLE, INTERNAL_LIFETIME, SERVING_BUNDLE, trust_domain};
 use super::state::{Files, STATE_FILE, State, file};
-use crate::brokers::LEVEL_SECURITY;
 use crate::cluster::names::Names;
 use crate::reason::Reason;
 use kube::ResourceExt as _;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_crds::StreamCluster;
+use weir_proto::levels;
 use weir_proto::v1::SecurityReport;
 use weir_security::settings::InternalMode;
 use weir_tls::Error;
@@ -200,7 +200,7 @@ impl Plan {
     fn migrate(&mut self, input: &Input<'_>) -> bool {
         self.state.mode = match self.state.mode {
             // until the upgrade is finalized, brokers may return to a version without TLS
-            InternalMode::Accepted if input.feature_level >= Some(LEVEL_SECURITY) => {
+            InternalMode::Accepted if input.feature_level >= Some(levels::SECURITY) => {
                 InternalMode::Preferred
             }
             InternalMode::Preferred if input.is_drained(self.state.written_ms, str::is_empty) => {

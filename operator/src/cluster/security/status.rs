@@ -2,7 +2,6 @@
 
 use super::authority::Phase;
 use super::plan::{Input, Plan};
-use crate::brokers::LEVEL_SECURITY;
 use crate::cluster::seen::PodSeen;
 use crate::conditions::ConditionUpdate;
 use crate::reason::Reason;
@@ -10,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_crds::cluster::security::{ListenerStatus, RotationStatus, SecurityStatus};
+use weir_proto::levels;
 use weir_proto::v1::LoadedListener;
 
 /// The note of an event has at most 1024 bytes.
@@ -102,7 +102,7 @@ pub(super) fn secured(
     if input.reports.is_empty() || input.feature_level.is_none() || pods.iter().any(is_silent) {
         return not(Reason::NotReported, "not all brokers have reported their settings");
     }
-    if input.feature_level < Some(LEVEL_SECURITY) {
+    if input.feature_level < Some(levels::SECURITY) {
         let text = "tokens, users and policies need feature level 3; finalize the upgrade";
         return not(Reason::FeatureLevelTooLow, text);
     }

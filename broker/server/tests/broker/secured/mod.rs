@@ -7,11 +7,12 @@ use crate::process::PATIENCE;
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 use weir_broker::Running;
 use weir_broker::config::Config;
+pub(crate) use weir_records::now_ms;
 use weir_security::Session;
 use weir_security::settings::{
     CertificateFiles, ClientCertificates, DEFAULT_LISTENER, Internal, Listener, Mechanism,
@@ -23,10 +24,6 @@ use weir_tls::{Identity, Leaf, config};
 
 pub(crate) const TRUST_DOMAIN: &str = "test.weir";
 pub(crate) const DAY: Duration = Duration::from_hours(24);
-
-pub(crate) fn now_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64
-}
 
 pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let end = Instant::now() + PATIENCE;

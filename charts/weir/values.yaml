@@ -94,8 +94,8 @@ operator:
   replicas: 2
   # Log filter of the operator, such as info or debug.
   logLevel: info
-  # CPU and memory of each replica.
-  resources: {requests: {cpu: 50m, memory: 48Mi}, limits: {memory: 128Mi}}
+  # CPU and memory of each replica. The limit suffices for 10,000 AccessPolicies of ten rules.
+  resources: {requests: {cpu: 50m, memory: 48Mi}, limits: {memory: 768Mi}}
   # Labels that the node of a replica must have.
   nodeSelector: {}
   # Taints that the operator tolerates.
@@ -106,11 +106,17 @@ operator:
 monitoring:
   # Namespaces, besides the release's, from which the NetworkPolicy admits Prometheus to the brokers' metrics; "*" for all.
   namespaces: []
+  # Serve the brokers' metrics only on port 9465, with TLS, to the readers and to administrators.
+  authentication: false
+  # Callers that may read the metrics then, such as [{serviceAccount: monitoring/prometheus}].
+  readers: []
   podMonitor:
     # Create PodMonitors for the brokers and the operator (needs the Prometheus operator).
     enabled: false
     # Time between two scrapes.
     interval: 15s
+    # Scrape class of Prometheus that adds its credential; required with monitoring.authentication.
+    scrapeClass: ""
     # Additional labels of the PodMonitors.
     labels: {}
   rules:

@@ -75,6 +75,7 @@ pub struct StreamClusterSpec {
     #[serde(default)]
     pub placement: Placement,
     /// Other namespaces whose Topics and Subscriptions may use this cluster; `*` for all.
+    /// `authorization.sameNamespace` applies only in these and in the cluster's namespace.
     #[serde(default)]
     pub allowed_namespaces: Vec<String>,
     /// Ports for clients; changes need no restart. Default: `grpc` on port 7420, which requires TLS
@@ -145,7 +146,8 @@ pub struct StreamClusterSpec {
     #[serde(default = "one_hour")]
     #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_PATTERN))]
     pub finalize_after: String,
-    /// Suspends all changes by the operator until this is false again. Brokers continue to serve.
+    /// Suspends the changes by the operator until this is false again. Brokers continue to serve,
+    /// and their certificates are still renewed.
     #[serde(default)]
     pub paused: bool,
     /// Log filter of the brokers, such as `info` or `info,weir_core=debug`. The levels are `off`,

@@ -44,6 +44,11 @@ impl StreamClusterSpec {
             .map_err(at("spec.authorization.sameNamespace"))?;
         let administrators: Result<_, _> =
             administrators.iter().map(|subject| subject.resolve(namespace)).collect();
+        let readers: Result<_, _> =
+            self.monitoring.readers.iter().map(|subject| subject.resolve(namespace)).collect();
+        let allowed: BTreeSet<_> =
+            self.allowed_namespaces.iter().cloned().chain([namespace.to_owned()]).collect();
+        let is_limited = !same_namespace.is_empty() && !allowed.contains("*");
         let settings = Settings {
             per_address: self.per_address,
             listeners: listeners.collect::<Result<_, _>>().map_err(at("spec.listeners"))?,
@@ -51,6 +56,8 @@ impl StreamClusterSpec {
                 mode: mode.unwrap_or_default(),
                 same_namespace: same_namespace.clone(),
                 administrators: administrators.map_err(at("spec.authorization.administrators"))?,
+                namespaces: is_limited.then_some(allowed),
+                metrics_readers: readers.map_err(at("spec.monitoring.readers"))?,
             },
             quotas: quotas(&self.quotas, namespace).map_err(at("spec.quotas"))?,
             push: settings::Push { allowed: self.push.allowed.clone(), ..Default::default() },
@@ -127,8 +134,11 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
     let is_anonymous = authentication.iter().all(|m| *m == Mechanism::Anonymous);
     require(is_encrypted || is_anonymous, listeners::PLAINTEXT)?;
     require(tls.secret_ref.is_none() || tls.issuer_ref.is_none(), listeners::TWO_SOURCES)?;
-    if let Some(listeners::Exposure { hosts, .. }) = &listener.exposure {
-        require(hosts.first().is_some_and(|h| h.contains(ORDINAL)), listeners::NO_ORDINAL)?;
+    if let Some(listeners::Exposure { hosts, kind, port, .. }) = &listener.exposure {
+        let by_port = *kind == listeners::ExposureKind::NodePort;
+        require(!by_port || port.is_some_and(|port| port <= 65_436), listeners::NO_NODE_PORT)?;
+        let differs = hosts.first().is_some_and(|host| by_port || host.contains(ORDINAL));
+        require(differs, listeners::NO_ORDINAL)?;
         for host in hosts {
             require(is_host(&host.replace(ORDINAL, "99")), &format!("'{host}' is not a DNS name"))?;
         }
@@ -247,6 +257,8 @@ mod tests {
             ("listeners: [{name: a, protocol: http}]", listeners::FIRST_IS_NATIVE),
             ("listeners: [{name: a, apis: [pubsub]}]", listeners::FIRST_IS_NATIVE),
             ("listeners: [{name: a, cors: {origins: ['*']}}]", "use exact origins"),
+            ("listeners: [{name: a, exposure: {type: NodePort, hosts: [a]}}]", "NodePort needs"),
+            ("monitoring: {readers: [{principal: local}]}", "spec.monitoring.readers"),
             ("perAddress: {sharePercent: 0}", "use 1 to 100"),
             ("tls: {rotation: {leaf: 1s}}", "spec.tls.rotation.leaf: must be 1h to 365d"),
             ("tls: {certificateMappings: [{match: '(', principal: a}]}", "certificateMappings"),

@@ -17,6 +17,8 @@ use weir_tls::internal::Member;
 
 /// Timeout for one page of a broker's partitions, and for its security report.
 const DESCRIBE_MAX: Duration = Duration::from_secs(2);
+/// Time within which brokers put a stored policy in force.
+const IN_FORCE_WITHIN: Duration = Duration::from_millis(1_500);
 /// Age after which a snapshot is taken again.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(2);
 
@@ -138,6 +140,7 @@ pub struct Brokers {
     // one lock for each cluster, so that concurrent reconciliations share one snapshot
     snapshots: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<Kept>>>>>,
     last_in_sync: Arc<Mutex<HashMap<String, Arc<LastInSync>>>>,
+    grants_changed: tokio::sync::watch::Sender<()>,
 }
 
 fn unreachable(address: &str, cause: impl ToString) -> BrokerError {
@@ -254,6 +257,16 @@ impl Brokers {
     /// Discards the snapshot of a cluster, so that the next one is current.
     pub fn forget(&self, address: &str) {
         self.snapshots.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
+    }
+
+    /// Records that a policy or a user was applied or deleted.
+    pub fn on_grants_changed(&self) {
+        self.grants_changed.send_replace(());
+    }
+
+    /// Returns a stream that has an item once snapshots show the effect of changed grants.
+    pub fn grant_changes(&self) -> impl futures::Stream<Item = ()> + Send + use<> {
+        crate::changes::after(IN_FORCE_WITHIN + SNAPSHOT_AGE_MAX, &self.grants_changed)
     }
 
     /// Closes the connections to a cluster and discards its snapshot.

@@ -66,6 +66,9 @@ pub trait Declared:
     /// The resources are reconciled when a labelled Secret changes.
     const READS_SECRETS: bool = false;
 
+    /// The resources are reconciled when grants change.
+    const NEEDS_GRANTS: bool = false;
+
     /// The objects give access, and are stored by the Security service, outside of snapshots. They
     /// are changed even while partitions have no leader, and withdrawn if their spec is invalid.
     const GIVES_ACCESS: bool = false;
@@ -386,7 +389,9 @@ async fn apply_to_cluster<K: Declared>(
                 }) if K::GIVES_ACCESS => return Err(Blocked { reason: Reason::Invalid, message }),
                 other => Some(other.map_err(blocked)?.version),
             };
-        if !K::GIVES_ACCESS {
+        if K::GIVES_ACCESS {
+            brokers.on_grants_changed();
+        } else {
             brokers.forget(address);
             snapshot = brokers.snapshot(address).await.map_err(blocked)?;
         }
@@ -404,7 +409,7 @@ async fn delete<K: Declared>(
     request: v1::DeleteRequest,
 ) -> Result<(), BrokerError> {
     match brokers.call_at(address, address, |to| K::delete(to, request)).await {
-        Ok(_) if K::GIVES_ACCESS => {}
+        Ok(_) if K::GIVES_ACCESS => brokers.on_grants_changed(),
         Ok(_) => brokers.forget(address),
         Err(error) if error.is_absence() => {}
         Err(BrokerError::Refused { reason, .. }) if reason == "CONFLICT" || reason == "NAME" => {}

@@ -5,6 +5,7 @@
 
 pub mod apply;
 pub mod brokers;
+mod changes;
 mod channels;
 pub mod cluster;
 pub mod conditions;

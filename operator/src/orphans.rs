@@ -57,6 +57,7 @@ async fn delete_of_kind<K: Declared>(
         let request = v1::DeleteRequest { name, owner_uid, release: false };
         match context.brokers.call_at(&address, &address, |to| K::delete(to, request)).await {
             Ok(_) => {
+                context.brokers.on_grants_changed();
                 context.event(&cluster.object_ref(&()), Reason::Withdrawn, "Delete", note).await
             }
             // it was deleted in the meantime, or a new resource owns the name

@@ -92,12 +92,7 @@ impl Secrets {
 
     /// Returns a stream that has an item whenever a labelled Secret may have changed.
     pub fn changes(&self) -> impl Stream<Item = ()> + Send + use<> {
-        futures::stream::unfold(self.changed.subscribe(), |mut changed| async move {
-            changed.changed().await.ok()?;
-            tokio::time::sleep(DEBOUNCE).await;
-            changed.mark_unchanged();
-            Some(((), changed))
-        })
+        crate::changes::after(DEBOUNCE, &self.changed)
     }
 
     /// Watches the namespaces that are in use. It never returns.

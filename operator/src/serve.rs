@@ -199,6 +199,9 @@ fn run_declared<K: Declared>(
     if K::READS_SECRETS {
         controller = controller.reconcile_all_on(context.secrets.changes());
     }
+    if K::NEEDS_GRANTS {
+        controller = controller.reconcile_all_on(context.brokers.grant_changes());
+    }
     // Policies and users are many, and do not depend on the frequent changes of a cluster's status.
     let last = Mutex::new(HashMap::new());
     let affected = move |cluster: StreamCluster| {

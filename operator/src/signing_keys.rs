@@ -40,6 +40,8 @@ pub struct Published {
 pub struct SigningKeys {
     token_file: PathBuf,
     last: Mutex<Option<(Instant, Result<Published, Blocked>)>>,
+    /// first and last response since the last outage, ms since the epoch
+    reached: Mutex<(u64, u64)>,
 }
 
 #[derive(Deserialize)]
@@ -58,13 +60,24 @@ impl Default for SigningKeys {
 impl SigningKeys {
     /// `token_file` has the operator's own token; it does not exist outside of a pod.
     pub fn new(token_file: PathBuf) -> Self {
-        Self { token_file, last: Mutex::default() }
+        Self { token_file, last: Mutex::default(), reached: Mutex::default() }
     }
 
     /// Returns the issuer and key id of the operator's token. Brokers that lack this key would
     /// refuse clients, too.
     pub fn canary(&self) -> Option<Unverified> {
         jwt::peek(std::fs::read_to_string(&self.token_file).ok()?.trim()).ok()
+    }
+
+    /// Records a response of the API server. Returns for how long, in ms, this process has reached
+    /// it without an outage.
+    pub async fn reached_for_ms(&self, seen_ms: u64) -> u64 {
+        let (first_ms, last_ms) = &mut *self.reached.lock().await;
+        if seen_ms.abs_diff(*last_ms) > jwt::OUTAGE_AFTER_MS {
+            *first_ms = seen_ms;
+        }
+        *last_ms = seen_ms;
+        seen_ms.saturating_sub(*first_ms)
     }
 
     /// Returns the keys, which are fetched again if that is due. The reason of a failure is

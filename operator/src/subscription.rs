@@ -25,6 +25,7 @@ impl Declared for Subscription {
 
     const FINALIZER: &'static str = "weir.dev/subscription";
     const READS_SECRETS: bool = true;
+    const NEEDS_GRANTS: bool = true;
     const EVENTS: &'static [(&'static str, Reason)] = &[
         (DEAD_LETTERS, Reason::DeadLetterTopicMissing),
         ("BacklogFull", Reason::BacklogFull),

@@ -22,18 +22,19 @@ pub struct ClusterView<'a> {
     meta: Arc<Metadata>,
     /// `None` if the session sees everything
     visible: Option<Visible>,
+    is_stranger: bool,
 }
 
 impl Broker {
     /// Returns the cluster as this broker knows it now.
     pub fn cluster<'a>(&'a self, session: &'a Session) -> Result<ClusterView<'a>, Error> {
-        self.engine.authorize(session, Action::Describe, Resource::Cluster)?;
+        let is_stranger = self.engine.access.is_stranger(session)?;
         let (access, meta) = (&self.engine.access, self.engine.view.metadata());
         let visible = (!access.shows(session, Action::Administer, Resource::Cluster)).then(|| {
             let may_read = |of: &Subscription, topic: &Topic| access.may_read(&meta, of, topic);
             Visible::new(&meta, access.in_force().authorizer.scopes(&session.principal), may_read)
         });
-        Ok(ClusterView { engine: &self.engine, session, meta, visible })
+        Ok(ClusterView { engine: &self.engine, session, meta, visible, is_stranger })
     }
 
     /// Makes an error that names a leader name its address at the caller's listener.
@@ -74,9 +75,14 @@ impl ClusterView<'_> {
         self.engine.view.broker
     }
 
-    /// All brokers, by id.
+    /// Returns true if the session has no grant at all. It must learn nothing about the brokers.
+    pub fn is_hidden(&self) -> bool {
+        self.is_stranger
+    }
+
+    /// All brokers, by id; none if the cluster [is hidden](Self::is_hidden).
     pub fn brokers(&self) -> impl Iterator<Item = &model::Broker> {
-        self.meta.brokers.values()
+        self.meta.brokers.values().filter(|_| !self.is_stranger)
     }
 
     /// Brokers whose volumes are known to be rolled back.
@@ -187,7 +193,7 @@ mod tests {
         let led = cluster.describe(RaftGroupId::default()).await;
         let [PartitionStatus { group, .. }] = &led[..] else { panic!("{led:?}") };
         assert!(cluster.backlog(group, &group.cursors[0]).await.is_none());
-        assert!(broker.render_metrics(&session).await.is_ok());
+        assert!(broker.render_metrics(&session).await.is_err());
     }
 
     #[tokio::test(flavor = "multi_thread")]

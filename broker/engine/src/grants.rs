@@ -115,7 +115,7 @@ impl Broker {
         (action, on): (Action, Resource<'_>),
     ) -> Result<Checked, Error> {
         let access = &self.engine.access;
-        access.authorize(session, Action::Describe, Resource::Cluster)?;
+        access.is_stranger(session)?; // it may ask about itself, once the policies are loaded
         access.settle().await;
         if principal != session.principal {
             self.authorize_question(session, on)?;

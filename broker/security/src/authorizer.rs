@@ -17,6 +17,8 @@ pub enum Grant<'a> {
     Administrator,
     /// The object is in the namespace of a ServiceAccount.
     SameNamespace,
+    /// The principal is among the readers of metrics.
+    MetricsReader,
     /// A rule of a policy.
     Rule(RuleName<'a>),
 }
@@ -27,6 +29,7 @@ impl Display for Grant<'_> {
             Self::Implied => f.write_str("no grant is needed"),
             Self::Administrator => f.write_str("authorization.administrators"),
             Self::SameNamespace => f.write_str("authorization.sameNamespace"),
+            Self::MetricsReader => f.write_str("monitoring.readers"),
             Self::Rule(rule) => write!(f, "rule {} of AccessPolicy {}", rule.number, rule.policy),
         }
     }
@@ -43,7 +46,14 @@ pub struct Authorizer {
 
 impl Authorizer {
     /// Returns a grant that allows an action, if there is one. It does not allocate.
-    pub fn decide(&self, by: &Principal, action: Action, on: Resource<'_>) -> Option<Grant<'_>> {
+    /// `has_objects` returns true if a namespace has a topic or a subscription.
+    pub fn decide(
+        &self,
+        by: &Principal,
+        action: Action,
+        on: Resource<'_>,
+        has_objects: impl FnOnce(&str) -> bool,
+    ) -> Option<Grant<'_>> {
         if by.is_internal() {
             return Some(Grant::Implied);
         }
@@ -52,17 +62,34 @@ impl Authorizer {
                 .in_own_namespace(by, action, on)
                 .or_else(|| self.policies.decide(by, action, on).map(Grant::Rule)),
             // the address of an inbox cannot be guessed, so knowing it is the right to reply
-            (Action::Publish, Resource::Inboxes)
-            | (Action::Describe, Resource::Cluster)
-            | (Action::Read, Resource::Metrics) => Some(Grant::Implied),
-            (Action::Publish, Resource::Cluster) | (Action::Consume, Resource::Inboxes) => self
-                .granted_namespace(by, Action::Describe)
-                .map(|_| Grant::SameNamespace)
-                .or_else(|| self.policies.any_rule(by).map(Grant::Rule)),
+            (Action::Publish, Resource::Inboxes) => Some(Grant::Implied),
+            // the port of the metrics decides whether it admits callers without a credential
+            (Action::Read, Resource::Metrics) if by.kind == PrincipalKind::Anonymous => {
+                Some(Grant::Implied)
+            }
+            (Action::Read, Resource::Metrics) => {
+                let is_reader = self.settings.metrics_readers.iter().any(|s| s.contains(by));
+                is_reader.then_some(Grant::MetricsReader)
+            }
+            (Action::Describe | Action::Publish, Resource::Cluster)
+            | (Action::Consume, Resource::Inboxes) => self.any_grant(by, has_objects),
             _ => None,
         };
         let is_administrator = || self.settings.administrators.iter().any(|s| s.contains(by));
         grant.or_else(|| is_administrator().then_some(Grant::Administrator))
+    }
+
+    /// Returns a grant that the principal has on anything. The settings grant every ServiceAccount
+    /// its namespace, which counts only if that has objects, or if it may create them.
+    fn any_grant(
+        &self,
+        by: &Principal,
+        has_objects: impl FnOnce(&str) -> bool,
+    ) -> Option<Grant<'_>> {
+        self.granted_namespace(by, Action::Describe)
+            .filter(|own| self.is_granted_in(own, Action::Manage) || has_objects(own))
+            .map(|_| Grant::SameNamespace)
+            .or_else(|| self.policies.any_rule(by).map(Grant::Rule))
     }
 
     fn in_own_namespace(
@@ -80,15 +107,17 @@ impl Authorizer {
         (on.split()?.0 == own).then_some(grant)
     }
 
-    fn is_same_namespace_action(&self, action: Action) -> bool {
+    /// Returns true if the settings let the ServiceAccounts of a namespace take an action there.
+    fn is_granted_in(&self, namespace: &str, action: Action) -> bool {
         let mut allowed = self.settings.same_namespace.iter().filter(|a| **a != Action::Administer);
         allowed.any(|allowed| action == *allowed || action == Action::Describe)
+            && self.settings.namespaces.as_ref().is_none_or(|all| all.contains(namespace))
     }
 
     /// The namespace in which the settings let a principal take an action.
     fn granted_namespace<'a>(&self, by: &'a Principal, action: Action) -> Option<&'a str> {
         let is_account = by.kind == PrincipalKind::ServiceAccount;
-        by.namespace.as_deref().filter(|_| is_account && self.is_same_namespace_action(action))
+        by.namespace.as_deref().filter(|own| is_account && self.is_granted_in(own, action))
     }
 
     /// Lists the subjects that settings or policies let take an action, in their order.
@@ -97,7 +126,7 @@ impl Authorizer {
         let mut all: Vec<_> =
             by_rules.map(|(subject, rule)| (subject, Grant::Rule(rule))).collect();
         all.extend(self.settings.administrators.iter().map(|s| (s.clone(), Grant::Administrator)));
-        if let Some((namespace, _)) = on.split().filter(|_| self.is_same_namespace_action(action)) {
+        if let Some((namespace, _)) = on.split().filter(|(of, _)| self.is_granted_in(of, action)) {
             let accounts = Subject::Group(format!("system:serviceaccounts:{namespace}"));
             all.push((accounts, Grant::SameNamespace));
         }
@@ -124,7 +153,9 @@ mod tests {
     fn the_settings_grant_service_accounts_their_namespace_and_administrators_everything() {
         let administrators = vec![Subject::Namespace("ops".into())];
         let same_namespace = vec![Publish, Administer];
-        let settings = Authorization { same_namespace, administrators, ..Default::default() };
+        let namespaces = Some(["a", "empty"].map(String::from).into());
+        let settings =
+            Authorization { same_namespace, administrators, namespaces, ..Default::default() };
         let authorizer = Authorizer { settings, ..Default::default() };
         let (account, same) = ("system:serviceaccount:a:x", Some(Grant::SameNamespace));
         for (name, action, on, grant) in [
@@ -137,14 +168,21 @@ mod tests {
             ("west/system:serviceaccount:a:x", Publish, Topic("a/t"), None),
             ("user:a/x", Publish, Topic("a/t"), None),
             ("user:a/x", Publish, Cluster, None),
-            ("user:a/x", Describe, Cluster, Some(Grant::Implied)),
+            ("user:a/x", Describe, Cluster, None),
+            (account, Describe, Cluster, same),
+            ("system:serviceaccount:empty:x", Describe, Cluster, None),
+            ("system:serviceaccount:empty:x", Publish, Cluster, None),
+            ("system:serviceaccount:empty:x", Consume, Inboxes, None),
+            ("system:serviceaccount:excluded:x", Publish, Topic("excluded/t"), None),
+            ("system:serviceaccount:excluded:x", Describe, Cluster, None),
             ("subscription:a/s", Read, Topic("a/t"), Some(Grant::Implied)),
             ("subscription:a/s", Manage, Topic("a/t"), None),
             ("subscription:a/s", Read, Topic("b/t"), None),
             ("user:ops/x", Administer, Cluster, Some(Grant::Administrator)),
             ("user:ops/x", Manage, Topic("a/t"), Some(Grant::Administrator)),
         ] {
-            let decided = authorizer.decide(&Principal::parse(name).unwrap(), action, on);
+            let by = Principal::parse(name).unwrap();
+            let decided = authorizer.decide(&by, action, on, |namespace| namespace != "empty");
             assert_eq!(decided, grant, "{name} {action} {on}");
         }
     }

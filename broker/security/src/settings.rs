@@ -11,11 +11,14 @@ use crate::action::Action;
 use crate::principal::Subject;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 /// Name of the listener at the broker's `--client-listen` address.
 pub const DEFAULT_LISTENER: &str = "grpc";
+/// Name of the listener that serves `/metrics` instead of an API. While it exists, every scrape
+/// needs one of its credentials, also at `--metrics-listen`.
+pub const METRICS_LISTENER: &str = "metrics";
 
 /// Contents of `broker.yaml`. Relative paths start at the folder of that file, and `{broker}` in a
 /// path is replaced by the name of the broker.
@@ -319,6 +322,12 @@ pub struct Authorization {
     pub same_namespace: Vec<Action>,
     /// Who may do everything.
     pub administrators: Vec<Subject>,
+    /// The namespaces in which `same_namespace` applies. Default: all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespaces: Option<BTreeSet<String>>,
+    /// Who may read the metrics with a credential, besides administrators.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub metrics_readers: Vec<Subject>,
 }
 
 /// What happens to a request without a grant.

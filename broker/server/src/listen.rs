@@ -19,7 +19,7 @@ use weir_peer::service::PeerService;
 use weir_proto::inproc::{self, Registration};
 use weir_proto::v1::{self, peer_server::PeerServer};
 use weir_rpc::call_layer::CallLayer;
-use weir_security::settings::{DEFAULT_LISTENER, Protocol, Settings};
+use weir_security::settings::{DEFAULT_LISTENER, METRICS_LISTENER, Protocol, Settings};
 use weir_tls::dial::Dialer;
 
 /// A server that is created later in the start.
@@ -66,8 +66,8 @@ impl Ports {
         let (scrapers, metrics_at) = bind(config.metrics_listen, "metrics")?;
         let limits = |max| Limits::new(max, config.deadlines, metrics.clone());
         let (servers, running) = (Servers::default(), Arc::<OnceLock<_>>::default());
-        let clients = limits(shares.clients);
-        let open = opener(servers.clone(), clients.clone());
+        let (clients, of_scrapers) = (limits(shares.clients), limits(shares.metrics));
+        let open = opener(servers.clone(), clients.clone(), of_scrapers.clone());
         let mut reloader = Reloader::new(config.clone(), metrics.clone(), open);
         let (settings, in_use) = (reloader.settings.subscribe(), reloader.in_use.subscribe());
         let plain = watch::Sender::new(Arc::new(Transport::plain(Callers::Clients)));
@@ -77,7 +77,7 @@ impl Ports {
             transport: transport.subscribe(),
         };
         let _ = servers.http.set(http_server(config, in_use.clone(), running.clone()));
-        serve(scrapers, port("metrics", &limits(shares.metrics), &plain), &servers.http);
+        serve(scrapers, port(METRICS_LISTENER, &of_scrapers, &plain), &servers.http);
         reloader.start().await?;
         let internal = [shares.peers, shares.admins].map(limits);
         serve(peers, port("peer", &internal[0], &reloader.peer), &servers.peers);
@@ -147,9 +147,12 @@ impl Ports {
 
 /// Serves each declared listener with the server of its protocol. All share `limits`, so that a new
 /// listener takes no file from the store.
-fn opener(servers: Servers, limits: Arc<Limits>) -> Open {
+fn opener(servers: Servers, limits: Arc<Limits>, of_scrapers: Arc<Limits>) -> Open {
     Box::new(move |listener, socket, transport| {
         let port = Port { name: listener.name.as_str().into(), limits: limits.clone(), transport };
+        if listener.name == METRICS_LISTENER {
+            return serve(socket, Port { limits: of_scrapers.clone(), ..port }, &servers.http);
+        }
         match listener.protocol {
             Protocol::Grpc => serve(socket, port, &servers.clients),
             Protocol::Http => serve(socket, port, &Later::<GrpcServer>::default()),

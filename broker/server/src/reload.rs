@@ -12,7 +12,7 @@ use weir_engine::audit::{Event, Kind, Outcome};
 use weir_engine::metrics::Metrics;
 use weir_net::{Callers, Socket, Transport};
 use weir_proto::v1;
-use weir_security::settings::{DEFAULT_LISTENER, Listener, Settings};
+use weir_security::settings::{DEFAULT_LISTENER, Listener, METRICS_LISTENER, Settings};
 use weir_tls::dial::Dialer;
 
 /// Begins to serve a new listener on its socket.
@@ -240,7 +240,8 @@ impl Reloader {
             let (name, bound) = (listener.name.clone(), self.served[&listener.name].bound);
             Addresses { name, bound, advertised: self.config.advertised_for(listener, bound) }
         };
-        let mut listeners: Vec<_> = settings.listeners.iter().map(addresses).collect();
+        let of_clients = settings.listeners.iter().filter(|l| l.name != METRICS_LISTENER);
+        let mut listeners: Vec<_> = of_clients.map(addresses).collect();
         listeners.sort_by_key(|listener| listener.name != DEFAULT_LISTENER);
         InUse { report, listeners }
     }

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use weir_net::{Callers, Transport};
 use weir_security::settings::{
-    CertificateFiles, Internal, InternalMode, Listener, Mechanism, Protocol, Settings, TlsMode,
+    CertificateFiles, Internal, InternalMode, Listener, METRICS_LISTENER, Mechanism, Protocol,
+    Settings, TlsMode,
 };
 use weir_tls::internal::{Admits, Member, Role};
 use weir_tls::{Certificate, Identity};
@@ -190,7 +191,9 @@ impl Loader<'_> {
             let hosts = [host.trim_matches(['[', ']']).to_owned()];
             let own = self.check(&listener.name, files, &hosts).context("certificate")?;
             let mut tls = weir_tls::config::server(&own.identity, transport.verifier.clone())?;
-            if listener.protocol == Protocol::Http {
+            if listener.name == METRICS_LISTENER {
+                tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+            } else if listener.protocol == Protocol::Http {
                 tls.alpn_protocols.push(b"http/1.1".to_vec());
             }
             transport.tls = Some(Arc::new(tls));

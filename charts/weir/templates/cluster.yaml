@@ -36,9 +36,8 @@ spec:
   {{- end }}
   {{- end }}
   {{- end }}
-  {{- with .Values.monitoring.namespaces }}
-  monitoring:
-    namespaces: {{- toYaml . | nindent 6 }}
+  {{- if or .Values.monitoring.namespaces .Values.monitoring.authentication }}
+  monitoring: {{- pick .Values.monitoring "namespaces" "authentication" "readers" | toYaml | nindent 4 }}
   {{- end }}
   deletionPolicy: {{ .Values.cluster.deletionPolicy }}
   {{- with .Values.cluster.finalizeUpgrade }}

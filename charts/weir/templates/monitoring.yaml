@@ -10,17 +10,31 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
+  {{- if .Values.monitoring.authentication }}
+  scrapeClass: {{ required "monitoring.authentication needs monitoring.podMonitor.scrapeClass" .Values.monitoring.podMonitor.scrapeClass }}
+  {{- else }}
   namespaceSelector:
     any: true
+  {{- end }}
   selector:
     matchLabels:
       app.kubernetes.io/name: weir-broker
+      {{- if .Values.monitoring.authentication }}
+      weir.dev/cluster: default
+      {{- end }}
   podMetricsEndpoints:
     - port: metrics
       interval: {{ .Values.monitoring.podMonitor.interval }}
       relabelings:
         - sourceLabels: [__meta_kubernetes_pod_label_weir_dev_cluster]
           targetLabel: weir_cluster
+      {{- if .Values.monitoring.authentication }}
+        - {sourceLabels: [__address__], regex: "(.*):9464", replacement: "$1:9465", targetLabel: __address__}
+      scheme: https
+      tlsConfig:
+        serverName: default.{{ .Release.Namespace }}.svc
+        ca: {configMap: {name: weir-default-ca, key: ca.crt}}
+      {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor

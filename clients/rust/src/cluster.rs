@@ -59,3 +59,16 @@ impl Cluster {
 pub(crate) fn is_older(answer: &v1::GetMetadataResponse, known: &v1::GetMetadataResponse) -> bool {
     answer.cluster_id == known.cluster_id && answer.version < known.version
 }
+
+/// Completes the answer to a caller without any grant, which names the cluster but no broker. With
+/// the address that has answered, the client can ask which grant it lacks.
+pub(crate) fn with_known_broker(
+    mut answer: v1::GetMetadataResponse,
+    address: &str,
+) -> v1::GetMetadataResponse {
+    if answer.brokers.is_empty() && !answer.cluster_id.is_empty() && answer.answered_by == 0 {
+        let client_address = address.to_owned();
+        answer.brokers.push(v1::Broker { client_address, ..Default::default() });
+    }
+    answer
+}

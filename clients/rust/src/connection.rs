@@ -1,6 +1,6 @@
 //! Connection to a cluster: transports to its brokers, and the metadata that they return.
 
-use crate::cluster::{Cluster, is_older};
+use crate::cluster::{Cluster, is_older, with_known_broker};
 use crate::error::Error;
 use crate::keyring::Keyring;
 use crate::transport::{self, Scheme, Transport, answer_of, diagnosis};
@@ -154,7 +154,7 @@ impl Client {
         let mut last = "no broker is reachable".to_owned();
         let mut wrong = None;
         while let Some((address, answer)) = asked.next().await {
-            match answer {
+            match answer.map(|answer| with_known_broker(answer, &address)) {
                 // A broker that has just joined or restarted may have older metadata.
                 Ok(answer) if answer.brokers.is_empty() => {
                     last = format!("{address}: the broker is still joining")

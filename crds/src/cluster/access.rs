@@ -212,4 +212,11 @@ pub struct Monitoring {
     /// Other namespaces that the NetworkPolicy admits to the metrics port; `*` for all.
     #[schemars(length(max = 64), inner(length(min = 1, max = 63)))]
     pub namespaces: Vec<String>,
+    /// Serve the metrics only on port 9465, with TLS, to `readers` and administrators. They present
+    /// a ServiceAccount token or a client certificate.
+    pub authentication: bool,
+    /// Callers that may read the metrics if `authentication` is true.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub readers: Vec<SubjectRef>,
 }

@@ -27,6 +27,8 @@ pub(crate) const FIRST_IS_NATIVE: &str = "the first listener must have the proto
 pub(crate) const TWO_SOURCES: &str = "set secretRef or issuerRef, not both";
 pub(crate) const NO_ORDINAL: &str =
     "the first host must contain {ordinal}, because clients connect to each broker";
+pub(crate) const NO_NODE_PORT: &str =
+    "NodePort needs port, the node port of the first broker, up to 65436";
 
 /// A port for clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
@@ -144,18 +146,22 @@ pub struct IssuerRef {
 /// How clients outside of Kubernetes reach each broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(validation = Rule::new("self.type == 'NodePort' || size(self.hosts) > 0 && \
+    self.hosts[0].contains('{ordinal}')").message(NO_ORDINAL))]
+#[x_kube(validation = Rule::new("self.type != 'NodePort' || has(self.port) && self.port <= 65436")
+    .message(NO_NODE_PORT))]
 pub struct Exposure {
-    /// Type of the Services: `LoadBalancer`, or `ClusterIP` behind a gateway that passes TLS on.
+    /// Type of the Services: `LoadBalancer`, `NodePort`, or `ClusterIP` behind a gateway that
+    /// passes TLS on.
     #[serde(default, rename = "type")]
     pub kind: ExposureKind,
     /// DNS names in the certificate, such as `b{ordinal}.weir.example.org`. Each broker advertises
     /// the first one, with its ordinal.
     #[schemars(length(min = 1, max = 4))]
     #[schemars(inner(length(max = 253), regex(pattern = "^([-.a-z0-9]|[{]ordinal[}])+$")))]
-    #[x_kube(validation = Rule::new("size(self) > 0 && self[0].contains('{ordinal}')")
-        .message(NO_ORDINAL))]
     pub hosts: Vec<String>,
     /// Port of these Services, which brokers advertise. Default: the port of the listener.
+    /// With `NodePort`, it is the node port of the first broker, and the others have the next ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: Option<i32>,
@@ -168,6 +174,14 @@ pub struct Exposure {
     pub annotations: BTreeMap<String, String>,
 }
 
+impl Exposure {
+    /// Returns the port at which clients reach a listener of the broker with this ordinal.
+    pub fn port_of(&self, listener: &Listener, ordinal: i32) -> i32 {
+        let first = self.port.unwrap_or(listener.port);
+        if self.kind == ExposureKind::NodePort { first + ordinal } else { first }
+    }
+}
+
 /// Type of the Service of a broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ExposureKind {
@@ -176,6 +190,8 @@ pub enum ExposureKind {
     LoadBalancer,
     /// It has only an address within Kubernetes.
     ClusterIP,
+    /// It has a port on every node.
+    NodePort,
 }
 
 /// Client certificates, and the lifetimes of serving certificates.

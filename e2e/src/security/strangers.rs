@@ -1,7 +1,6 @@
 //! A pod of another namespace tries every call of the API on every port. The requests here are not
 //! all valid; `broker/server/tests/broker/authorization/every_call.rs` has a valid one for each.
 
-use super::access::BILLING;
 use super::certificates::{internal, trust_domain};
 use super::direct::{DAY, now_ms, with_token};
 use crate::Kubernetes;
@@ -15,14 +14,16 @@ use weir_tls::Identity;
 use weir_tls::dial::Dialer;
 use weir_tls::internal::Role;
 
-/// Calls that answer every ServiceAccount: they concern the caller, or list nothing, or name no
-/// object. The batches of a stream are refused one by one.
-const ANSWERED: [&str; 6] = ["WhoAmI", "Renew", "Get", "Describe", "Inbox", "PublishStream"];
+/// Calls that answer every ServiceAccount: they concern the caller, or list nothing. The
+/// batches of a stream are refused one by one.
+const ANSWERED: [&str; 5] = ["WhoAmI", "Renew", "Get", "Describe", "PublishStream"];
+/// A namespace without objects, which no policy names.
+const STRANGERS: &str = "strangers";
 
 /// No call succeeds without a credential, and none about another namespace with one.
 pub async fn can_do_nothing(k: &Kubernetes) -> anyhow::Result<()> {
-    k.namespace(BILLING).await?;
-    let (token, client) = (k.token(BILLING, "job").await?, k.client_channels().await?.remove(0));
+    k.namespace(STRANGERS).await?;
+    let (token, client) = (k.token(STRANGERS, "job").await?, k.client_channels().await?.remove(0));
     let role = Role::Broker("default-broker-0".into()).leaf(&trust_domain(k).await?, DAY);
     let forged = Identity::authority("forged", now_ms(), DAY)?.issue(&role, now_ms())?;
     let mut closed = vec![k.channels(7420, Dialer::default().connector(None)).await?.remove(0)];
@@ -54,6 +55,7 @@ pub async fn can_do_nothing(k: &Kubernetes) -> anyhow::Result<()> {
     let request = with_token(&token, v1::GetMetadataRequest::default());
     let seen = MetadataClient::new(client).get(request).await?.into_inner();
     ensure!(seen.topics.is_empty() && seen.subscriptions.is_empty(), "{seen:?}");
+    ensure!(seen.brokers.is_empty() && seen.metadata_group.is_none(), "{seen:?}");
     println!("a stranger tried {} calls on three ports", calls.len());
     Ok(())
 }

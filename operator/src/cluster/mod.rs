@@ -99,7 +99,14 @@ async fn reconcile_once(
     // also during a pause, in which other resources need the connections to the brokers
     let security = Security::read(&context, &cluster, &names).await;
     if cluster.spec.paused {
-        return paused(&cluster, &context).await;
+        // an administrator deletes all Secrets during a pause to replace them together
+        let renewed = match security.ok().filter(Security::has_all_secrets) {
+            Some(security) => renew(&context, &names, &security).await.map(Some),
+            None => Ok(None),
+        };
+        let action = paused(&cluster, &context, renewed.as_ref().ok().and_then(Option::as_ref));
+        let action = action.await;
+        return renewed.and(action);
     }
     let security = match security {
         Err(ClusterError::Blocked(why)) => return blocked(&cluster, &context, why).await,
@@ -242,9 +249,28 @@ async fn is_still_allowed(
     Ok(again.wanted.disruption == plan.wanted.disruption)
 }
 
-async fn paused(cluster: &StreamCluster, context: &Context) -> Result<Action, ClusterError> {
-    let before = own_status(cluster);
+/// Carries out only the part of a plan that concerns certificates, which expire also in a pause.
+async fn renew(
+    context: &Context,
+    names: &Names,
+    security: &Security<'_>,
+) -> Result<Plan, ClusterError> {
+    let seen = observe(context, &security.cluster, names).await?;
+    let mut plan = plan::plan(&security.cluster, names, &seen, Timestamp::now());
+    security.apply(&seen, &mut plan).await?;
+    Ok(plan)
+}
+
+async fn paused(
+    cluster: &StreamCluster,
+    context: &Context,
+    renewed: Option<&Plan>,
+) -> Result<Action, ClusterError> {
+    let mut before = own_status(cluster);
     let mut updates: Vec<ConditionUpdate> = Vec::new();
+    if let Some(plan) = renewed {
+        before.security.clone_from(&plan.status.security);
+    }
     for kind in ["Ready", "Degraded"] {
         if let Some(c) = before.conditions.iter().find(|c| c.type_ == kind) {
             let holds = c.status == "True";
@@ -257,7 +283,7 @@ async fn paused(cluster: &StreamCluster, context: &Context) -> Result<Action, Cl
         Reason::Paused,
         "spec.paused is true; set it to false to resume changes",
     ));
-    report_halt(cluster, context, updates).await
+    report_halt(cluster, context, before, updates).await
 }
 
 async fn blocked(
@@ -269,18 +295,20 @@ async fn blocked(
         context.event(&cluster.object_ref(&()), reason, "Observe", message.clone()).await;
     }
     let update = |kind| ConditionUpdate::new(kind, false, reason, message.clone());
-    report_halt(cluster, context, ["Ready", "Progressing"].map(update).into()).await
+    let updates = ["Ready", "Progressing"].map(update).into();
+    report_halt(cluster, context, own_status(cluster), updates).await
 }
 
-/// Writes the conditions of a cluster that is not observed, and keeps the rest of its status.
+/// Writes the conditions of a cluster that is not observed, and the `rest` of its status.
 async fn report_halt(
     cluster: &StreamCluster,
     context: &Context,
+    rest: StreamClusterStatus,
     updates: Vec<ConditionUpdate>,
 ) -> Result<Action, ClusterError> {
     let before = own_status(cluster);
     let mut status =
-        StreamClusterStatus { observed_generation: cluster.metadata.generation, ..before.clone() };
+        StreamClusterStatus { observed_generation: cluster.metadata.generation, ..rest };
     status.conditions =
         merge_known(&before.conditions, updates, cluster.metadata.generation, Timestamp::now());
     apply::status(&context.client, cluster, cluster.status.as_ref().map(|_| &before), &status)

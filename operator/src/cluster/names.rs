@@ -13,6 +13,8 @@ pub const PEER_PORT: i32 = 7421;
 pub const ADMIN_PORT: i32 = 7422;
 /// Port for metrics and health.
 pub const METRICS_PORT: i32 = 9464;
+/// Port of the metrics if they require a credential.
+pub(super) const METRICS_TLS_PORT: u16 = 9465;
 /// Ports in the template of the pods, with their names.
 pub(super) const PORTS: [(&str, i32); 4] = [
     ("grpc", CLIENT_PORT),

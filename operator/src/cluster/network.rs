@@ -1,7 +1,9 @@
 //! Builds the Services and the NetworkPolicy of a cluster. All functions are pure.
 
 use super::build::metadata;
-use super::names::{ADMIN_PORT, LISTENER_LABEL, METRICS_PORT, Names, PEER_PORT, PORTS};
+use super::names::{
+    ADMIN_PORT, LISTENER_LABEL, METRICS_PORT, METRICS_TLS_PORT, Names, PEER_PORT, PORTS,
+};
 use super::seen::Seen;
 use crate::context::Settings;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
@@ -109,12 +111,13 @@ fn exposed(
     }
     let mut selector = names.selector();
     selector.insert("statefulset.kubernetes.io/pod-name".to_owned(), broker);
-    let port = exposure.port.unwrap_or(listener.port);
+    let port = exposure.port_of(listener, ordinal);
+    let node_port = (exposure.kind == ExposureKind::NodePort).then_some(port);
     let ranges = Some(exposure.load_balancer_source_ranges.clone());
     let spec = ServiceSpec {
         type_: Some(format!("{:?}", exposure.kind)),
         selector: Some(selector),
-        ports: Some(vec![ServicePort { port, ..listener_port(listener) }]),
+        ports: Some(vec![ServicePort { port, node_port, ..listener_port(listener) }]),
         load_balancer_source_ranges: ranges
             .filter(|all| !all.is_empty() && exposure.kind == ExposureKind::LoadBalancer),
         // a broker may lead partitions before it is ready
@@ -174,6 +177,9 @@ pub(super) fn policy(
         rule(PEER_PORT, Some(vec![brokers.clone()])),
         rule(ADMIN_PORT, Some(vec![brokers, operator])),
     ]);
+    if spec.monitoring.authentication {
+        ingress.push(rule(METRICS_TLS_PORT.into(), only(&spec.monitoring.namespaces)));
+    }
     let types: &[&str] = if is_open { &["Ingress"] } else { &["Ingress", "Egress"] };
     NetworkPolicySpec {
         pod_selector: Some(names.label_selector()),

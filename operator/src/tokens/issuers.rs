@@ -136,6 +136,10 @@ async fn own(
             Err(why) => defects.push(defect(Reason::Invalid, OWN, why)),
         }
     }
+    if let Ok(published) = &mut published {
+        let reached_for_ms = context.signing_keys.reached_for_ms(published.seen_ms).await;
+        published.seen_ms = plan::confirmed_ms(stored, published.seen_ms, reached_for_ms);
+    }
     let declared = Own {
         audience: cluster.audience(),
         // the condition Progressing reports an invalid value

@@ -12,6 +12,9 @@ pub(super) const OWN: &str = "kubernetes";
 pub(super) const FORMER: &str = "kubernetes-former";
 /// Longest lifetime of a token that brokers accept.
 pub(super) const TOKEN_LIFETIME_MS_MAX: u64 = 24 * 3_600_000;
+/// Time for which the outage grace outlasts an outage, in ms. Kubelets retry with a backoff of
+/// minutes, and clients then need time to read their tokens.
+const RECOVERY_MS: u64 = 600_000;
 
 /// What a cluster declares about the tokens of its own Kubernetes.
 pub(super) struct Own {
@@ -62,6 +65,14 @@ pub(super) fn own(
         ..Default::default()
     };
     former.filter(|former| !former.keys.is_empty()).into_iter().chain([own]).collect()
+}
+
+/// Returns the time of the API server's last response that brokers get. After an outage they keep
+/// the time before it, and with it the grace, until the API server was reached for [`RECOVERY_MS`].
+pub(super) fn confirmed_ms(stored: &[Issuer], seen_ms: u64, reached_for_ms: u64) -> u64 {
+    let before_ms = stored.iter().find(|issuer| issuer.name == OWN).map_or(0, |own| own.seen_ms);
+    let had_outage = before_ms > 0 && seen_ms > before_ms + jwt::OUTAGE_AFTER_MS;
+    if had_outage && reached_for_ms < RECOVERY_MS { before_ms } else { seen_ms }
 }
 
 /// Adds the keys of the entry [`OWN`] in `spec.tokenIssuers`, which also sets the URL.
@@ -165,5 +176,18 @@ mod tests {
             assert!(returned.last().unwrap().keys.contains(&lasting(&first.keys[0])));
             assert!(stored.iter().all(|i| (i.name == FORMER) == (i.outage_grace_ms == 0)));
         }
+    }
+
+    #[tokio::test]
+    async fn the_grace_lasts_ten_minutes_beyond_each_outage() {
+        let keys = crate::signing_keys::SigningKeys::default();
+        let mut stored = [Issuer { name: OWN.into(), ..Default::default() }];
+        let mut in_grace = Vec::new();
+        for minute in [100..103, 106..120, 200..220, 300..320].into_iter().flatten() {
+            let now_ms = minute * 60_000;
+            stored[0].seen_ms = confirmed_ms(&stored, now_ms, keys.reached_for_ms(now_ms).await);
+            in_grace.extend((now_ms - stored[0].seen_ms > jwt::OUTAGE_AFTER_MS).then_some(minute));
+        }
+        assert_eq!(in_grace, Vec::from_iter((200..210).chain(300..310)));
     }
 }

@@ -285,3 +285,47 @@ async fn a_changed_secret_is_reported_by_its_watch_and_read_from_the_cache() {
     shop.settle(USER).await;
     assert!(shop.accepts(b"two"));
 }
+
+#[tokio::test]
+async fn subscriptions_are_reconciled_after_a_policy_is_applied_or_deleted() {
+    const { assert!(<weir_crds::Subscription as declared::Declared>::NEEDS_GRANTS) };
+    let notifies = async |deletes: bool| {
+        let shop = Shop::new().await;
+        if deletes {
+            shop.settle(POLICY).await;
+            delete(&shop.server, POLICY);
+        }
+        let changes = shop.context.brokers.grant_changes().timeout(Duration::from_secs(60));
+        shop.settle(POLICY).await;
+        Box::pin(changes).next().await.unwrap().is_ok()
+    };
+    assert_eq!(tokio::join!(notifies(false), notifies(true)), (true, true));
+}
+
+/// While a watch begins again, the cache holds each resource twice.
+#[test]
+#[ignore = "measures the memory of the process, so it must run alone"]
+fn ten_thousand_policies_fit_twice_into_the_memory_limit_of_the_chart() {
+    let fields = |names: &str| Value::from_iter(names.split(' ').map(|f| (f, json!({}))));
+    let ready = fields(". f:lastTransitionTime f:message f:observedGeneration f:reason f:status");
+    let managed = [
+        json!({"f:metadata": {"f:annotations": fields(". f:last-applied-configuration")},
+            "f:spec": {"f:clusterRef": fields(". f:name f:namespace"), "f:rules": {}}}),
+        json!({"f:metadata": {"f:finalizers": fields(". v:weir.dev/access-policy")}}),
+        json!({"f:status": {"f:conditions": {"k:Ready": ready}, "f:brokers": {}, "f:version": {}}}),
+    ];
+    let spec = json!({"rules": vec![rules("orders.#")[0].clone(); 10]});
+    let text = json!({"spec": spec, "metadata": {"annotations": {"applied": spec.to_string()},
+        "managedFields": managed.map(|fields| json!({"manager": "kubectl", "fieldsV1": fields}))}});
+    let text = text.to_string();
+    let parse = |_| serde_json::from_str::<AccessPolicy>(&text).unwrap();
+    let _cache = std::hint::black_box(Vec::from_iter((0..20_000).map(parse)));
+    let number_after = |label: &str, path: &str| -> u64 {
+        let text = std::fs::read_to_string(path).unwrap();
+        let rest = text.split_once(label).unwrap().1.trim_start();
+        rest.split([' ', 'M']).next().unwrap().parse().unwrap()
+    };
+    let used_mib = number_after("VmRSS:", "/proc/self/status") >> 10;
+    println!("figure: 10,000 policies of ten rules, cached twice: {used_mib} MiB");
+    assert!(used_mib + 128 <= number_after("limits: {memory:", "../charts/weir/values.yaml"));
+}

@@ -431,3 +431,68 @@ async fn nothing_is_created_without_access_to_secrets_or_over_the_secret_of_a_us
         server.forbid(SECRETS);
     }
 }
+
+#[tokio::test]
+async fn a_paused_cluster_gets_new_certificates_but_no_other_change() {
+    let world = World::secured().await;
+    let (before, set) = (world.first(), world.server.get(SET));
+    let shown = || world.cluster()["status"]["security"]["listeners"][0]["fingerprint"].clone();
+    world.server.change_spec(CLUSTER, "paused", json!(true));
+    world.server.change_spec(CLUSTER, "image", json!("weir:next"));
+    world.server.change_spec(CLUSTER, "listeners", json!([{"name": "other", "port": 8443}]));
+    world.annotate("renew-certificates", "1");
+    for _ in 0..3 {
+        world.reconcile(0).await.unwrap();
+        world.turn();
+    }
+    let after = world.first();
+    assert!(after.member.identity != before.member.identity && after.serving != before.serving);
+    assert_eq!(shown(), after.serving["grpc"].certificate().unwrap().fingerprint);
+    assert_eq!((after.settings.listeners, world.server.get(SET)), (before.settings.listeners, set));
+    world.server.change(|objects| objects.remove(&format!("{SECRETS}/default-serving-ca")));
+    world.reconcile(0).await.unwrap();
+    assert!(secret(&world.server, "default-serving-ca").is_none());
+}
+
+#[tokio::test]
+async fn each_broker_advertises_its_own_node_port() {
+    let world = World::secured().await;
+    let exposure = json!({"type": "NodePort", "hosts": ["nodes.example.org"], "port": 30_420});
+    let listeners = json!([{"name": "grpc"}, {"name": "out", "port": 8443, "exposure": exposure}]);
+    world.server.change_spec(CLUSTER, "listeners", listeners);
+    world.steps(3).await;
+    let spec = &world.server.get(&format!("{SERVICE}-broker-2-out")).unwrap()["spec"];
+    let found = json!([spec["type"], spec["ports"][0]["nodePort"], spec["ports"][0]["targetPort"]]);
+    assert_eq!(found, json!(["NodePort", 30_422, 8443]));
+    let advertised = &world.first().settings.listeners[1].advertise;
+    assert_eq!(advertised["default-broker-2"], "nodes.example.org:30422");
+}
+
+#[tokio::test]
+async fn brokers_get_the_allowed_namespaces_once_all_of_them_know_the_setting() {
+    let world = World::secured().await;
+    world.server.change_spec(CLUSTER, "authorization", json!({"sameNamespace": ["Read"]}));
+    let limited = Some(["bank", "shop"].map(String::from).into());
+    for (level, allowed, expected) in [(3, "bank", None), (4, "bank", limited), (4, "*", None)] {
+        world.brokers.state().feature_level = level;
+        world.server.change_spec(CLUSTER, "allowedNamespaces", json!([allowed]));
+        world.steps(2).await;
+        assert_eq!(world.first().settings.authorization.namespaces, expected);
+    }
+}
+
+#[tokio::test]
+async fn authenticated_metrics_get_a_listener_and_a_rule_of_the_network_policy_without_a_roll() {
+    let world = World::secured().await;
+    let set = world.server.get(SET);
+    let monitoring = json!({"authentication": true, "readers": [{"namespace": "monitoring"}]});
+    world.server.change_spec(CLUSTER, "monitoring", monitoring);
+    world.steps(2).await;
+    let settings = world.first().settings;
+    settings.check().unwrap();
+    assert_eq!(settings.listener("metrics").unwrap().port, Some(9465));
+    assert_eq!(json!(settings.authorization.metrics_readers), json!(["namespace:monitoring"]));
+    let policy = "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies/default-broker";
+    assert!(world.server.get(policy).unwrap()["spec"].to_string().contains("9465"));
+    assert_eq!((world.reason("Secured"), world.server.get(SET)), (json!("Secured"), set));
+}

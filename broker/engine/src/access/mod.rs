@@ -90,6 +90,7 @@ fn denied(by: &Principal, action: Action, on: Resource<'_>) -> Error {
                 "an AccessPolicy in namespace {namespace} (kubectl weir access request prints one)"
             )
         }
+        None if on == Resource::Metrics => "an entry in monitoring.readers".to_owned(),
         None => "an AccessPolicy that grants it any action".to_owned(),
     };
     Error::new(ErrorKind::Denied, format!("{by} may not {request}: ask for {remedy}"))
@@ -251,6 +252,10 @@ impl Access {
         then(action, on)
     }
 
+    fn has_objects(&self, namespace: &str) -> bool {
+        visible::has_objects(&self.view.metadata(), namespace)
+    }
+
     /// Decides a request. For a change of the metadata, `change` is the origin of the caller.
     fn verdict(
         &self,
@@ -270,7 +275,9 @@ impl Access {
                 AuthorizationMode::Enforce if !has_policies && on != Resource::Metrics => {
                     Verdict::NotReady
                 }
-                _ if authorizer.decide(by, action, on).is_some() => Verdict::Allow,
+                _ if authorizer.decide(by, action, on, |of| self.has_objects(of)).is_some() => {
+                    Verdict::Allow
+                }
                 AuthorizationMode::Audit if !is_strict => Verdict::WouldDeny,
                 _ => Verdict::Deny,
             }
@@ -415,6 +422,15 @@ impl Access {
         self.check_subscription(needs).is_ok()
     }
 
+    /// Returns true if a session has no grant at all, and so sees nothing of the cluster. Fails
+    /// with [`ErrorKind::NotReady`].
+    pub(crate) fn is_stranger(&self, session: &Session) -> Result<bool, Error> {
+        match self.check(session, Action::Describe, Resource::Cluster) {
+            Err(error) if error.kind == ErrorKind::Denied => Ok(true),
+            other => other.map(|()| false),
+        }
+    }
+
     /// Returns true if a session may see the details that belong to an action.
     pub(crate) fn shows(&self, session: &Session, action: Action, on: Resource<'_>) -> bool {
         let verdict = self.verdict(&session.principal, (action, on), None);
@@ -424,7 +440,10 @@ impl Access {
     /// Describes the grant that allows an action, if there is one.
     pub(crate) fn grant(&self, by: &Principal, action: Action, on: Resource<'_>) -> Option<String> {
         self.translated((action, on), |action, on| {
-            self.in_force.borrow().authorizer.decide(by, action, on).map(|grant| grant.to_string())
+            let authorizer = &self.in_force.borrow().authorizer;
+            authorizer
+                .decide(by, action, on, |of| self.has_objects(of))
+                .map(|grant| grant.to_string())
         })
     }
 

@@ -17,7 +17,8 @@ fn kind(result: Result<(), Error>) -> Option<ErrorKind> {
 async fn clients_wait_until_the_policies_are_loaded() {
     let engine = testing::start_with(watch::channel(Arc::default()).1).await;
     let decide = |on| kind(engine.authorize(&testing::client(), Action::Read, on));
-    assert_eq!((decide(TOPIC), decide(Resource::Metrics)), (Some(ErrorKind::NotReady), None));
+    assert_eq!(decide(TOPIC), Some(ErrorKind::NotReady));
+    engine.authorize(&Session::anonymous(Arc::default()), Action::Read, Resource::Metrics).unwrap();
     tokio::spawn(crate::grants::follow(engine.clone()));
     engine.policies_in_force().await;
     assert_eq!(decide(TOPIC), Some(ErrorKind::Denied));

@@ -34,6 +34,15 @@ where
         .map(|(_, object)| object)
 }
 
+/// Returns true if a namespace has a topic or a subscription that is not internal.
+pub(super) fn has_objects(meta: &Metadata, namespace: &str) -> bool {
+    // `0` is the character after `/`
+    let within = format!("{namespace}/")..format!("{namespace}0");
+    namespace != names::INTERNAL_NAMESPACE
+        && (meta.topics.range(within.clone()).next().is_some()
+            || meta.subscriptions.range(within).next().is_some())
+}
+
 impl Visible {
     /// Finds the objects in the scopes, with their internal objects. A subscription also shows the
     /// topics that it `may_read`, because its consumers need their partitions and leaders.

@@ -187,6 +187,11 @@ impl Metadata for GrpcContext {
             rolled_back_brokers: cluster.rolled_back().iter().map(|b| b.0).collect(),
             ..Default::default()
         };
+        if cluster.is_hidden() {
+            // clients need these fields to recognize the answer of a broker that is behind
+            let v1::GetMetadataResponse { cluster_id, version, namespace, .. } = head;
+            head = v1::GetMetadataResponse { cluster_id, version, namespace, ..Default::default() };
+        }
         if !cluster.shows_internal_addresses() {
             head.brokers.iter_mut().for_each(|broker| broker.admin_address.clear());
         }
@@ -210,8 +215,8 @@ impl Metadata for GrpcContext {
         let cluster = &self.cluster(&session).or_status()?;
         let (partitions, next) = describe_page(cluster, &topics, from, ANSWER_BYTES_MAX).await;
         let next_page_token = next.map_or(String::new(), StatusPosition::token);
-        let page =
-            v1::DescribeResponse { broker: cluster.this_broker().0, partitions, next_page_token };
+        let broker = if cluster.is_hidden() { 0 } else { cluster.this_broker().0 };
+        let page = v1::DescribeResponse { broker, partitions, next_page_token };
         Ok(answer::once(Default::default(), EncodedAnswer::new(&page, held)))
     }
 }

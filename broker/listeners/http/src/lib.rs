@@ -1,6 +1,6 @@
 //! HTTP server for Prometheus and for probes.
 
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use hyper::Request;
 use hyper::body::Incoming;
@@ -10,8 +10,10 @@ use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use weir_engine::Broker;
 use weir_engine::budget::Connection;
+use weir_engine::error::{Error, ErrorKind};
 use weir_net::{Accepted, Lifetime, Listener};
 use weir_security::Session;
+use weir_security::settings::METRICS_LISTENER;
 
 /// Limit of the head of a request, in bytes.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -40,7 +42,7 @@ impl HttpServer {
             _ if !request.method().is_safe() => {
                 (StatusCode::METHOD_NOT_ALLOWED, "use GET\n".into())
             }
-            "/metrics" => self.metrics(connection).await,
+            "/metrics" => self.metrics(request.headers(), connection).await,
             "/livez" => (StatusCode::OK, "alive\n".to_owned()),
             "/readyz" => self.readiness(),
             _ => (StatusCode::NOT_FOUND, "try /metrics, /livez, /readyz\n".to_owned()),
@@ -56,16 +58,38 @@ impl HttpServer {
         }
     }
 
-    async fn metrics(&self, connection: &Connection) -> (StatusCode, String) {
+    async fn metrics(&self, headers: &HeaderMap, connection: &Connection) -> (StatusCode, String) {
         let Some(broker) = self.running.get() else { return (StatusCode::OK, String::new()) };
         if let Some((free, size)) = (self.disk_space)() {
             broker.metrics().set_disk(free, size);
         }
-        match broker.render_metrics(&Session::anonymous(connection.origin.clone())).await {
-            Ok(page) => (StatusCode::OK, page),
-            Err(denied) => (StatusCode::FORBIDDEN, format!("{}\n", denied.message)),
-        }
+        let page =
+            async { broker.render_metrics(&scraper(broker, headers, connection).await?).await };
+        let error = match page.await {
+            Ok(page) => return (StatusCode::OK, page),
+            Err(error) => error,
+        };
+        let status = match error.kind {
+            ErrorKind::Unauthenticated | ErrorKind::Revoked => StatusCode::UNAUTHORIZED,
+            ErrorKind::Denied => StatusCode::FORBIDDEN,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        (status, format!("{}\n", error.message))
     }
+}
+
+/// Authenticates a scrape if the metrics have a listener. The port without TLS has the name of that
+/// listener, so the same rules apply there.
+async fn scraper(
+    broker: &Broker,
+    headers: &HeaderMap,
+    connection: &Connection,
+) -> Result<Session, Error> {
+    if broker.settings().borrow().listener(METRICS_LISTENER).is_none() {
+        return Ok(Session::anonymous(connection.origin.clone()));
+    }
+    let header = headers.get("authorization").map_or(&[][..], |header| header.as_bytes());
+    Ok(broker.authenticator.authenticate_header(connection, header).await?.session.clone())
 }
 
 impl Listener for HttpServer {

@@ -1,7 +1,8 @@
 //! The rules of valid settings that need no file and no machine.
 
 use super::{
-    CertificateMapping, DEFAULT_LISTENER, Listener, Mechanism, Protocol, Settings, TlsMode,
+    CertificateMapping, DEFAULT_LISTENER, Listener, METRICS_LISTENER, Mechanism, Protocol,
+    Settings, TlsMode,
 };
 use crate::action::Action;
 use crate::principal::Principal;
@@ -12,12 +13,13 @@ const LISTENERS_MAX: usize = 16;
 /// Longest advertised address, in bytes: a DNS name and a port.
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
 /// Names of the other ports in metrics and in the audit log.
-const RESERVED: [&str; 4] = ["admin", "internal", "metrics", "peer"];
+const RESERVED: [&str; 3] = ["admin", "internal", "peer"];
 
 impl Settings {
     /// Refuses settings that contradict each other. The error begins with the name of the field.
     pub fn check(&self) -> Result<(), String> {
-        if !(1..=LISTENERS_MAX).contains(&self.listeners.len()) {
+        let of_clients = self.listeners.iter().filter(|l| l.name != METRICS_LISTENER);
+        if !(1..=LISTENERS_MAX).contains(&of_clients.count()) {
             return Err(format!("listeners: declare 1 to {LISTENERS_MAX} listeners"));
         }
         for (at, listener) in self.listeners.iter().enumerate() {

@@ -3,13 +3,14 @@
 
 use super::plan::{Input, Plan, RENEW, ROTATE_NOW};
 use super::state::{Copied, Files, file, identity, insert_identity};
-use crate::cluster::names::{Names, SETTINGS_FILE};
+use crate::cluster::names::{METRICS_TLS_PORT, Names, SETTINGS_FILE};
 use kube::ResourceExt as _;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use weir_crds::StreamCluster;
 use weir_crds::cluster::listeners::{Listener, ORDINAL};
-use weir_security::settings::{CertificateFiles, ClientCertificates, Internal, TlsMode};
+use weir_proto::levels;
+use weir_security::settings::{self, CertificateFiles, ClientCertificates, Internal, TlsMode};
 use weir_tls::internal::Role;
 use weir_tls::{Certificate, Error, Identity, Leaf};
 
@@ -39,6 +40,16 @@ pub(super) fn source(names: &Names, listener: &Listener) -> Option<(String, &'st
 
 fn paths(stem: &str) -> CertificateFiles {
     CertificateFiles { chain: format!("{stem}.crt").into(), key: format!("{stem}.key").into() }
+}
+
+fn metrics_listener() -> settings::Listener {
+    settings::Listener {
+        name: settings::METRICS_LISTENER.to_owned(),
+        port: Some(METRICS_TLS_PORT),
+        certificate: Some(paths(SERVING)),
+        authentication: Listener::default().authentication,
+        ..Default::default()
+    }
 }
 
 impl Input<'_> {
@@ -97,9 +108,14 @@ impl Plan {
             let Some(exposure) = &listener.exposure else { continue };
             for ordinal in 0..input.pods {
                 let host = exposure.hosts[0].replace(ORDINAL, &ordinal.to_string());
-                let port = exposure.port.unwrap_or(listener.port);
+                let port = exposure.port_of(listener, ordinal);
                 setting.advertise.insert(input.names.broker(ordinal), format!("{host}:{port}"));
             }
+        }
+        settings.listeners.extend(spec.monitoring.authentication.then(metrics_listener));
+        if input.feature_level < Some(levels::REACH) {
+            // until the upgrade is finalized, a broker may run that refuses this field
+            settings.authorization.namespaces = None;
         }
         settings.client_certificates = self.copy_client_cas(input, &old);
         settings.internal = Some(Internal {

@@ -119,6 +119,11 @@ impl<'a> Security<'a> {
         self.stored.state.is_open
     }
 
+    /// Returns true if the Secrets of both CAs and that of the brokers exist.
+    pub(super) fn has_all_secrets(&self) -> bool {
+        self.secrets.len() == 3
+    }
+
     fn connect(&self, ca: &Authority, mode: InternalMode) -> Result<(), ClusterError> {
         let Context { brokers, settings, .. } = self.context;
         let address = self.names.admin_address(&settings.domain);

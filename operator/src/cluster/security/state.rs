@@ -4,7 +4,7 @@
 use crate::reason::Reason;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use weir_crds::cluster::access::{Audit, Authorization, PushRules, Quotas};
+use weir_crds::cluster::access::{Audit, Authorization, Monitoring, PushRules, Quotas};
 use weir_crds::cluster::listeners::{Listener, Tls};
 use weir_crds::{Invalid, StreamCluster, StreamClusterSpec};
 use weir_security::settings::{AddressLimits, AuthorizationMode, InternalMode, Mechanism, TlsMode};
@@ -74,6 +74,7 @@ pub(super) struct Accepted {
     quotas: Quotas,
     push: PushRules,
     audit: Audit,
+    monitoring: Monitoring,
 }
 
 impl State {
@@ -92,8 +93,9 @@ impl State {
         Self { mode, is_open, ..Self::default() }
     }
 
-    /// Returns the spec that is in force. While its security fields are invalid, the last valid
-    /// ones are used, so that certificates are still renewed. Fails if there never were any.
+    /// Returns the spec that is in force. While its security fields are invalid or the cluster is
+    /// paused, the last accepted ones are used, so that certificates are still renewed. Fails if
+    /// there never were any.
     pub(super) fn accept(
         &mut self,
         spec: &StreamClusterSpec,
@@ -107,14 +109,37 @@ impl State {
             push,
             audit,
             per_address,
+            monitoring,
             ..
         } = spec.clone();
         let accepted = match spec.settings(namespace) {
-            Ok(_) => Accepted { listeners, tls, authorization, quotas, push, audit, per_address },
+            _ if spec.paused
+                && let Some(before) = &self.accepted =>
+            {
+                before.clone()
+            }
+            Ok(_) => Accepted {
+                listeners,
+                tls,
+                authorization,
+                quotas,
+                push,
+                audit,
+                per_address,
+                monitoring,
+            },
             Err(invalid) => self.accepted.clone().ok_or(invalid)?,
         };
-        let Accepted { listeners, tls, authorization, quotas, push, audit, per_address } =
-            self.accepted.insert(accepted).clone();
+        let Accepted {
+            listeners,
+            tls,
+            authorization,
+            quotas,
+            push,
+            audit,
+            per_address,
+            monitoring,
+        } = self.accepted.insert(accepted).clone();
         self.is_open &= listeners.is_empty();
         let mut spec = StreamClusterSpec {
             listeners,
@@ -124,6 +149,7 @@ impl State {
             push,
             audit,
             per_address,
+            monitoring,
             ..spec.clone()
         };
         spec.listeners = spec.listeners_or_default();

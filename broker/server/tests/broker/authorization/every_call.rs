@@ -143,9 +143,10 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
 
     let mut metadata = MetadataClient::new(channel.clone());
     let seen = metadata.get(message!(GetMetadataRequest {})).await.unwrap().into_inner();
-    assert_eq!((seen.brokers.len(), seen.topics.len(), seen.subscriptions.len()), (1, 0, 0));
+    assert_eq!((seen.brokers.len(), seen.topics.len(), seen.subscriptions.len()), (0, 0, 0));
+    assert_eq!((seen.answered_by, seen.controller, seen.metadata_group), (0, 0, None));
     let status = metadata.describe(message!(DescribeRequest {})).await.unwrap().into_inner();
-    assert!(status.partitions.is_empty());
+    assert_eq!(status, Default::default());
     called.extend(
         ["requester.reply", "metadata.get", "metadata.describe"].map(|call| (call.into(), vec![])),
     );

@@ -174,19 +174,12 @@ async fn many_policies_are_enforced_also_by_a_broker_that_joins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_rust_client_needs_only_publish_or_consume() {
-    use weir_client::{Client, requester, schedule, subscriber::Subscriber};
+    use weir_client::{requester, schedule, subscriber::Subscriber};
     let tenants = Tenants::start(&["a/t"]).await;
     let Tenants { broker, operator, .. } = &tenants;
     operator.subscribe("a/s", reading("a/t")).await.unwrap();
     tenants.grant("a", &[(X, Publish, "t"), (Y, Consume, "s")]).await;
-    broker.files.write("ca.crt", &broker.files.serving_ca.chain);
-    let [x, y] = ["x", "y"].map(|name| {
-        broker.files.install(name, &broker.files.client(name));
-        let file = |name: &str, kind| broker.files.folder.path().join(name).with_extension(kind);
-        let builder = Client::builder().ca_file(file("ca", "crt"));
-        let builder = builder.certificate_files(file(name, "crt"), file(name, "key"));
-        builder.build(&broker.running.client.to_string()).unwrap()
-    });
+    let [x, y] = ["x", "y"].map(|name| rust_client(broker, name));
     let later = vec![(Default::default(), std::time::SystemTime::now() + secured::DAY)];
     schedule::cancel(&x, &schedule::schedule(&x, "t", later).await.unwrap()[0]).await.unwrap();
     let mut subscriber = Subscriber::open(&y, "s", Default::default()).await.unwrap();
@@ -196,5 +189,45 @@ async fn the_rust_client_needs_only_publish_or_consume() {
     });
     requester::Requester::open(&x).request("t", Default::default(), PATIENCE).await.unwrap();
     assert!(broker.audit().iter().all(|line| line["kind"] != "authz"));
+    tenants.broker.running.stop().await;
+}
+
+fn rust_client(broker: &Secured, name: &str) -> weir_client::Client {
+    broker.files.write("ca.crt", &broker.files.serving_ca.chain);
+    broker.files.install(name, &broker.files.client(name));
+    let file = |name: &str, kind| broker.files.folder.path().join(name).with_extension(kind);
+    let builder = weir_client::Client::builder().ca_file(file("ca", "crt"));
+    let builder = builder.certificate_files(file(name, "crt"), file(name, "key"));
+    builder.build(&broker.running.client.to_string()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_grant_of_a_namespace_counts_only_while_that_is_allowed_and_has_objects() {
+    let tenants = Tenants::start(&["a-b/t", "b/t"]).await;
+    let Tenants { broker, operator, x, .. } = &tenants;
+    let publish = weir_security::Action::Publish;
+    broker.change(|settings| settings.authorization.same_namespace = vec![publish]).await;
+    until("it is granted", async || reason(x.publish("t").await) == "NO_TOPIC").await;
+    let allowed = async || {
+        let mut requester = v1::requester_client::RequesterClient::new(x.0.clone());
+        let ids = v1::AllocateProducerIdsRequest { count: 1 };
+        [
+            !x.metadata().await.brokers.is_empty(),
+            requester.inbox(v1::InboxRequest {}).await.is_ok(),
+            PublisherClient::new(x.0.clone()).allocate_producer_ids(ids).await.is_ok(),
+            x.publish("t").await.is_ok(),
+        ]
+    };
+    assert_eq!(allowed().await, [false; 4]);
+    let client = rust_client(broker, "x");
+    client.connect(PATIENCE).await.unwrap();
+    let refusal = client.topic("b/t", Publish).await.unwrap_err().to_string();
+    assert!(refusal.contains("may not Publish to b/t: ask for an AccessPolicy"), "{refusal}");
+
+    operator.apply_topic("a/t", "").await.unwrap();
+    until("the namespace has a topic", async || allowed().await == [true; 4]).await;
+    assert!(client.connect(PATIENCE).await.unwrap().leader("t", 0).is_some());
+    broker.change(|settings| settings.authorization.namespaces = Some(["b".into()].into())).await;
+    until("the namespace is excluded", async || allowed().await == [false; 4]).await;
     tenants.broker.running.stop().await;
 }

@@ -134,3 +134,40 @@ async fn metadata_and_redirections_name_the_addresses_of_the_listener_that_was_c
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_a_listener_for_metrics_only_readers_get_them_and_probes_stay_open() {
+    let s = start(secured::settings(&[Mechanism::ServiceAccount])).await;
+    let tokens = secured::tokens::Tokens::kubernetes(&s).await;
+    assert!(get(s.running.metrics, "/metrics").await.contains("weir_connections"));
+    s.change(|settings| {
+        let (name, first) = ("metrics".into(), settings.listeners[0].clone());
+        settings.listeners.push(Listener { name, port: Some(0), ..first });
+        let reader = weir_security::Subject::Namespace("monitoring".into());
+        settings.authorization.metrics_readers.push(reader);
+    })
+    .await;
+    let port = s.running.report().listeners[1].port as u16;
+    let scrape = async |token: &str| {
+        let (mut tls, mut page) = (s.files.tls(None), Vec::new());
+        tls.alpn_protocols.push(b"http/1.1".into());
+        let tcp = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+        let stream = TlsConnector::from(Arc::new(tls)).connect(s.running.client.ip().into(), tcp);
+        let mut stream = stream.await.unwrap();
+        assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
+        let request = format!("GET /metrics HTTP/1.1\r\nauthorization: Bearer {token}\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let _ = stream.read_to_end(&mut page).await;
+        String::from_utf8(page).unwrap()
+    };
+    let reader = tokens.account("monitoring", "prometheus");
+    until("a reader is served", async || scrape(&reader).await.contains("weir_connections")).await;
+    for (page, status) in [
+        (scrape(&tokens.account("shop", "a")).await, "403"),
+        (scrape("garbage").await, "401"),
+        (get(s.running.metrics, "/metrics").await, "401"),
+        (get(s.running.metrics, "/livez").await, "200"),
+    ] {
+        assert!(page[9..].starts_with(status) && !page.contains("weir_"), "{page}");
+    }
+}

@@ -13,6 +13,7 @@ pub mod log_filter;
 pub mod names;
 pub mod pages;
 mod records;
+mod secrets;
 
 pub use weir_pattern::is_pattern;
 pub use weir_records::now_ms;
@@ -29,12 +30,6 @@ pub mod levels {
 /// Metadata of a publish stream whose client accepts acknowledgements without an outcome. They
 /// report that a batch waits for a quota.
 pub const REPORT_THROTTLING: &str = "weir-report-throttling";
-
-impl std::fmt::Debug for v1::PushHeader {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PushHeader").field("name", &self.name).finish_non_exhaustive()
-    }
-}
 
 /// Returns the names of the brokers whose volumes were rolled back to older copies. The id replaces
 /// the name of an unknown broker.
@@ -72,3 +67,5 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
 pub const FRAME_BYTES: u32 = 1 << 20;
 /// Largest gRPC message in bytes. Every client and server must set it.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
+/// Largest request of a client that streams or carries messages, in bytes.
+pub const REQUEST_BYTES_MAX: usize = 34 << 20;

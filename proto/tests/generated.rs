@@ -6,7 +6,14 @@ use tonic_prost_build::{Builder, configure};
 #[test]
 fn the_generated_code_is_current() {
     let files = ["weir/v1/weir.proto", "weir/v1/security.proto"];
-    check(".".as_ref(), &files, "weir.v1", configure().skip_debug([".weir.v1.PushHeader"]));
+    check(
+        ".".as_ref(),
+        &files,
+        "weir.v1",
+        configure()
+            .skip_debug([".weir.v1.PushHeader", ".weir.v1.ScramVerifier"])
+            .skip_debug([".weir.v1.SaslRequest", ".weir.v1.SaslResponse"]),
+    );
     foreign("pubsub", "google.pubsub.v1");
 }
 

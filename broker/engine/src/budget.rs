@@ -9,7 +9,7 @@
 //! ([`Connection::is_stalled`]). So there is always an answer for another reader.
 
 use crate::calls::Calls;
-use crate::login::LastLogin;
+use crate::login::{LastLogin, lock};
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -36,6 +36,10 @@ const CONNECTION_SHARE: usize = 4;
 const ANSWER_SHARE: usize = 16;
 /// A request leaves 1/4 of what is free.
 const REQUEST_RESERVE: usize = 4;
+/// Requests up to this size in bytes, such as acknowledgements, have a share of their own.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+/// Limit of a principal's open calls, each of which takes memory even if it sends nothing.
+const CALLS_MAX: usize = 16_384;
 /// Memory is scarce while less than 1/3 is free. The largest answer needs less than that.
 const SCARCE_SHARE: usize = 3;
 /// Time within which the memory of an answer must be returned while memory is scarce.
@@ -97,13 +101,15 @@ pub struct RequestMemory {
     memory: Memory,
     /// a request found no memory since the last [`Self::is_wanted`]
     is_wanted: Arc<AtomicBool>,
-    /// bytes of each principal's requests
-    by_principal: Arc<Mutex<HashMap<Arc<str>, usize>>>,
+    by_principal: Arc<Mutex<HashMap<Arc<str>, Holder>>>,
+    /// limit of the open calls of each principal
+    calls_max: usize,
 }
 
 impl RequestMemory {
-    fn new() -> Self {
+    fn new(calls_max: usize) -> Self {
         Self {
+            calls_max,
             memory: Memory::new(REQUESTS_BYTES_MAX),
             is_wanted: Arc::default(),
             by_principal: Arc::default(),
@@ -127,48 +133,72 @@ impl RequestMemory {
     }
 }
 
-/// The part of a [`RequestMemory`] that one request holds for its principal. A principal may hold
-/// twice as much as is free: 64 MiB if it is alone, and less the more others hold.
+/// The open calls of a principal.
+#[derive(Debug, Default)]
+struct Holder {
+    calls: usize,
+    /// bytes of their small and of their large requests
+    held: Arc<[AtomicUsize; 2]>,
+}
+
+/// The part of a [`RequestMemory`] that one call holds for its principal. In large requests, a
+/// principal may hold twice as much as is free: 64 MiB if it is alone, and less the more others
+/// hold. Beside them, its small requests may hold half as much as is free.
 #[derive(Debug)]
 pub struct Share {
     memory: RequestMemory,
     principal: Arc<str>,
+    held: Arc<[AtomicUsize; 2]>,
     bytes: usize,
+    is_surplus: bool,
 }
 
 impl Share {
-    /// Creates the empty share of a request of the principal with this name.
+    /// Creates the empty share of a call of the principal with this name.
     pub fn new(memory: RequestMemory, principal: Arc<str>) -> Self {
-        Self { memory, principal, bytes: 0 }
+        let mut all = lock(&memory.by_principal);
+        let holder = all.entry(principal.clone()).or_default();
+        holder.calls += 1;
+        let (held, is_surplus) = (holder.held.clone(), holder.calls > memory.calls_max);
+        drop(all);
+        Self { memory, principal, held, bytes: 0, is_surplus }
     }
 
-    /// Returns true if the principal's other requests leave room for this one.
-    pub fn has_room(&self) -> bool {
-        let held = self.all().get(&self.principal).copied().unwrap_or(0);
-        held - self.bytes <= 2 * self.memory.memory.free()
+    /// Returns true if the principal had too many open calls when this one began.
+    pub fn is_surplus(&self) -> bool {
+        self.is_surplus
+    }
+
+    /// Returns true if the principal's other requests leave room for this one to have `bytes`.
+    pub fn has_room(&self, bytes: usize) -> bool {
+        let (held, free) = (self.of_size(bytes).load(Ordering::Relaxed), self.memory.memory.free());
+        let held_max = if bytes > SMALL_BYTES_MAX { 2 * free } else { free / 2 };
+        !self.is_surplus && held.saturating_sub(self.bytes) <= held_max
     }
 
     /// Records the memory that the request holds.
     pub fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
-        if before == bytes {
-            return;
-        }
-        let mut all = self.all();
-        let held = all.remove(&self.principal).unwrap_or(0) + bytes - before;
-        if held > 0 {
-            all.insert(self.principal.clone(), held);
+        if before != bytes {
+            self.of_size(before).fetch_sub(before, Ordering::Relaxed);
+            self.of_size(bytes).fetch_add(bytes, Ordering::Relaxed);
         }
     }
 
-    fn all(&self) -> MutexGuard<'_, HashMap<Arc<str>, usize>> {
-        self.memory.by_principal.lock().unwrap_or_else(PoisonError::into_inner)
+    fn of_size(&self, bytes: usize) -> &AtomicUsize {
+        &self.held[usize::from(bytes > SMALL_BYTES_MAX)]
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
         self.set(0);
+        let mut all = lock(&self.memory.by_principal);
+        let holder = all.get_mut(&self.principal).expect("this call is counted");
+        holder.calls -= 1;
+        if holder.calls == 0 {
+            all.remove(&self.principal);
+        }
     }
 }
 
@@ -184,7 +214,8 @@ pub struct Requests {
 
 impl Default for Requests {
     fn default() -> Self {
-        Self { calls: RequestMemory::new(), streams: RequestMemory::new() }
+        // a quota limits the number of streams
+        Self { calls: RequestMemory::new(CALLS_MAX), streams: RequestMemory::new(usize::MAX) }
     }
 }
 

@@ -4,7 +4,7 @@
 
 use crate::engine::{APPLIED_WITHIN, Engine};
 use crate::error::{Error, ErrorKind};
-use weir_core::features::LEVEL_SECURITY;
+use weir_core::features::{FeatureLevel, LEVEL_SECURITY};
 use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::machine::partition::producer::OWN_PRODUCERS;
@@ -21,9 +21,8 @@ impl Engine {
         count: u32,
     ) -> Result<u64, Error> {
         self.authorize(session, Action::Publish, Resource::Cluster)?;
-        let has_owner = self.access.mode() != AuthorizationMode::Off
-            && session.principal.kind != PrincipalKind::Anonymous
-            && self.view.metadata().feature_level() >= LEVEL_SECURITY;
+        self.quotas.admit_producer_ids(&session.principal, count)?;
+        let has_owner = self.has_owner(session, LEVEL_SECURITY);
         // before the allocation, so that a broker that knows the id also has the key
         let owner =
             if has_owner { tag(&self.cluster_key().await?.secret, &session.principal) } else { 0 };
@@ -32,6 +31,14 @@ impl Engine {
             return Err(Error::new(ErrorKind::Invalid, "all producer ids are allocated"));
         }
         Ok(first + owner)
+    }
+
+    /// Returns true if an object that a session creates belongs to its principal. Objects of its
+    /// kind have owners from the feature level `since`.
+    pub(crate) fn has_owner(&self, session: &Session, since: FeatureLevel) -> bool {
+        self.access.mode() != AuthorizationMode::Off
+            && session.principal.kind != PrincipalKind::Anonymous
+            && self.view.metadata().feature_level() >= since
     }
 
     fn producer_tag(&self, session: &Session) -> Option<u64> {

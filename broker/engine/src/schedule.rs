@@ -33,6 +33,7 @@ use weir_core::machine::partition::cursor::{Cursor, CursorUpdate, OffsetRange, P
 use weir_core::node::Node;
 use weir_core::schedule::Schedule;
 use weir_records as records;
+use weir_security::{Action, Resource, Session};
 
 /// Minimum size of a log, in bytes, for rewriting its oldest messages at the end once most of the
 /// others are published. Otherwise one message that is due in a year would keep everything that was
@@ -68,6 +69,8 @@ pub const OVERHEAD_BYTES: u32 = 1_024;
 /// Request to cancel a scheduled message; the answer is an error if it is no longer scheduled.
 pub struct Cancel {
     offset: u64,
+    /// `None` if the caller may cancel the messages of every owner
+    caller: Option<Session>,
     answer: oneshot::Sender<Result<(), Error>>,
 }
 
@@ -193,8 +196,8 @@ async fn run(
         let Some(wait) = this.advance(&log).await? else { continue };
         tokio::select! {
             cancel = cancels.recv() => {
-                let Some(Cancel { offset, answer }) = cancel else { return Ok(()) };
-                let _ = answer.send(this.cancel(&log, offset).await);
+                let Some(Cancel { offset, caller, answer }) = cancel else { return Ok(()) };
+                let _ = answer.send(this.cancel(&log, offset, caller).await);
             }
             moved = log.progress.changed() => {
                 moved.map_err(|_| this.engine.view.not_leader(group))?;
@@ -352,7 +355,31 @@ impl Scheduler {
         Ok(())
     }
 
-    async fn cancel(&mut self, log: &PartitionReader, first: u64) -> Result<(), Error> {
+    /// Refuses a caller if the message at an offset has another owner.
+    async fn check_owner(
+        &self,
+        log: &PartitionReader,
+        offset: u64,
+        caller: &Session,
+    ) -> Result<(), Error> {
+        let found = self.fetch(log, &[offset], 0).await?.into_messages().next();
+        let by = &caller.principal;
+        if found.and_then(|found| found.owner).is_none_or(|owner| owner == message::owner_of(by)) {
+            return Ok(());
+        }
+        let why = "another principal has scheduled the message";
+        let request = (Action::Manage, Resource::Topic(&self.target));
+        self.engine.access.record((by, Some(caller)), request, true, why);
+        let text = format!("{why}; to cancel it, {by} needs Manage on topic {}", self.target);
+        Err(Error::new(ErrorKind::Denied, text))
+    }
+
+    async fn cancel(
+        &mut self,
+        log: &PartitionReader,
+        first: u64,
+        caller: Option<Session>,
+    ) -> Result<(), Error> {
         let end = log.tail.high_watermark();
         if first >= end {
             return Err(never_scheduled(&self.target, self.partition, first, end));
@@ -370,6 +397,9 @@ impl Scheduler {
         if is_acked || self.work.offsets.range(..self.work.planned).any(|at| *at == offset) {
             let text = "the message is being published or rewritten; retry";
             return Err(Error::new(ErrorKind::UnderWay, text));
+        }
+        if let Some(caller) = caller {
+            self.check_owner(log, offset, &caller).await?;
         }
         self.work.offsets.retain(|waiting| *waiting != offset);
         self.schedule.remove(offset);
@@ -394,7 +424,6 @@ mod tests {
     use weir_core::machine::metadata::names;
     use weir_core::machine::metadata::state::Broker;
     use weir_records::Record;
-    use weir_security::Session;
 
     /// Limit of waiting for an answer.
     const PATIENCE: Duration = Duration::from_secs(120);

@@ -26,8 +26,6 @@ use weir_security::{PrincipalKind, Session};
 const ARRIVAL_MAX: Duration = budget::STALLED_AFTER;
 /// Interval of checking whether others wait for the memory of an unfinished request.
 const CHECK: Duration = Duration::from_secs(1);
-/// Requests up to this size in bytes, such as acknowledgements, are outside of a principal's share.
-const SMALL_BYTES_MAX: usize = 16 << 10;
 /// Interval of retrying to reserve memory.
 const RETRY: Duration = Duration::from_millis(20);
 
@@ -49,7 +47,7 @@ impl Reserved {
     }
 
     fn update_share(&mut self) {
-        let bytes = Some(self.bytes()).filter(|bytes| *bytes > SMALL_BYTES_MAX).unwrap_or(0);
+        let bytes = self.bytes();
         self.share.iter_mut().for_each(|share| share.set(bytes));
     }
 }
@@ -80,9 +78,8 @@ impl Reservation {
         if held >= bytes {
             return Ok(true);
         }
-        if bytes > SMALL_BYTES_MAX && reserved.share.as_ref().is_some_and(|s| !s.has_room()) {
-            let text = "the caller's other requests hold its share of the broker's memory; retry";
-            return Err(Error::new(ErrorKind::Overloaded, text));
+        if reserved.share.as_ref().is_some_and(|share| !share.has_room(bytes)) {
+            return Err(no_share());
         }
         let Some(more) = memory.try_take(bytes - held) else { return Ok(false) };
         match &mut reserved.permit {
@@ -111,6 +108,11 @@ pub struct RequestBody {
 fn no_memory() -> Status {
     let text = "the broker has no memory for the request, or waited too long for its end; retry";
     status::of(Error::new(ErrorKind::Overloaded, text))
+}
+
+fn no_share() -> Error {
+    let text = "the caller's other requests hold its share of the broker's memory; retry";
+    Error::new(ErrorKind::Overloaded, text)
 }
 
 impl RequestBody {
@@ -155,6 +157,8 @@ impl RequestBody {
     fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if self.reader.is_stream() {
             self.free_handled();
+        } else if self.reservation.reserved().share.as_ref().is_some_and(Share::is_surplus) {
+            return Poll::Ready(Some(Err(status::of(no_share()))));
         }
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         let is_unfinished = polled.is_pending() && self.reservation.reserved().permit.is_some();
@@ -209,6 +213,10 @@ impl http_body::Body for RequestBody {
             }
             (data, bytes)
         };
+        if let Some(bytes_max) = this.reader.exceeded_limit() {
+            let text = format!("a request of this method has at most {bytes_max} bytes; divide it");
+            return Poll::Ready(Some(Err(status::of(Error::new(ErrorKind::TooLarge, text)))));
+        }
         if bytes > MESSAGE_BYTES_MAX {
             let text = format!(
                 "the request needs more than {MESSAGE_BYTES_MAX} bytes of memory once it is \
@@ -240,8 +248,9 @@ mod tests {
     use tonic::Code;
     use weir_engine::budget::REQUESTS_BYTES_MAX;
 
-    const CALL: &str = "/weir.v1.Publisher/Publish";
-    const STREAM: &str = "/weir.v1.Publisher/PublishStream";
+    // the methods with the largest requests
+    const CALL: &str = "/weir.v1.Peer/Forward";
+    const STREAM: &str = "/weir.v1.Peer/Exchange";
 
     /// Creates a call that sends these bytes, and then nothing.
     fn call(path: &str, requests: &Requests, bytes: Vec<u8>) -> (RequestBody, Reservation) {
@@ -278,7 +287,9 @@ mod tests {
             assert!((60..=65).contains(&held.len()), "{}", held.len());
             assert_eq!(send("a", 1 << 20).err(), Some(Code::ResourceExhausted));
             assert!(send("a", 1000).is_ok() && send("b", 20 << 20).is_ok());
-            drop(held);
+            let small: Vec<_> = std::iter::from_fn(|| send("a", 15 << 10).ok()).collect();
+            assert!(send("b", 10 << 20).is_ok(), "{} small ones hold the rest", small.len());
+            drop((held, small));
             assert!(send("a", 60 << 20).is_ok());
         }
     }
@@ -338,7 +349,39 @@ mod tests {
         let mut bytes = vec![0];
         bytes.extend((empty_messages.len() as u32).to_be_bytes());
         bytes.extend(empty_messages);
-        let (mut body, _) = call(CALL, &requests, bytes);
+        let (mut body, _) = call("/weir.v1.Publisher/Publish", &requests, bytes);
         assert_eq!(next(&mut body), Some(Err(Code::InvalidArgument)));
+    }
+
+    #[tokio::test]
+    async fn the_calls_of_a_principal_that_send_nothing_are_bounded() {
+        let requests = Requests::default();
+        let open = |principal: &str| {
+            let (mut body, _) = call(CALL, &requests, Vec::new());
+            body.within_share_of(principal.into());
+            next(&mut body).unwrap().ok().map(|_| body)
+        };
+        let mut calls: Vec<_> = std::iter::from_fn(|| open("a")).take(20_000).collect();
+        assert!(calls.len() == 16_384 && open("b").is_some());
+        calls.pop();
+        assert!(open("a").is_some());
+    }
+
+    #[tokio::test]
+    async fn a_request_above_the_limit_of_its_method_is_refused_by_its_prefix() {
+        for (method, mib) in [
+            ("Publisher/AllocateProducerIds", 4),
+            ("Subscriber/Acknowledge", 4),
+            ("Metadata/Get", 4),
+            ("Publisher/Publish", 34),
+            ("Publisher/PublishStream", 34),
+            ("Subscriber/AcknowledgeWithPublish", 34),
+            ("Peer/Forward", 64),
+        ] {
+            let (path, requests) = (format!("/weir.v1.{method}"), Requests::default());
+            let refusal = |bytes| next(&mut call(&path, &requests, begun(bytes)).0).unwrap().err();
+            let both = [mib << 20, (mib << 20) + 1].map(refusal);
+            assert_eq!(both, [None, Some(Code::InvalidArgument)], "{method}");
+        }
     }
 }

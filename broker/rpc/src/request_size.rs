@@ -9,13 +9,18 @@ use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use std::collections::HashMap;
 use std::sync::LazyLock;
-use weir_proto::MESSAGE_BYTES_MAX;
+use weir_proto::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX};
+
+/// Largest request of a call that carries no messages, in bytes.
+const CALL_BYTES_MAX: usize = 4 << 20;
 
 /// Requests of a method.
 #[derive(Debug)]
 pub(crate) struct Method {
     is_stream: bool,
     fields: Vec<Field>,
+    /// largest encoded request, in bytes
+    bytes_max: usize,
 }
 
 /// A repeated field, or one whose message contains such fields.
@@ -31,7 +36,7 @@ struct Field {
 }
 
 /// Methods of other services, whose requests are small.
-static OTHER: Method = Method { is_stream: false, fields: Vec::new() };
+static OTHER: Method = Method { is_stream: false, fields: Vec::new(), bytes_max: CALL_BYTES_MAX };
 
 /// The methods of an API, by their paths.
 pub(crate) type Methods = HashMap<String, Method>;
@@ -53,7 +58,15 @@ pub(crate) fn methods(descriptors: &[u8]) -> Methods {
             for method in &service.method {
                 let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
                 let fields = fields(&types, method.input_type());
-                methods.insert(path, Method { is_stream: method.client_streaming(), fields });
+                let is_stream = method.client_streaming();
+                let bytes_max = if path.starts_with("/weir.v1.Peer/") {
+                    MESSAGE_BYTES_MAX
+                } else if is_stream || has_payload(&types, method.input_type()) {
+                    REQUEST_BYTES_MAX
+                } else {
+                    CALL_BYTES_MAX
+                };
+                methods.insert(path, Method { is_stream, fields, bytes_max });
             }
         }
     }
@@ -84,6 +97,14 @@ fn fields(types: &Types<'_>, message: &str) -> Vec<Field> {
         is_needed.then_some(Field { number, element_bytes, is_number, fields })
     };
     types[message].field.iter().filter_map(field).collect()
+}
+
+/// Returns true if a message has a field of bytes at any depth.
+fn has_payload(types: &Types<'_>, message: &str) -> bool {
+    types[message].field.iter().any(|field| match field.r#type() {
+        Type::Message => has_payload(types, field.type_name()),
+        other => other == Type::Bytes,
+    })
 }
 
 /// Returns the memory of a field's value without its text or elements, in bytes.
@@ -183,6 +204,12 @@ impl RequestReader {
         }
     }
 
+    /// Returns the limit of the method, in bytes, if the current request announces more.
+    pub(crate) fn exceeded_limit(&self) -> Option<usize> {
+        let bytes_max = self.method.bytes_max;
+        (self.prefix_bytes == PREFIX_BYTES && self.length as usize > bytes_max).then_some(bytes_max)
+    }
+
     fn request_bytes(&self) -> usize {
         self.length as usize + self.elements_bytes
     }
@@ -207,8 +234,8 @@ impl RequestReader {
                 self.at += read;
                 data = &data[read..];
             }
-            if self.length as usize > MESSAGE_BYTES_MAX {
-                break; // tonic refuses it, whatever follows
+            if self.length as usize > self.method.bytes_max {
+                break; // it is refused, whatever follows
             }
             largest = largest.max(self.request_bytes());
             if self.at == self.length as usize {

@@ -100,8 +100,8 @@ impl Producer {
     /// Accepts a record like [`Self::send`], for the given partition.
     pub async fn send_to(&self, partition: u32, record: Record) -> Result<Receipt, Error> {
         let bytes = size(&record);
-        if bytes > weir_proto::MESSAGE_BYTES_MAX {
-            let most = weir_proto::MESSAGE_BYTES_MAX;
+        if bytes > weir_proto::REQUEST_BYTES_MAX {
+            let most = weir_proto::REQUEST_BYTES_MAX;
             return Err(Error::Refused {
                 code: tonic::Code::InvalidArgument,
                 reason: "TOO_LARGE".to_owned(),

@@ -6864,6 +6864,7 @@ pub struct RenewResponse {
     pub renewed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct SaslRequest {
     /// `SCRAM-SHA-256` or `SCRAM-SHA-512`; only in the first request.
     #[prost(string, tag = "1")]
@@ -6872,6 +6873,7 @@ pub struct SaslRequest {
     pub data: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct SaslResponse {
     #[prost(bytes = "bytes", tag = "1")]
     pub data: ::prost::bytes::Bytes,
@@ -6931,6 +6933,7 @@ pub struct ApplyUserRequest {
 /// What a server stores of a password (RFC 5802). The verifiers of one user and mechanism have the
 /// same salt and iterations, because a server names these before it knows the client's password.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct ScramVerifier {
     /// `SCRAM-SHA-256` or `SCRAM-SHA-512`.
     #[prost(string, tag = "1")]

@@ -3,7 +3,7 @@
 use super::*;
 use crate::subscribe::Receives;
 use crate::{Broker, testing};
-use weir_core::machine::metadata::security::{Policy, Rule, RuleAction};
+use weir_core::machine::metadata::security::{Policy, Rule, RuleAction, User};
 use weir_security::Subject;
 use weir_security::settings::Internal;
 
@@ -103,4 +103,35 @@ async fn a_namespace_gives_one_subject_a_limited_number_of_patterns() {
     let (index, by) = (crate::grants::compile(policies[1..].iter()), testing::client().principal);
     let allows = |topic| index.decide(&by, Action::Read, Resource::Topic(topic)).is_some();
     assert_eq!(["a/511.0.x", "b/512.0.x", "a/2.0.x"].map(allows), [true, true, false]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_namespace_leaves_room_for_the_policies_and_users_of_others() {
+    let (broker, local) = (Broker::new(testing::start().await), Session::default());
+    let apply = async |name: &str, bytes| {
+        let rule = Rule { topics: vec!["t".repeat(bytes)], ..Default::default() };
+        broker.apply_policy(&local, Policy::new(name, vec![rule])).await.is_ok()
+    };
+    for (namespace, bytes, count) in [("large", 255 << 10, 32), ("many", 1, 2_500)] {
+        for number in 0..=count {
+            assert_eq!(apply(&format!("{namespace}/p{number}"), bytes).await, number < count);
+        }
+        assert!(apply(&format!("{namespace}/p0"), 1).await, "a policy can still be changed");
+        assert!(apply(&format!("{namespace}-other/p"), bytes).await);
+    }
+    let user = User { name: "many/u".into(), ..Default::default() };
+    assert!(broker.apply_user(&local, user).await.unwrap_err().message.contains("room for 2500"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_namespace_cannot_use_up_the_producer_ids() {
+    let engine = testing::start().await;
+    let allocate = async |namespace, name| {
+        let session = Session::new(Principal::user(namespace, name), Arc::default());
+        kind(engine.allocate_producer_ids(&session, 10_000_000).await.map(drop))
+    };
+    assert_eq!(allocate("a", "x").await, None);
+    engine.quotas.report(0); // forgets only idle tenants
+    assert_eq!(allocate("a", "y").await, Some(ErrorKind::Throttled));
+    assert_eq!(allocate("b", "x").await, None);
 }

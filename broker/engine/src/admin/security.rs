@@ -4,8 +4,27 @@
 use crate::broker::Broker;
 use crate::error::{Error, ErrorKind};
 use weir_core::machine::metadata::command::{CommandKind, Delete};
-use weir_core::machine::metadata::security::{Issuer, Policy, Revocation, Revoked, Security, User};
+use weir_core::machine::metadata::security::{
+    Issuer, OWNED_BYTES_MAX, OWNED_MAX, Policy, Revocation, Revoked, Security, Usage, User,
+};
 use weir_security::{Action, Resource, Session};
+
+/// One namespace may use 1/4 of the cluster's room for policies and users.
+const NAMESPACE_SHARE: usize = 4;
+
+/// Refuses a change with which a namespace grows beyond its share. This is checked before the
+/// proposal, so concurrent changes can exceed the share by their own size.
+fn check_share(before: Usage, after: Usage) -> Result<(), Error> {
+    let (count_max, bytes_max) = (OWNED_MAX / NAMESPACE_SHARE, OWNED_BYTES_MAX / NAMESPACE_SHARE);
+    if after.count <= count_max.max(before.count) && after.bytes <= bytes_max.max(before.bytes) {
+        return Ok(());
+    }
+    let text = format!(
+        "a namespace has room for {count_max} policies and users of {} MiB; delete unused ones",
+        bytes_max >> 20
+    );
+    Err(Error::new(ErrorKind::Invalid, text))
+}
 
 impl Broker {
     fn authorize_administrator(&self, session: &Session) -> Result<(), Error> {
@@ -16,6 +35,9 @@ impl Broker {
     pub async fn apply_policy(&self, session: &Session, policy: Policy) -> Result<u64, Error> {
         self.authorize_administrator(session)?;
         self.check_cost(&policy)?;
+        let stored = self.engine.view.metadata().security.clone();
+        let used = stored.usage_beside(&policy.name);
+        check_share(used, used.with(&policy, stored.policies.get(&policy.name)))?;
         let act = self.act(session, "ApplyPolicy", &policy.name);
         act.end(self.change(CommandKind::ApplyPolicy(policy)).await)
     }
@@ -30,6 +52,9 @@ impl Broker {
     /// Creates or changes a user.
     pub async fn apply_user(&self, session: &Session, user: User) -> Result<u64, Error> {
         self.authorize_administrator(session)?;
+        let stored = self.engine.view.metadata().security.clone();
+        let used = stored.usage_beside(&user.name);
+        check_share(used, used.with(&user, stored.users.get(&user.name)))?;
         let act = self.act(session, "ApplyUser", &user.name);
         act.end(self.change(CommandKind::ApplyUser(user)).await)
     }

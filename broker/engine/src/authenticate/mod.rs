@@ -2,6 +2,7 @@
 //! [`Login`]. The current settings of the connection's listener decide which credentials count.
 //! Callers get one text for all refusals, and the audit log gets the cause.
 
+mod guesses;
 mod password;
 mod recent;
 mod sessions;
@@ -52,6 +53,7 @@ pub struct Authenticator {
     unknown_keys: Mutex<UnknownKeys>,
     failures: Mutex<Failures>,
     derivations: Derivations,
+    guesses: guesses::Guesses,
 }
 
 /// One authentication, with what is known about the caller so far.
@@ -61,6 +63,8 @@ struct Attempt<'a> {
     mechanism: Mechanism,
     /// only a name that the broker knows: an unknown one may be a mistyped password
     principal: Option<Principal>,
+    /// the connection has a session with the same credential, so this is not a guess
+    is_repeated: bool,
 }
 
 enum Failure {
@@ -93,8 +97,9 @@ impl Authenticator {
     pub(crate) fn new(engine: Engine) -> Self {
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &ring::rand::SystemRandom::new());
         let key = key.expect("the system has random numbers");
-        let (trust, logins, results, unknown_keys, failures, derivations) = Default::default();
-        Self { engine, key, trust, logins, results, unknown_keys, failures, derivations }
+        let (trust, logins, results, unknown_keys, failures, derivations, guesses) =
+            Default::default();
+        Self { engine, key, trust, logins, results, unknown_keys, failures, derivations, guesses }
     }
 
     /// Returns the session of the connection's last credential if `presented` has the same bytes
@@ -123,6 +128,7 @@ impl Authenticator {
         // before the rules are read, since the metadata may become current in between
         let is_current = self.check_current();
         let mut attempt = self.attempt(&connection.origin, Mechanism::Anonymous);
+        attempt.is_repeated = connection.last_login.find(presented).is_some();
         let identity = self.identify(&mut attempt, credential, is_current).await;
         let identity = self.conclude(&mut attempt, identity).await?;
         let mut session = Session::new(identity.principal.clone(), connection.origin.clone());
@@ -157,7 +163,7 @@ impl Authenticator {
     }
 
     fn attempt<'a>(&self, origin: &'a Origin, mechanism: Mechanism) -> Attempt<'a> {
-        Attempt { trust: self.trust(), origin, mechanism, principal: None }
+        Attempt { trust: self.trust(), origin, mechanism, principal: None, is_repeated: false }
     }
 
     fn digest(&self, parts: &[&[u8]]) -> Digest {
@@ -254,7 +260,10 @@ impl Authenticator {
             cause,
             Cause::Scram(_) | Cause::UnknownUser | Cause::Token(jwt::Refusal::Signature)
         );
-        if is_guess && lock(&self.failures).count(attempt.origin.peer, now_ms()) {
+        if is_guess
+            && lock(&self.failures).count(attempt.origin.peer, now_ms())
+            && let Some(_place) = self.guesses.place(attempt.origin.peer)
+        {
             tokio::time::sleep(FAILURE_DELAY).await;
         }
         Err(error)
@@ -262,7 +271,7 @@ impl Authenticator {
 
     /// Records a refusal, and returns its error, whose text depends only on the connection.
     fn refuse(&self, attempt: &Attempt<'_>, cause: Cause) -> Error {
-        let Attempt { trust, origin, mechanism, principal } = attempt;
+        let Attempt { trust, origin, mechanism, principal, .. } = attempt;
         self.engine.metrics.authentication.count(*mechanism, "failed");
         self.engine.metrics.audit.record(Event {
             principal: principal.as_ref().map(Principal::to_string).unwrap_or_default(),

@@ -1,6 +1,7 @@
 //! Passwords of users: sent as they are, or proved with SCRAM. A user that does not exist gets the
 //! same work and the same answers as a wrong password.
 
+use super::guesses::{Guess, overloaded};
 use super::trust::{self, Cause, Trust};
 use super::{Attempt, Authenticator, Failure, listener, now_ms};
 use crate::blocking::run_blocking;
@@ -44,9 +45,7 @@ impl Derivations {
     async fn turn(&self, origin: &Origin) -> Result<[OwnedSemaphorePermit; 2], Error> {
         let own = self.by_address[self.hasher.hash_one(origin.peer) as usize % QUEUES].clone();
         let both = async { [own.acquire_owned().await, self.all.clone().acquire_owned().await] };
-        let both = tokio::time::timeout(WAIT_MAX, both).await.map_err(|_| {
-            Error::new(ErrorKind::Overloaded, "too many passwords wait to be verified; retry")
-        })?;
+        let both = tokio::time::timeout(WAIT_MAX, both).await.map_err(|_| overloaded())?;
         Ok(both.map(|permit| permit.expect("never closed")))
     }
 }
@@ -114,6 +113,7 @@ impl Authenticator {
         SaslExchange { origin, server, verifiers }: SaslExchange,
         message: &[u8],
     ) -> Result<(String, String), Error> {
+        let guess = self.begin_guess(&origin, &server.user).await?;
         let mut attempt = self.attempt(&origin, Mechanism::Scram);
         let (user, mut answer) = (attempt.claim(&server.user)?, Default::default());
         let proved = match server.finish(message, &verifiers) {
@@ -123,7 +123,16 @@ impl Authenticator {
             }
             Err(why) => Err(attempt.trust.of_user(&user, why.into()).into()),
         };
+        if proved.is_ok() {
+            guess.release()
+        } else {
+            drop(guess)
+        }
         self.conclude(&mut attempt, proved).await.map(|_| answer)
+    }
+
+    async fn begin_guess(&self, origin: &Origin, user: &str) -> Result<Guess, Error> {
+        self.guesses.begin(origin.peer, self.digest(&[b"user", user.as_bytes()])).await
     }
 
     /// The token is a signature, so that the broker stores nothing for it.
@@ -149,15 +158,19 @@ impl Authenticator {
         let user = attempt.claim(user)?;
         let digest = self.digest(&[b"password", user.as_bytes(), password]);
         let known = |trust: &Trust| lock(&self.results).find(&digest, trust, now_ms());
+        if let Some(result) = known(&attempt.trust).filter(|_| attempt.is_repeated) {
+            return Ok(result?);
+        }
+        // also for a known password, which a quick answer would confirm
+        let guess = self.begin_guess(attempt.origin, &user).await?;
+        attempt.trust = self.trust();
         if let Some(result) = known(&attempt.trust) {
+            guess.release();
             return Ok(result?);
         }
         let turn = self.derivations.turn(attempt.origin).await?;
         attempt.trust = self.trust();
         let trust = &attempt.trust;
-        if let Some(result) = known(trust) {
-            return Ok(result?);
-        }
         // a mechanism of the current password
         let stored = trust.verifiers(&user, now_ms()).map(|v| (v.until_ms, &v.mechanism)).min();
         let hash = stored.and_then(|(_, name)| Hash::parse(name)).unwrap_or(Hash::Sha256);
@@ -173,6 +186,9 @@ impl Authenticator {
             Err(trust.of_user(&user, scram::Refusal::Password.into()))
         };
         lock(&self.results).insert(digest, trust, result.clone());
+        if result.is_ok() {
+            guess.release();
+        }
         Ok(result?)
     }
 }

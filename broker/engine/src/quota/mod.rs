@@ -5,6 +5,7 @@
 
 mod division;
 mod gate;
+mod producer_ids;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,7 @@ const RETRY_MS_MIN: u64 = 1_000;
 #[derive(Default)]
 struct Ledger {
     division: Division,
+    producer_ids: producer_ids::ProducerIds,
     /// each waiting caller holds a clone, and the first one the lock
     queues: HashMap<u64, Arc<tokio::sync::Mutex<()>>>,
     /// each counted connection or stream holds a clone
@@ -141,6 +143,15 @@ impl Quotas {
         Ok(Session { is_counted: true, ..session.clone() })
     }
 
+    /// Charges producer ids. Fails with [`ErrorKind::Throttled`] if they are allocated too fast.
+    pub(crate) fn admit_producer_ids(&self, by: &Principal, count: u32) -> Result<(), Error> {
+        if by.is_internal() || self.ledger().producer_ids.try_take(by, count, self.now_ms()) {
+            return Ok(());
+        }
+        let text = "producer ids are allocated too fast; retry later, and reuse producers";
+        Err(Error { retry_after_ms: RETRY_MS_MIN as u32, ..Error::new(ErrorKind::Throttled, text) })
+    }
+
     /// Replaces the demand of another broker.
     pub fn receive(&self, from: BrokerId, demands: &[Demand]) {
         self.ledger().division.receive(from, demands, self.now_ms());
@@ -151,6 +162,7 @@ impl Quotas {
         let mut ledger = self.ledger();
         ledger.queues.retain(|_, queue| Arc::strong_count(queue) > 1);
         ledger.open.retain(|_, open| Arc::strong_count(open) > 1);
+        ledger.producer_ids.forget_idle(self.now_ms());
         ledger.division.report(others, self.now_ms())
     }
 

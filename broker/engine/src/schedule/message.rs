@@ -1,15 +1,19 @@
-//! Form of the messages in a log of scheduled messages. Headers hold the delivery time and, after a
-//! message was rewritten at the end of its log, its first offset.
+//! Form of the messages in a log of scheduled messages. Headers hold the delivery time, the owner
+//! and, after a message was rewritten at the end of its log, its first offset.
 
+use base64::prelude::*;
 use bytes::Bytes;
 use weir_records::{self as records, Compression, HEADERS_MAX, Record, Stamp};
+use weir_security::Principal;
 
 /// Header with the delivery time, in ms since the epoch.
 const DELIVER_AT: &str = "weir-deliver-at";
 /// Header of a message that was rewritten at the end of its log: its first offset, by which it can
 /// be cancelled.
 const FIRST_OFFSET: &str = "weir-scheduled-offset";
-/// Headers that a message can have in its log beside its own.
+/// Header that identifies the principal that may cancel a message; see [`owner_of`].
+const OWNER: &str = "weir-scheduled-by";
+/// Headers that a message can have in its log beside its own and [`OWNER`].
 const HEADERS_ADDED: u64 = 2;
 
 /// A message that was read from its log.
@@ -20,6 +24,8 @@ pub(super) struct Message {
     pub(super) first_offset: u64,
     /// Delivery time, in ms since the epoch.
     pub(super) due_ms: u64,
+    /// Without an owner, every publisher of the topic may cancel it.
+    pub(super) owner: Option<Bytes>,
     /// The message as it is published.
     pub(super) record: Record,
 }
@@ -27,14 +33,27 @@ pub(super) struct Message {
 impl Message {
     pub(super) fn new(offset: u64, mut record: Record) -> Self {
         let first_offset = first_offset(&record).unwrap_or(offset);
-        record.headers.retain(|(name, _)| name != FIRST_OFFSET);
-        Self { offset, first_offset, due_ms: due_of(&record), record }
+        let owner = record.header(OWNER).map(|owner| Bytes::copy_from_slice(owner));
+        remove_private_headers(&mut record);
+        Self { offset, owner, first_offset, due_ms: due_of(&record), record }
     }
 
-    /// Adds the header that a message has once it is rewritten.
+    /// Adds the headers that a message has once it is rewritten.
     pub(super) fn set_first_offset(&mut self) {
         self.record.set_header(FIRST_OFFSET, self.first_offset.to_string());
+        self.owner.iter().for_each(|owner| self.record.set_header(OWNER, owner.clone()));
     }
+}
+
+/// Removes the headers that publishers cannot set and consumers do not receive.
+fn remove_private_headers(record: &mut Record) {
+    record.headers.retain(|(name, _)| name != FIRST_OFFSET && name != OWNER);
+}
+
+/// Returns the owner of a principal's messages: 128 bits of the SHA-256 of its name, in Base64.
+pub(super) fn owner_of(principal: &Principal) -> Bytes {
+    let hash = ring::digest::digest(&ring::digest::SHA256, principal.name.as_bytes());
+    BASE64_STANDARD_NO_PAD.encode(&hash.as_ref()[..16]).into()
 }
 
 /// Delivery time of a scheduled message, in ms since the epoch; 0 if it is missing.
@@ -53,15 +72,20 @@ fn number(record: &Record, header: &str) -> Option<u64> {
 
 /// Encodes messages, each with its delivery time in ms since the epoch. A message is refused if its
 /// headers leave no room for the one that is added when it is rewritten.
-pub(super) fn encode(list: Vec<(Record, u64)>, stamp: Option<Stamp>) -> Result<Bytes, String> {
+pub(super) fn encode(
+    list: Vec<(Record, u64)>,
+    owner: Option<Bytes>,
+    stamp: Option<Stamp>,
+) -> Result<Bytes, String> {
     let stored = |(mut record, due_ms): (Record, u64)| {
-        record.headers.retain(|(name, _)| name != FIRST_OFFSET);
+        remove_private_headers(&mut record);
+        owner.iter().for_each(|owner| record.set_header(OWNER, owner.clone()));
         record.set_header(DELIVER_AT, due_ms.to_string());
         record
     };
     let list: Vec<Record> = list.into_iter().map(stored).collect();
     if list.iter().any(|record| record.headers.len() as u64 >= HEADERS_MAX) {
-        let most = HEADERS_MAX - HEADERS_ADDED;
+        let most = HEADERS_MAX - HEADERS_ADDED - u64::from(owner.is_some());
         return Err(format!("a scheduled message can have at most {most} headers"));
     }
     records::encode(&list, Compression::None, stamp)
@@ -79,13 +103,26 @@ mod tests {
             ..Default::default()
         };
         let most = HEADERS_MAX - HEADERS_ADDED;
-        assert!(encode(vec![(with(most + 1), 5)], None).is_err());
-        let stored = encode(vec![(with(most), 5)], None).unwrap();
+        assert!(encode(vec![(with(most + 1), 5)], None, None).is_err());
+        let stored = encode(vec![(with(most), 5)], None, None).unwrap();
         let mut message = Message::new(7, records::decode(&stored).unwrap().remove(0));
         message.set_first_offset();
         let rewritten = records::encode(&[message.record], Compression::None, None).unwrap();
         let message = Message::new(9, records::decode(&rewritten).unwrap().remove(0));
         assert_eq!((message.offset, message.first_offset, message.due_ms), (9, 7, 5));
         assert_eq!(message.record.headers.len() as u64, most + 1);
+    }
+
+    #[test]
+    fn the_owner_survives_a_rewrite_and_is_neither_forged_nor_published() {
+        for owner in [None, Some(owner_of(&Principal::user("a", "x")))] {
+            let mut record = Record::default();
+            record.set_header(OWNER, "forged");
+            let stored = encode(vec![(record, 5)], owner.clone(), None).unwrap();
+            let mut message = Message::new(7, records::decode(&stored).unwrap().remove(0));
+            message.set_first_offset();
+            let message = Message::new(9, message.record);
+            assert_eq!((message.owner, message.record.header(OWNER)), (owner, None));
+        }
     }
 }

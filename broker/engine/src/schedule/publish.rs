@@ -144,7 +144,7 @@ impl Scheduler {
     /// Reads the first of these messages that fit into `bytes_max`; each batch is decoded once.
     /// Messages that retention removed or that cannot be decoded are omitted. Fails if a message
     /// cannot be read at the moment.
-    async fn fetch(
+    pub(super) async fn fetch(
         &self,
         log: &PartitionReader,
         offsets: &[u64],

@@ -7,11 +7,12 @@ use crate::forward::{self, Limit};
 use crate::quota::{Charge, Usage};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
+use weir_core::features::LEVEL_REACH;
 use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
 use weir_core::machine::metadata::names;
 use weir_core::machine::metadata::state::{Topic, TopicSpec};
 use weir_records::{self as records, Record, Stamp};
-use weir_security::{Action, Session};
+use weir_security::{Action, Resource, Session};
 
 /// Spec of the internal topic that stores the scheduled messages of a topic.
 fn schedule_spec(topic: &Topic, schedule: Option<&Topic>) -> TopicSpec {
@@ -99,7 +100,12 @@ impl Schedules {
         let usage = Usage::Publish(bytes, Some(topic));
         self.engine.quotas.admit(Charge::call(session, usage)).await?;
         let name = self.prepare_schedule(topic, topic_id).await?;
-        let encode = move || message::encode(list, stamp);
+        // an older broker would pass the owner on to consumers
+        let owner = self
+            .engine
+            .has_owner(session, LEVEL_REACH)
+            .then(|| message::owner_of(&session.principal));
+        let encode = move || message::encode(list, owner, stamp);
         let batch = self.engine.unpacker.run_encoding(bytes, encode).await;
         let batch = batch.map_err(|e| Error::new(ErrorKind::InvalidRecords, e))?;
         let _budget = self.engine.budget.publishes.take(batch.len()).await;
@@ -119,7 +125,8 @@ impl Schedules {
         }
     }
 
-    /// Cancels a scheduled message if this broker leads its partition.
+    /// Cancels a scheduled message if this broker leads its partition. That of another principal
+    /// needs Manage on the topic besides Publish.
     pub async fn cancel(
         &self,
         session: &Session,
@@ -143,7 +150,9 @@ impl Schedules {
             || Error::new(ErrorKind::Starting, "the scheduler of the partition is starting; retry");
         let task = self.tasks.find(group).ok_or_else(starting)?;
         let (answer, cancelled) = oneshot::channel();
-        task.send(Cancel { offset, answer }).await.map_err(|_| starting())?;
+        let manages = self.engine.access.shows(session, Action::Manage, Resource::Topic(topic));
+        let caller = (!manages).then(|| session.clone());
+        task.send(Cancel { offset, caller, answer }).await.map_err(|_| starting())?;
         cancelled.await.map_err(|_| starting())?
     }
 }

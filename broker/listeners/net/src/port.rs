@@ -11,7 +11,7 @@ use rustls::pki_types::UnixTime;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncWriteExt as _, Interest};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -168,9 +168,20 @@ impl Port {
         if !is_tls && transport.admits_plain {
             return Some((Box::new(stream), Proof::Plain));
         }
-        let mut handshake =
-            TlsAcceptor::from(config).accept(ReadAhead::new(stream)).into_fallible();
-        match timeout_at(deadline, self.limits.in_turns(&mut handshake)).await {
+        let handshake = async {
+            // a client that has left while it waited for its turn is not worth a signature
+            let state = stream.ready(Interest::READABLE).await;
+            let has_left = state.is_ok_and(|state| state.is_read_closed());
+            let stream = ReadAhead::new(stream);
+            if has_left {
+                return Err((
+                    std::io::Error::other("the client has closed the connection"),
+                    stream,
+                ));
+            }
+            TlsAcceptor::from(config).accept(stream).into_fallible().await
+        };
+        match timeout_at(deadline, self.limits.in_turns(handshake)).await {
             Ok(Ok(mut stream)) => {
                 let (_, tls) = stream.get_mut();
                 tls.set_buffer_limit(Some(SEND_BUFFER_BYTES));

@@ -74,9 +74,17 @@ fn has_key(broker: &Running, signer: &Signer) -> bool {
 }
 
 async fn accepts(channel: &Channel, signer: &Signer) -> bool {
+    is_accepted(channel, &token(signer)).await
+}
+
+fn token(signer: &Signer) -> String {
     let (issued_ms, expires_ms) = (now_ms(), now_ms() + 600_000);
     let claims = Claims { issuer: "corp", audience: "weir", issued_ms, expires_ms };
-    let header = format!("Bearer {}", signer.sign(&claims.oidc("ada", &[])));
+    signer.sign(&claims.oidc("ada", &[]))
+}
+
+async fn is_accepted(channel: &Channel, token: &str) -> bool {
+    let header = format!("Bearer {token}");
     let mut request = tonic::Request::new(v1::WhoAmIRequest {});
     request.metadata_mut().insert("authorization", header.parse().unwrap());
     SessionClient::new(channel.clone()).who_am_i(request).await.is_ok()
@@ -148,4 +156,36 @@ async fn unknown_key_ids_at_any_broker_cause_one_fetch_per_interval_in_the_clust
     println!("{forged} forged tokens and {fetches} fetches in {elapsed:?}");
     assert!(fetches <= 1 + elapsed.div_duration_f64(key_fetch_interval) as u32);
     futures::future::join_all(brokers.into_iter().map(Running::stop)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn valid_tokens_are_served_during_a_thousand_unknown_key_ids_a_second() {
+    use base64::prelude::*;
+    let broker = Secured::start(secured::settings(&[Mechanism::Oidc])).await;
+    let signer = Signer::generate();
+    let (provider, begun) = (Provider::start(&signer).await, Instant::now());
+    declare(&broker.running, &provider.issuer).await;
+    let (good, flooded) = (broker.channel().await, broker.channel().await);
+    until("the key is in use", async || accepts(&good, &signer).await).await;
+    let (valid, count) = (token(&signer), AtomicU32::new(0));
+    let forge = async || {
+        let header = format!(r#"{{"alg":"ES256","kid":"{}"}}"#, count.fetch_add(1, Relaxed));
+        let forged = BASE64_URL_SAFE_NO_PAD.encode(header) + &valid[valid.find('.').unwrap()..];
+        assert!(!is_accepted(&flooded, &forged).await);
+    };
+    let load = async |floods| {
+        let call = async || {
+            if floods {
+                forge().await
+            }
+        };
+        secured::latency::paced(250, Duration::from_millis(1), call).await;
+    };
+    let call = async || assert!(is_accepted(&good, &valid).await);
+    secured::latency::compare("calls during a flood of unknown key ids", call, load).await;
+    let (fetches, elapsed) = (provider.requests.load(Relaxed), begun.elapsed());
+    println!("figure: {count:?} unknown key ids and {fetches} fetches in {elapsed:?}");
+    assert_eq!(broker.running.api().authenticator.issuers_with_unknown_keys(), ["corp"]);
+    assert!(u64::from(fetches) <= 1 + elapsed.as_secs() / 10);
+    broker.running.stop().await;
 }

@@ -339,8 +339,8 @@ async fn invalid_messages_and_oversized_frames_are_refused_and_the_connection_st
         let code = send_raw(&channel, PUBLISH, bytes).await;
         assert!(matches!(code, Code::Internal | Code::InvalidArgument), "{what}: {code:?}");
     }
-    let code = send_raw(&channel, PUBLISH, vec![0; weir_proto::MESSAGE_BYTES_MAX + 1]).await;
-    assert!(matches!(code, Code::OutOfRange | Code::ResourceExhausted), "{code:?}");
+    let code = send_raw(&channel, PUBLISH, vec![0; weir_proto::REQUEST_BYTES_MAX + 1]).await;
+    assert_eq!(code, Code::InvalidArgument);
     assert_eq!(
         send_raw(&channel, "/weir.v1.Publisher/Nothing", Vec::new()).await,
         Code::PermissionDenied

@@ -169,3 +169,49 @@ async fn a_connection_has_few_open_calls_without_a_credential() {
     assert_eq!(calls.iter().flatten().count(), 4);
     assert!(begin(broker.channel().await).await.is_ok(), "other connections are not affected");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_connections_do_not_speed_up_guesses_and_waiting_guesses_are_bounded() {
+    use futures::StreamExt as _;
+    let (broker, channel) = start(&[Mechanism::Scram, Mechanism::Plain]).await;
+    apply_user(&broker, &[("secret", None)]).await;
+    let begun = std::time::Instant::now();
+    for _ in 0..4 {
+        let mut exchange = Exchange::open(&broker.channel().await, Hash::Sha256).await.unwrap();
+        exchange.send("n,,n=shop/erp,r=1".into()).await.unwrap();
+        exchange.send("c=biws,r=1,p=AAAA".into()).await.unwrap_err();
+    }
+    assert!(begun.elapsed().as_millis() >= 300, "a lower bound holds on every machine");
+
+    let signed_in = basic(&channel, "shop/erp", "secret");
+    assert_eq!(outcome(&signed_in).await, "user:shop/erp");
+    let guesser = broker.channel().await;
+    let guess = async |n: u32| outcome(&basic(&guesser, "shop/erp", &n.to_string())).await;
+    let mut guesses = futures::stream::FuturesUnordered::from_iter((0..500).map(guess));
+    while guesses.next().await.expect("some guesses find no place") != "OVERLOADED" {}
+    broker.change(|settings| settings.audit_sessions = true).await; // sessions are verified again
+    assert_eq!(outcome(&signed_in).await, "user:shop/erp");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_signs_in_while_the_password_of_another_is_guessed_from_the_same_address() {
+    let (broker, guesser) = start(&[Mechanism::Scram, Mechanism::Plain]).await;
+    apply_user(&broker, &[("secret", None)]).await;
+    let count = std::cell::Cell::new(0);
+    let load = async |guesses| {
+        let guess = async || {
+            if guesses {
+                let password = count.replace(count.get() + 1).to_string();
+                assert_eq!(
+                    outcome(&basic(&guesser, "shop/other", &password)).await,
+                    "UNAUTHENTICATED"
+                );
+            }
+        };
+        secured::latency::paced(4, std::time::Duration::from_millis(50), guess).await;
+    };
+    let sign_in = async || {
+        scram(&broker.channel().await, Hash::Sha256, "shop/erp", "secret").await.unwrap();
+    };
+    secured::latency::compare("connections with SCRAM during guesses", sign_in, load).await;
+}

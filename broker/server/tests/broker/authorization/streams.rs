@@ -126,3 +126,93 @@ async fn only_the_same_principal_replaces_a_consumer_of_the_same_name() {
     assert_eq!(reason(end(first).await), "REPLACED");
     tenants.broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_arrives_once_although_a_client_has_tried_its_producer_id() {
+    use weir_core::hash::mix;
+    let tenants = Tenants::start(&["a/t", "a/dead"]).await;
+    let Tenants { operator, x, .. } = &tenants;
+    let (dead_letter_topic, deliveries_max) = ("a/dead".into(), Some(1));
+    let spec = v1::SubscriptionSpec { dead_letter_topic, deliveries_max, ..reading("a/t") };
+    operator.subscribe("a/s", spec).await.unwrap();
+    tenants.grant("a", &[(X, Publish, "#"), (X, Read, "#"), (X, Consume, "s")]).await;
+    let seen = x.metadata().await;
+    let place = mix(seen.topics[1].partitions[0].group ^ mix(mix(0)));
+    let forged = weir_engine::forward::own_producer(seen.subscriptions[0].id ^ place);
+    assert_eq!(producer(x).await("dead", forged, 0).await, Err("PRODUCER".into()));
+
+    x.send("t", message!(Message { value: Some("real".into()) }), None).await.unwrap();
+    assert_eq!(x.pull("s").await.unwrap().len(), 1);
+    let offsets = vec![message!(Nacked { end: 1 })];
+    let nack =
+        message!(NackRequest { subscription: "s".into(), partition: Some(0), offsets: offsets });
+    SubscriberClient::new(x.0.clone()).nack(nack).await.unwrap();
+    let batch = x.fetch("dead", 0, 30_000).await.unwrap().batches.remove(0).batch;
+    assert_eq!(batch[43..51], forged.to_be_bytes(), "the client has tried the right id");
+    assert_eq!(records::decode(&batch).unwrap()[0].value, Some("real".into()));
+    x.publish("t").await.unwrap();
+    assert_eq!(x.pull("s").await.unwrap()[0].offset, 1);
+    assert_eq!(x.publish("dead").await.unwrap(), 1);
+    tenants.broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scheduled_message_is_cancelled_only_by_its_publisher_or_with_manage() {
+    let tenants = Tenants::start(&["a/t"]).await;
+    let Tenants { x, y, .. } = &tenants;
+    let grants = [("namespace:a", Publish, "t"), (Y, Manage, "t")];
+    tenants.grant("a", &grants[..1]).await;
+    let later = || message!(Message { deliver_at_ms: Some(secured::now_ms() + 3_600_000) });
+    let cancel = async |caller: &Caller, offset| {
+        let (topic, partition, offset) = ("t".into(), Some(0), Some(offset));
+        let request = v1::CancelScheduledRequest { topic, partition, offset, ..Default::default() };
+        PublisherClient::new(caller.0.clone()).cancel_scheduled(request).await
+    };
+    for offset in 0..2 {
+        assert_eq!(x.send("t", later(), None).await.unwrap(), offset);
+    }
+    until("the scheduler runs", async || cancel(x, 0).await.is_ok()).await;
+    assert!(denial(cancel(y, 1).await).starts_with("another principal has scheduled"));
+    tenants.grant("a", &grants).await;
+    cancel(y, 1).await.unwrap();
+    tenants.broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grants_that_change_under_load_lose_nothing_and_fail_no_other_principal() {
+    let tenants = Tenants::start(&["a/t", "a/other"]).await;
+    let Tenants { x, y, .. } = &tenants;
+    let grants = [(Y, Publish, "other"), (Y, Read, "t"), (X, Publish, "t")];
+    tenants.grant("a", &grants).await;
+    let (mut send, id, mut stored) = (producer(x).await, x.producer_id().await, 0);
+    let mut slowest = std::time::Duration::ZERO;
+    // x publishes in both phases, so that only the changes differ
+    let load = async |changes: bool| {
+        for is_granted in [!changes, true] {
+            let begun = Instant::now();
+            let change = async {
+                if changes {
+                    tenants.grant("a", &grants[..2 + usize::from(is_granted)]).await;
+                }
+            };
+            let publish = async {
+                let mut as_expected = 0;
+                while as_expected < 20 {
+                    let result = send("t", id, stored as i32).await;
+                    assert!(result == Ok(stored) || result == Err("DENIED".into()), "{result:?}");
+                    stored += u64::from(result.is_ok());
+                    as_expected += u32::from(result.is_ok() == is_granted);
+                    assert!(begun.elapsed() < PATIENCE);
+                    tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+                }
+            };
+            tokio::join!(change, publish);
+            slowest = slowest.max(begun.elapsed());
+        }
+    };
+    let other = async || _ = y.publish("other").await.unwrap();
+    secured::latency::compare("publishes while the grants of another change", other, load).await;
+    println!("figure: the slowest change had acted on 20 batches after {slowest:?}");
+    assert_eq!(y.fetch("t", 0, 0).await.unwrap().high_watermark, stored);
+    tenants.broker.running.stop().await;
+}

@@ -119,3 +119,46 @@ async fn the_unix_socket_belongs_to_the_user_of_the_broker() {
     let mut client = v1::session_client::SessionClient::connect(address).await.unwrap();
     assert_eq!(client.who_am_i(v1::WhoAmIRequest {}).await.unwrap().get_ref().principal, "local");
 }
+
+/// The broker has the only thread of the test, so the client has left before it is accepted.
+#[tokio::test]
+async fn a_client_that_has_left_costs_no_signature() {
+    let s = start(settings()).await;
+    let mut stream = std::net::TcpStream::connect(s.running.client).unwrap();
+    io::Write::write_all(&mut stream, &client_hello(&s.files)).unwrap();
+    stream.shutdown(std::net::Shutdown::Write).unwrap();
+    stream.set_nonblocking(true).unwrap();
+    assert!(TcpStream::from_std(stream).unwrap().read_u8().await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_is_closed_after_1024_malformed_streams() {
+    let s = start(settings()).await;
+    let mut raw = client(&s).await.unwrap();
+    let mut resets = 0;
+    for stream in (1..4_000_u32).step_by(2) {
+        // the only header is the method
+        let headers = [&[0, 0, 1, 1, 4][..], &stream.to_be_bytes(), &[0x83]].concat();
+        raw.stream.write_all(&headers).await.unwrap();
+        loop {
+            match raw.frame().await.unwrap().0 {
+                RESET => break resets += 1,
+                GOAWAY => return assert_eq!(resets, 1_024),
+                _ => {}
+            }
+        }
+    }
+    panic!("the connection is open after {resets} resets");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_operator_can_revoke_while_clients_hold_all_memory_for_requests() {
+    let s = start(settings()).await;
+    let memory = s.running.api().budget().requests.calls.clone();
+    let _held: Vec<_> = std::iter::from_fn(|| memory.try_take(1)).collect();
+    let refused = publish(&s.channel().await, 1).await.unwrap_err();
+    assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
+    let of = Some(v1::revocation::Of::Principal("user:a/x".into()));
+    let mut security = v1::security_client::SecurityClient::new(s.operator().await);
+    security.revoke(v1::Revocation { of, until_ms: now_ms() + 60_000 }).await.unwrap();
+}

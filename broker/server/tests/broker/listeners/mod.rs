@@ -27,6 +27,7 @@ use weir_tls::{Certificate, Identity};
 
 const HANDSHAKE_FAILURES: &str = "weir_tls_handshake_failures_total{listener=\"grpc\"}";
 /// Types of HTTP/2 frames.
+const RESET: u8 = 3;
 const PING: u8 = 6;
 const GOAWAY: u8 = 7;
 

@@ -1,5 +1,6 @@
 //! A broker in the process of the test with a file of settings, certificates and their CAs.
 
+pub(crate) mod latency;
 pub(crate) mod tokens;
 
 use crate::node;

@@ -49,7 +49,34 @@ pub struct Security {
     pub owned_bytes: usize,
 }
 
+/// The room that the policies and users of a namespace take.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Usage {
+    /// Their number.
+    pub count: usize,
+    /// Their encoded size, in bytes.
+    pub bytes: usize,
+}
+
+impl Usage {
+    /// Returns the usage once `new` is stored, in the place of `old` if there is one.
+    pub fn with<T: Message>(self, new: &T, old: Option<&Arc<T>>) -> Self {
+        let bytes = self.bytes + new.encoded_len() - old.map_or(0, |old| old.encoded_len());
+        Self { count: self.count + usize::from(old.is_none()), bytes }
+    }
+}
+
 impl Security {
+    /// Returns the usage of the namespace of a full name.
+    pub fn usage_beside(&self, name: &str) -> Usage {
+        let (namespace, _) = name.split_once('/').unwrap_or_default();
+        // `0` is the character after `/`
+        let within = format!("{namespace}/")..format!("{namespace}0");
+        let users = self.users.range(within.clone());
+        let usage = users.fold(Usage::default(), |sum, (_, user)| sum.with(&**user, None));
+        self.policies.range(within).fold(usage, |sum, (_, policy)| sum.with(&**policy, None))
+    }
+
     /// Returns true if credentials are revoked at a time, in ms since the epoch.
     pub fn is_revoked(&self, of: &Revoked, now_ms: u64) -> bool {
         self.revocations.get(of).is_some_and(|revocation| now_ms < revocation.until_ms)

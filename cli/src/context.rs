@@ -56,6 +56,10 @@ pub(crate) struct Connection {
     /// Program that prints a token.
     #[arg(skip)]
     pub(crate) exec: Option<Exec>,
+    /// Hosts of brokers, each with its forwarded address.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub(crate) tunnels: Vec<(String, String)>,
 }
 
 /// The configuration file.
@@ -152,6 +156,9 @@ impl Connection {
     fn builder(&self) -> Result<weir_client::Builder, Error> {
         let wrong = |text: &str| Err(Error::Setup(text.to_owned()));
         let mut builder = Client::builder();
+        for (host, address) in &self.tunnels {
+            builder = builder.tunnel(host, address);
+        }
         if let Some(path) = &self.ca_file {
             builder = builder.ca_file(path);
         }

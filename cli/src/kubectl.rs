@@ -1,6 +1,7 @@
 //! `kubectl weir`: this program under the name `kubectl-weir`. It calls kubectl for everything, and
 //! so has the user's configuration and rights.
 
+mod forward;
 mod pod;
 
 use crate::access::{self, Permission};
@@ -20,6 +21,7 @@ pub(crate) const PROGRAM: &str = "kubectl-weir";
 #[command(name = PROGRAM, bin_name = "kubectl weir", version, after_help = "Examples:
   kubectl weir -n shop run -- bench verify --topic orders --seconds 30
   echo hello | kubectl weir -n shop run -- publish orders
+  kubectl weir -n shop port-forward -- consume --topic orders
   kubectl weir can-i Publish shop/orders --service-account billing/job
   kubectl weir access request Publish shop/orders --service-account billing/job
   kubectl weir token --service-account shop/checkout > token
@@ -74,6 +76,12 @@ enum PluginCommand {
         #[arg(last = true, required = true)]
         arguments: Vec<String>,
     },
+    /// Runs `weir` on this machine, through a forwarded port to each broker.
+    PortForward {
+        /// Arguments of `weir`, without those for the connection.
+        #[arg(last = true, required = true)]
+        arguments: Vec<String>,
+    },
 }
 
 #[derive(Subcommand)]
@@ -109,6 +117,7 @@ pub(crate) async fn run(Plugin { flags, command }: Plugin) -> anyhow::Result<()>
             access::request(principal.to_string(), permission, flags.cluster, Output::Text)
         }
         PluginCommand::Run { arguments } => pod::run(&account, arguments).await,
+        PluginCommand::PortForward { arguments } => forward::run(&account, arguments).await,
     }
 }
 
@@ -195,19 +204,24 @@ impl Account {
         anyhow::bail!("the ConfigMap {name} was not found; check --cluster, and that it uses TLS")
     }
 
-    async fn write_context(&self, name: String) -> anyhow::Result<()> {
-        let (path, ca_file) = (Contexts::path(), format!("{name}-ca.crt"));
-        let mut file = Contexts::read(&path)?;
+    /// Returns the program that prints a token.
+    async fn exec(&self) -> anyhow::Result<Exec> {
         // The tokens must come from this Kubernetes, whichever context is current later.
         let kubernetes = match &self.flags.context {
             Some(named) => named.clone(),
             None => output_of(&mut self.flags.kubectl(&["config", "current-context"])).await?,
         };
         let arguments = [self.token_arguments(), vec![format!("--context={kubernetes}")]].concat();
+        Ok(Exec::new("kubectl", arguments))
+    }
+
+    async fn write_context(&self, name: String) -> anyhow::Result<()> {
+        let (path, ca_file) = (Contexts::path(), format!("{name}-ca.crt"));
+        let mut file = Contexts::read(&path)?;
         let context = Connection {
             server: Some(self.flags.server().await?),
             ca_file: Some(ca_file.clone().into()),
-            exec: Some(Exec::new("kubectl", arguments)),
+            exec: Some(self.exec().await?),
             ..Default::default()
         };
         crate::private::write(&path.with_file_name(ca_file), self.ca().await?)?;

@@ -165,7 +165,10 @@ fn execute(arguments: Vec<std::ffi::OsString>) -> anyhow::Result<()> {
     if arguments.first().is_some_and(|name| std::path::Path::new(name).ends_with(kubectl::PROGRAM))
     {
         let plugin = kubectl::Plugin::try_parse_from(arguments)?;
-        return tokio::runtime::Runtime::new()?.block_on(kubectl::run(plugin));
+        let runtime = tokio::runtime::Runtime::new()?;
+        let done = runtime.block_on(kubectl::run(plugin));
+        runtime.shutdown_background(); // does not wait for a pending read of standard input
+        return done;
     }
     let cli = Cli::try_parse_from(arguments)?;
     let few = matches!(cli.command, Command::Serve(_) | Command::Bench(_));

@@ -404,3 +404,38 @@ fn the_kubectl_plugin_runs_a_pod_with_a_token_and_writes_a_context() {
     assert!(read("calls").ends_with(token), "{}", read("calls"));
     assert!(shell("kubectl-weir access request Read shop/t -n a").1.contains("a/default"));
 }
+
+/// Answers like kubectl for a cluster whose second broker is down.
+const FORWARDING_KUBECTL: &str = r#"#!/bin/sh
+case "$*" in
+  "create token"*) cat own/token ;;
+  "get streamclusters"*) echo localhost:7420 ;;
+  "get configmap"*) cat own/ca.crt ;;
+  "get pods -n weir"*) echo 127.0.0.1 down ;;
+  "port-forward 127.0.0.1 :7420 -n weir"*) echo "Forwarding from $TO -> 7420"; exec sleep 600 ;;
+esac"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_kubectl_plugin_publishes_through_a_forwarded_port() {
+    // the listener advertises a port at which nothing listens
+    let secure = Secure::start(1, "{}").await;
+    let to = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let listener = "name: b, authentication: [serviceAccount], advertise: {weir-0: '127.0.0.1:1'}";
+    secure.write("settings", &format!("listeners: [{{{listener}, port: {}}}]", to.port()));
+    let client = Client::builder().ca_file(secure.path("own/ca.crt"));
+    let client = client.token_file(secure.path("own/token")).build(&to.to_string()).unwrap();
+    until("it is advertised", async || match client.refresh().await.map(|c| c.leader("t", 0)) {
+        Ok(Some(leader)) if leader == "127.0.0.1:1" => Ok(()),
+        other => Err(other),
+    })
+    .await;
+    secure.write("kubectl", FORWARDING_KUBECTL);
+    let line = r#"chmod +x kubectl; ln -s "$WEIR" kubectl-weir; PATH=$PWD:$PATH
+        echo hello | kubectl-weir -n default port-forward -- publish t"#;
+    let mut shell = Command::new("sh");
+    shell.current_dir(&secure.folder).env("WEIR", program()).env("TO", to.to_string());
+    // the output ends only when the forwarding has ended, too
+    let output = shell.args(["-c", line]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    secure.expect("consume --topic t --from earliest --max 1 AS_ADMIN", 0, "hello");
+}

@@ -46,6 +46,13 @@ impl Builder {
         self
     }
 
+    /// Connects to `address`, such as a forwarded port, instead of the broker that advertises
+    /// `host`. The host may omit its domain. With TLS, also set [`Self::server_name`].
+    pub fn tunnel(mut self, host: impl Into<String>, address: impl Into<String>) -> Self {
+        self.sources.tunnels.push((host.into(), address.into()));
+        self
+    }
+
     /// Presents a client certificate from PEM files. If there is also a token or a password, that
     /// is the identity.
     pub fn certificate_files(mut self, chain: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
@@ -174,5 +181,12 @@ mod tests {
         ] {
             assert_eq!(chosen(Client::builder(), set).unwrap_or_else(|error| error), expected);
         }
+    }
+
+    #[test]
+    fn a_tunnel_replaces_only_the_address_of_its_host() {
+        let sources = Client::builder().tunnel("b-1", "localhost:1").sources;
+        let routes = ["b-1:7420", "b-1.weir.svc:7420", "b-10:7420"].map(|to| sources.route(to));
+        assert_eq!(routes, ["localhost:1", "localhost:1", "b-10:7420"]);
     }
 }

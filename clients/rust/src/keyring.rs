@@ -25,9 +25,18 @@ pub(crate) struct Sources {
     pub(crate) credentials: Option<Arc<dyn Credentials>>,
     pub(crate) allows_plaintext: bool,
     pub(crate) interval: Option<Duration>,
+    /// Hosts of brokers, each with the address to connect to instead.
+    pub(crate) tunnels: Vec<(String, String)>,
 }
 
 impl Sources {
+    /// Returns the address to connect to for `host:port` of a broker.
+    pub(crate) fn route<'a>(&'a self, address: &'a str) -> &'a str {
+        let is_of =
+            |host: &str| address.strip_prefix(host).is_some_and(|r| r.starts_with(['.', ':']));
+        self.tunnels.iter().find(|(host, _)| is_of(host)).map_or(address, |(_, to)| to)
+    }
+
     pub(crate) fn has_identity(&self) -> bool {
         self.certificate.is_some() || self.credentials.is_some()
     }

@@ -142,7 +142,7 @@ pub(crate) fn open(
     let unknown = || Error::Address(address.to_owned());
     Ok(Transport(match scheme {
         Scheme::Inproc => Kind::Inproc(inproc::find(address).ok_or_else(unknown)?),
-        _ => Kind::Socket(Link::open(scheme, address, keyring)?),
+        _ => Kind::Socket(Link::open(scheme, keyring.sources.route(address), keyring)?),
     }))
 }
 

@@ -3,7 +3,7 @@ SHELL := /bin/bash
 # RocksDB's C++ code takes long to compile. It is compiled once for each version in the user's cache; .rocksdb links to it.
 ROCKSDB_VERSION := $(shell sed -n '/^name = "librocksdb-sys"$$/{n;s/version = "\(.*\)"/\1/p}' Cargo.lock)
 ROCKSDB_CACHE := $(HOME)/.cache/weir/rocksdb-$(ROCKSDB_VERSION)-crc
-PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables valgrind
+PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables jq valgrind
 PACKAGES_E2E := containerd runc containernetworking-plugins etcd-server conntrack iptables iproute2 prometheus openssl curl
 RUNS ?= 1000
 # One profile and one selection of crates for tests, measurements and releases. Cargo unifies features over the selected crates,
@@ -70,6 +70,10 @@ e2e: build $(if $(KUBECONFIG),,deps-e2e) ## test on Kubernetes: the cluster of K
 image: build ## build the image as an OCI archive, weir.tar, without a container engine
 	./image/oci.sh weir:0.1.0 weir.tar
 	@echo "weir.tar holds weir:0.1.0; load it with: kind load image-archive weir.tar, or: ctr -n k8s.io images import weir.tar"
+
+.PHONY: sbom
+sbom: deps ## list the crates of the programs in weir.cdx.json (CycloneDX)
+	./image/sbom.sh > weir.cdx.json
 
 sim: rocksdb ## run simulated schedules: SEED=n repeats one, RUNS=n runs the first n
 	RUNS=$(RUNS) $(TEST) --test seeds -- --nocapture

@@ -419,7 +419,7 @@ esac"#;
 async fn the_kubectl_plugin_publishes_through_a_forwarded_port() {
     // the listener advertises a port at which nothing listens
     let secure = Secure::start(1, "{}").await;
-    let to = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let to = std::net::SocketAddr::from(([127, 0, 0, 1], cluster::free_port()));
     let listener = "name: b, authentication: [serviceAccount], advertise: {weir-0: '127.0.0.1:1'}";
     secure.write("settings", &format!("listeners: [{{{listener}, port: {}}}]", to.port()));
     let client = Client::builder().ca_file(secure.path("own/ca.crt"));

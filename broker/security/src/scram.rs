@@ -279,8 +279,9 @@ mod tests {
     fn replay(hash: Hash, [first, challenge, last, signature]: [&str; 4]) {
         let [_, user, nonce] =
             attributes(&first.replace(",,", "n,"), ["n", "n=", "r="]).unwrap().map(str::to_owned);
-        let [both, salt] = attributes(challenge, ["r=", "s="]).unwrap();
-        let verifiers = [Verifier::derive(hash, b"pencil", &bytes(salt).unwrap(), 4_096)];
+        let [both, salt, count] = attributes(challenge, ["r=", "s=", "i="]).unwrap();
+        let verifiers =
+            [Verifier::derive(hash, b"pencil", &bytes(salt).unwrap(), count.parse().unwrap())];
         let server = Server::with_nonce(first.as_bytes(), &both[nonce.len()..]).unwrap();
         assert_eq!((&server.user, &*server.challenge(&verifiers[0])), (&user, challenge));
         assert_eq!(server.finish(last.as_bytes(), &verifiers).unwrap().1, signature);
@@ -315,6 +316,16 @@ mod tests {
              NduqiqrP/dfZqMrFew==",
         ];
         replay(Hash::Sha512, messages);
+    }
+
+    /// These clients completed the exchanges with `Session.Authenticate` of a running broker.
+    #[test]
+    fn both_sides_repeat_the_exchanges_of_librdkafka_franz_go_and_the_java_client_of_kafka() {
+        for line in include_str!("scram.jsonl").lines() {
+            let [_client, mechanism, messages @ ..]: [String; 6] =
+                serde_json::from_str(line).unwrap();
+            replay(Hash::parse(&mechanism).unwrap(), messages.each_ref().map(String::as_str));
+        }
     }
 
     #[test]

@@ -44,7 +44,9 @@ spec:
             properties:
               allowedNamespaces:
                 default: []
-                description: Other namespaces whose Topics and Subscriptions may use this cluster; `*` for all.
+                description: |-
+                  Other namespaces whose Topics and Subscriptions may use this cluster; `*` for all.
+                  `authorization.sameNamespace` applies only in these and in the cluster's namespace.
                 items:
                   type: string
                 type: array
@@ -246,9 +248,6 @@ spec:
                           maxItems: 4
                           minItems: 1
                           type: array
-                          x-kubernetes-validations:
-                          - message: the first host must contain {ordinal}, because clients connect to each broker
-                            rule: size(self) > 0 && self[0].contains('{ordinal}')
                         loadBalancerSourceRanges:
                           description: 'Networks that may use the load balancers, such as `10.0.0.0/8`. Default: all.'
                           items:
@@ -256,7 +255,9 @@ spec:
                           maxItems: 64
                           type: array
                         port:
-                          description: 'Port of these Services, which brokers advertise. Default: the port of the listener.'
+                          description: |-
+                            Port of these Services, which brokers advertise. Default: the port of the listener.
+                            With `NodePort`, it is the node port of the first broker, and the others have the next ones.
                           format: int32
                           maximum: 65535.0
                           minimum: 1.0
@@ -264,14 +265,22 @@ spec:
                           type: integer
                         type:
                           default: LoadBalancer
-                          description: 'Type of the Services: `LoadBalancer`, or `ClusterIP` behind a gateway that passes TLS on.'
+                          description: |-
+                            Type of the Services: `LoadBalancer`, `NodePort`, or `ClusterIP` behind a gateway that
+                            passes TLS on.
                           enum:
                           - LoadBalancer
                           - ClusterIP
+                          - NodePort
                           type: string
                       required:
                       - hosts
                       type: object
+                      x-kubernetes-validations:
+                      - message: the first host must contain {ordinal}, because clients connect to each broker
+                        rule: self.type == 'NodePort' || size(self.hosts) > 0 && self.hosts[0].contains('{ordinal}')
+                      - message: NodePort needs port, the node port of the first broker, up to 65436
+                        rule: self.type != 'NodePort' || has(self.port) && self.port <= 65436
                     name:
                       description: Name of the listener and of its port in Services.
                       maxLength: 15
@@ -375,9 +384,16 @@ spec:
                 type: string
               monitoring:
                 default:
+                  authentication: false
                   namespaces: []
                 description: Access to the metrics of the brokers.
                 properties:
+                  authentication:
+                    default: false
+                    description: |-
+                      Serve the metrics only on port 9465, with TLS, to `readers` and administrators. They present
+                      a ServiceAccount token or a client certificate.
+                    type: boolean
                   namespaces:
                     default: []
                     description: Other namespaces that the NetworkPolicy admits to the metrics port; `*` for all.
@@ -385,6 +401,52 @@ spec:
                       maxLength: 63
                       minLength: 1
                       type: string
+                    maxItems: 64
+                    type: array
+                  readers:
+                    description: Callers that may read the metrics if `authentication` is true.
+                    items:
+                      description: A caller or a set of callers. Set exactly one field.
+                      maxProperties: 1
+                      minProperties: 1
+                      properties:
+                        group:
+                          description: The members of a group, such as `oidc:corp:sre` or `system:authenticated`.
+                          maxLength: 500
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        namespace:
+                          description: All ServiceAccounts, StreamUsers and Subscriptions of a namespace.
+                          maxLength: 63
+                          nullable: true
+                          pattern: ^[a-z0-9-]+$
+                          type: string
+                        principal:
+                          description: Full name of a principal, such as `oidc:corp:ada`, `cert:CN=erp` or `anonymous`.
+                          maxLength: 500
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        serviceAccount:
+                          description: 'A ServiceAccount: `namespace/name`, or a name in the namespace of this resource.'
+                          maxLength: 317
+                          nullable: true
+                          pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                          type: string
+                        subscription:
+                          description: 'A Subscription: `namespace/name`, or a name in the namespace of this resource.'
+                          maxLength: 317
+                          nullable: true
+                          pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                          type: string
+                        user:
+                          description: 'A StreamUser: `namespace/name`, or a name in the namespace of this resource.'
+                          maxLength: 317
+                          nullable: true
+                          pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                          type: string
+                      type: object
                     maxItems: 64
                     type: array
                 type: object
@@ -489,7 +551,9 @@ spec:
                 type: object
               paused:
                 default: false
-                description: Suspends all changes by the operator until this is false again. Brokers continue to serve.
+                description: |-
+                  Suspends the changes by the operator until this is false again. Brokers continue to serve,
+                  and their certificates are still renewed.
                 type: boolean
               perAddress:
                 default:

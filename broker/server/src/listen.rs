@@ -14,6 +14,7 @@ use weir_engine::metrics::Metrics;
 use weir_engine::{Broker, vital};
 use weir_grpc::{ForwardedServices, GrpcContext, GrpcServer, Report};
 use weir_http::HttpServer;
+use weir_http::api::ApiServer;
 use weir_net::{Callers, Limits, Listener, Port, Socket, Transport};
 use weir_peer::service::PeerService;
 use weir_proto::inproc::{self, Registration};
@@ -28,6 +29,7 @@ type Later<L> = Arc<SetOnce<Arc<L>>>;
 #[derive(Clone, Default)]
 struct Servers {
     clients: Later<GrpcServer>,
+    web: Later<ApiServer>,
     peers: Later<GrpcServer>,
     forwarded: ForwardedServices,
     admins: Later<GrpcServer>,
@@ -139,6 +141,8 @@ impl Ports {
         let registration = config.inproc.then(register).transpose()?;
         self.servers.forwarded.start(context);
         let _ = self.running.set(Broker::clone(context));
+        let web = ApiServer::new(context.gateway().clone(), clients.clone(), config.deadlines);
+        let _ = self.servers.web.set(web);
         let _ = self.servers.clients.set(GrpcServer::new(clients, config.deadlines));
         let _ = self.servers.admins.set(GrpcServer::new(admins, config.deadlines));
         Ok(registration)
@@ -155,7 +159,7 @@ fn opener(servers: Servers, limits: Arc<Limits>, of_scrapers: Arc<Limits>) -> Op
         }
         match listener.protocol {
             Protocol::Grpc => serve(socket, port, &servers.clients),
-            Protocol::Http => serve(socket, port, &Later::<GrpcServer>::default()),
+            Protocol::Http => serve(socket, port, &servers.web),
         }
     })
 }

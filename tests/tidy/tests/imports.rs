@@ -30,7 +30,7 @@ const IMPORTS: &[(&str, &str)] = &[
     // listeners know neither the core, the store, the peers nor each other
     ("net", "engine security tls"),
     ("grpc", "engine gateway net proto records rpc security"),
-    ("http", "engine net security"),
+    ("http", "engine gateway net records rpc security"),
     ("webhook", "engine security"),
     (
         "broker",
@@ -44,7 +44,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("cli", "broker checker client crds proto records security tls"),
     ("e2e", "crds proto tls"),
     ("sim", "checker core store"),
-    ("fuzz", "core crds engine proto records rpc security sim store webhook"),
+    ("fuzz", "core crds engine http proto records rpc security sim store webhook"),
     ("bench", "broker client core engine proto records security store tls"),
 ];
 

@@ -3,6 +3,7 @@
 //! Callers get one text for all refusals, and the audit log gets the cause.
 
 mod guesses;
+mod header;
 mod password;
 mod recent;
 mod sessions;

@@ -12,7 +12,6 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderName};
 use axum::response::Response;
 use axum::routing::Route;
-use base64::prelude::*;
 use http_body::Frame;
 use http_body_util::BodyExt as _;
 use std::convert::Infallible;
@@ -25,7 +24,6 @@ use tonic::service::Routes;
 use tower::ServiceExt as _;
 use weir_engine::Broker;
 use weir_engine::audit::{Event, Kind, Outcome};
-use weir_engine::authenticate::Credential;
 use weir_engine::budget::Connection;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::login::{End, Login};
@@ -118,11 +116,7 @@ async fn call(
     // removed, so that no service can log it
     let header = parts.headers.remove(AUTHORIZATION);
     let presented = header.as_ref().map_or(&[][..], |header| header.as_bytes());
-    let login = match broker.authenticator.resume(connection, presented) {
-        Some(login) => login,
-        // boxed, so that the futures of other calls stay small
-        None => Box::pin(authenticate(broker, connection, presented)).await?,
-    };
+    let login = broker.authenticator.login(connection, presented).await?;
     let _counted = count(broker, &login, connection, (parts.uri.path(), method.is_stream))?;
     parts.extensions.insert(login.session.clone());
     parts.extensions.insert(login.clone());
@@ -165,30 +159,6 @@ fn count(
         return Ok(Counted::default());
     }
     broker.quotas().count_stream(&login.session)
-}
-
-async fn authenticate(
-    broker: &Broker,
-    connection: &Connection,
-    presented: &[u8],
-) -> Result<Arc<Login>, Error> {
-    let basic;
-    let credential = match str::from_utf8(presented).ok().and_then(|text| text.split_once(' ')) {
-        None if presented.is_empty() => Credential::None,
-        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
-            Credential::Bearer(token.trim())
-        }
-        Some((scheme, encoded)) if scheme.eq_ignore_ascii_case("basic") => {
-            basic = BASE64_STANDARD.decode(encoded.trim()).unwrap_or_default();
-            let mut parts = basic.splitn(2, |byte| *byte == b':');
-            match (parts.next().map(str::from_utf8), parts.next()) {
-                (Some(Ok(user)), Some(password)) => Credential::Password(user, password),
-                _ => Credential::Malformed,
-            }
-        }
-        _ => Credential::Malformed,
-    };
-    broker.authenticator.authenticate(connection, presented, credential).await
 }
 
 type Polled = Poll<Option<Result<Frame<Bytes>, Status>>>;

@@ -1,4 +1,6 @@
-//! HTTP server for Prometheus and for probes.
+//! HTTP server for Prometheus and for probes. [`api`] is the server for clients.
+
+pub mod api;
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};

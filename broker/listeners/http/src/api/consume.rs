@@ -1,0 +1,115 @@
+//! Pulling and settling. A pull leaves nothing behind but leases, which any broker can settle.
+
+use super::call::{Call, json_response, query};
+use super::json::{self, Span};
+use super::message;
+use super::problem::{Outcomes, invalid};
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::Deserialize;
+use std::time::Duration;
+use weir_engine::error::{Error, ErrorKind};
+use weir_gateway::{AckId, PullSpec, Received, Settlement};
+use weir_rpc::answer::holding;
+
+/// Longest wait of a pull. Brokers and proxies close connections that are silent for a minute.
+const WAIT_MAX: Duration = Duration::from_secs(50);
+/// Limit of the body of a settlement, in bytes.
+const SETTLEMENT_BYTES_MAX: usize = 512 << 10;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Options {
+    #[serde(default)]
+    wait: Span,
+    max: Option<u32>,
+    deadline: Option<Span>,
+    #[serde(default)]
+    consumer: String,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Verb {
+    Ack,
+    Nack,
+    Extend,
+}
+
+/// The body of a settlement.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Settle {
+    ack_ids: Vec<String>,
+    delay: Option<Span>,
+    #[serde(default)]
+    release: bool,
+    reject: Option<String>,
+    deadline: Option<Span>,
+}
+
+/// Ack ids as they were read, and their settlement.
+pub(super) type Settlements = (Vec<Result<AckId, Error>>, Settlement);
+
+impl Settle {
+    pub(super) fn check(self, verb: Verb) -> Result<Settlements, Error> {
+        json::check_count(self.ack_ids.len(), "ack ids")?;
+        let how = match (verb, self.delay, self.release, self.reject, self.deadline) {
+            (Verb::Ack, None, false, None, None) => Settlement::Ack,
+            (Verb::Nack, delay, false, None, None) => {
+                Settlement::Nack { delay: delay.map(|d| d.0) }
+            }
+            (Verb::Nack, None, true, None, None) => Settlement::Release,
+            // cut here already, because each item gets a copy
+            (Verb::Nack, None, false, Some(reason), None) => {
+                Settlement::Reject { reason: reason[..reason.floor_char_boundary(255)].to_owned() }
+            }
+            (Verb::Extend, None, false, None, Some(Span(deadline))) => {
+                Settlement::Extend { deadline }
+            }
+            (Verb::Ack, ..) => return Err(invalid("ack takes only ackIds")),
+            (Verb::Nack, ..) => return Err(invalid("nack takes one of delay, release and reject")),
+            (Verb::Extend, ..) => return Err(invalid("extend takes ackIds and deadline")),
+        };
+        Ok((self.ack_ids.iter().map(|text| text.parse()).collect(), how))
+    }
+}
+
+impl Call {
+    pub(super) async fn pull(&self, request: Request) -> Result<Response, Error> {
+        let Options { wait: Span(wait), max, deadline, consumer } = query(request.uri())?;
+        if wait > WAIT_MAX || max.is_some_and(|max| max == 0 || max as usize > json::ITEMS_MAX) {
+            return Err(invalid("a parameter is out of bounds; use wait=0s to 50s, max=1 to 1000"));
+        }
+        let in_body = || invalid("a pull has no body; use parameters, as in pull?wait=30s&max=100");
+        // some clients send `{}` with every POST
+        let body = self.read(request.into_body(), 2).await;
+        body.map_err(|error| if error.kind == ErrorKind::TooLarge { in_body() } else { error })?;
+        let (messages_max, deadline) = (max.unwrap_or(100), deadline.map(|span| span.0));
+        let spec = PullSpec { consumer, messages_max, wait, deadline, ..Default::default() };
+        let answers = self.answers();
+        let pull = self.gateway.pull(self.session(), &self.name, spec, &answers);
+        let Received { messages, held, handover } = self.guard(pull).await?;
+        handover.complete();
+        Ok(json_response(StatusCode::OK, holding(message::deliveries(&messages), held)))
+    }
+
+    pub(super) async fn settle(&self, verb: Verb, request: Request) -> Result<Response, Error> {
+        if request.uri().query().is_some() {
+            return Err(invalid("a settlement has no parameters; use members of the body"));
+        }
+        let (body, memory) = self.read(request.into_body(), SETTLEMENT_BYTES_MAX).await?;
+        memory.admit_json(&body, json::DEPTH_MAX)?;
+        let outcomes = self.apply(json::parse::<Settle>(&body)?.check(verb)?).await?;
+        Ok(self.report(StatusCode::OK, outcomes).await)
+    }
+
+    /// Settles deliveries. An ack id that cannot be read fails alone.
+    pub(super) async fn apply(&self, (ids, how): Settlements) -> Result<Outcomes<()>, Error> {
+        let items: Vec<_> = ids.iter().flatten().map(|id| (*id, how.clone())).collect();
+        let mut settled =
+            self.gateway.settle(self.session(), &self.name, &items).await?.into_iter();
+        let mut next = || settled.next().expect("each item has an outcome");
+        Ok(Outcomes::of(self.broker(), ids.into_iter().map(|id| id.and_then(|_| next()))))
+    }
+}

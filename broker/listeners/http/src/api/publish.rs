@@ -1,0 +1,145 @@
+//! Publishing of a body, of a list of messages, or of CloudEvents. The answer follows the commit.
+
+use super::call::{Call, json_response, media_type, query};
+use super::message::{Submitted, id_of};
+use super::problem::{Outcomes, invalid};
+use super::{cloud_events, json};
+use axum::body::Bytes;
+use axum::extract::Request;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use weir_engine::error::Error;
+use weir_gateway::{Outgoing, Publish, Published, message};
+use weir_records::Record;
+
+/// Headers of a request that become headers of its message under the same name.
+const COMMON: [&str; 11] = [
+    message::CONTENT_TYPE,
+    message::CONTENT_ENCODING,
+    message::MESSAGE_ID,
+    message::CORRELATION_ID,
+    message::REPLY_TO,
+    message::PRIORITY,
+    message::ROUTING_KEY,
+    message::EXPIRES_MS,
+    message::DELIVER_AT,
+    message::TRACEPARENT,
+    message::TRACESTATE,
+];
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Options {
+    partition: Option<u32>,
+    /// the body is one value, even if it is a JSON array
+    #[serde(default)]
+    raw: bool,
+}
+
+/// The place of a stored message.
+#[derive(Serialize)]
+struct Stored {
+    partition: u32,
+    offset: String,
+    /// the offset is one of the partition's schedule
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    scheduled: bool,
+}
+
+fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Error> {
+    let Some(value) = headers.get("idempotency-key") else { return Ok(None) };
+    let key = str::from_utf8(value.as_bytes()).ok().filter(|key| !key.is_empty());
+    key.map(Some).ok_or_else(|| invalid("Idempotency-Key is empty or not UTF-8; use a text"))
+}
+
+/// Reads a request whose body is the value of one message.
+pub(super) fn raw(headers: &HeaderMap, body: Bytes) -> Result<Outgoing, Error> {
+    let own = headers.iter().filter_map(|(name, value)| {
+        let name = name.as_str();
+        let name = name.strip_prefix("weir-header-").or(COMMON.contains(&name).then_some(name))?;
+        Some((name.to_owned(), Some(Bytes::copy_from_slice(value.as_bytes()))))
+    });
+    let outgoing = Outgoing::from_headers(Record {
+        key: headers.get("weir-key").map(|key| Bytes::copy_from_slice(key.as_bytes())),
+        value: Some(body),
+        headers: own.collect(),
+        timestamp_ms: weir_records::now_ms() as i64,
+    })?;
+    Ok(Outgoing { id: idempotency_key(headers)?.map(str::to_owned), ..outgoing })
+}
+
+/// Reads a request whose body is a JSON array of messages.
+pub(super) fn list(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Outgoing>, Error> {
+    let refuse = |why: &str| {
+        invalid(format!("{why}; a JSON array is a list of messages, or one value with ?raw=true"))
+    };
+    if headers.keys().any(|name| name.as_str().starts_with("weir-")) {
+        return Err(refuse("the headers Weir-… describe a single message"));
+    }
+    let list: Vec<Submitted> = json::parse(body).map_err(|error| refuse(&error.message))?;
+    json::check_count(list.len(), "messages")?;
+    let key = idempotency_key(headers)?;
+    let convert = |(at, submitted): (u32, Submitted)| {
+        let mut outgoing = submitted.into_outgoing()?;
+        outgoing.id = outgoing.id.or_else(|| Some(id_of(key?.as_bytes(), &at.to_be_bytes())));
+        Ok(outgoing)
+    };
+    (0..).zip(list).map(convert).collect()
+}
+
+impl Call {
+    /// Authorizes a publish before its body is read, and returns the limit of that body in bytes.
+    /// JSON needs room for escapes and base64.
+    fn body_bytes_max(&self, is_json: bool) -> Result<usize, Error> {
+        let batch = self.broker().batch_bytes_max(self.session(), &self.name)? as usize;
+        Ok(if is_json { 2 * batch } else { batch })
+    }
+
+    async fn store(
+        &self,
+        partition: Option<u32>,
+        messages: Vec<Outgoing>,
+    ) -> Result<Vec<Result<Stored, Error>>, Error> {
+        if messages.is_empty() {
+            return Ok(Vec::new());
+        }
+        let publish =
+            Publish { topic: self.name.clone(), partition, messages, ..Default::default() };
+        let stored = |Published { partition, offset, is_scheduled, .. }| Stored {
+            partition,
+            offset: offset.to_string(),
+            scheduled: is_scheduled,
+        };
+        let results = self.gateway.publish(self.session(), publish).await?;
+        Ok(results.into_iter().map(|result| result.map(stored)).collect())
+    }
+
+    pub(super) async fn publish_messages(&self, request: Request) -> Result<Response, Error> {
+        let (head, body) = request.into_parts();
+        let options: Options = query(&head.uri)?;
+        let may_be_list = !options.raw && media_type(&head.headers) == "application/json";
+        let (body, memory) = self.read(body, self.body_bytes_max(may_be_list)?).await?;
+        if !(may_be_list && body.trim_ascii_start().starts_with(b"[")) {
+            let mut stored = self.store(options.partition, vec![raw(&head.headers, body)?]).await?;
+            return Ok(json_response(StatusCode::OK, json::encode(&stored.remove(0)?).into()));
+        }
+        memory.admit_json(&body, json::DEPTH_MAX)?;
+        let messages = list(&head.headers, &body)?;
+        if messages.is_empty() {
+            return Err(invalid("the list has no messages; publish [] as a value with ?raw=true"));
+        }
+        let stored = self.store(options.partition, messages).await?;
+        Ok(self.report(StatusCode::OK, Outcomes::of(self.broker(), stored)).await)
+    }
+
+    pub(super) async fn publish_events(&self, request: Request) -> Result<Response, Error> {
+        let (head, body) = request.into_parts();
+        let Options { partition, .. } = query(&head.uri)?;
+        let levels = cloud_events::Mode::of(&head.headers)?.json_levels();
+        let (body, memory) = self.read(body, self.body_bytes_max(levels.is_some())?).await?;
+        levels.map_or(Ok(()), |levels| memory.admit_json(&body, levels))?;
+        let stored = self.store(partition, cloud_events::parse(&head.headers, &body)?).await?;
+        Ok(self.report(StatusCode::ACCEPTED, Outcomes::of(self.broker(), stored)).await)
+    }
+}

@@ -1,0 +1,235 @@
+//! Serves one connection with HTTP/1.1 or HTTP/2. A request passes the check of its web page, finds
+//! its route, and is authenticated before its body is read.
+
+use super::call::{Call, media_type, query};
+use super::consume::Verb;
+use super::problem::{Problem, invalid};
+use super::{pages, socket, sse};
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::{ALLOW, AUTHORIZATION};
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use futures::future::BoxFuture;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use std::borrow::Cow;
+use std::convert::Infallible;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tower::{Layer as _, ServiceExt as _};
+use weir_engine::budget::Connection;
+use weir_engine::error::{Error, ErrorKind};
+use weir_gateway::Gateway;
+use weir_net::{Accepted, Deadlines, Lifetime, Listener};
+use weir_rpc::names::Names;
+
+/// Limit of the head of a request, in bytes.
+const HEAD_BYTES_MAX: usize = 16 << 10;
+/// Limit of the open requests of an HTTP/2 connection.
+const STREAMS_MAX: u32 = 128;
+/// Window of an HTTP/2 connection, in bytes. It is outside of the memory budget.
+const WINDOW_BYTES: u32 = 128 << 10;
+/// Beginnings of the paths that gRPC-Web offers. Administration is left to the gRPC listeners.
+const GRPC_WEB: [&str; 5] = [
+    "/weir.v1.Publisher/",
+    "/weir.v1.Subscriber/",
+    "/weir.v1.Log/",
+    "/weir.v1.Session/WhoAmI",
+    "/weir.v1.Session/Renew",
+];
+const ROUTES: &str = "unknown path; use /v1/topics/NAME/{messages,events,stream} or \
+    /v1/subscriptions/NAME/{pull,ack,nack,extend,socket}";
+
+#[derive(Clone, Copy)]
+pub(super) enum Route {
+    Messages,
+    Events,
+    Stream,
+    Pull,
+    Settle(Verb),
+    Socket,
+}
+
+/// Finds the route of a path, its method, and the name in it, which may have a namespace.
+pub(super) fn route(path: &str) -> Option<(Route, &'static str, Cow<'_, str>)> {
+    let (kind, rest) = path.strip_prefix("/v1/")?.split_once('/')?;
+    let (name, verb) = rest.rsplit_once('/')?;
+    let (method, route) = match (kind, verb) {
+        ("topics", "messages") => ("POST", Route::Messages),
+        ("topics", "events") => ("POST", Route::Events),
+        ("topics", "stream") => ("GET", Route::Stream),
+        ("subscriptions", "pull") => ("POST", Route::Pull),
+        ("subscriptions", "ack") => ("POST", Route::Settle(Verb::Ack)),
+        ("subscriptions", "nack") => ("POST", Route::Settle(Verb::Nack)),
+        ("subscriptions", "extend") => ("POST", Route::Settle(Verb::Extend)),
+        ("subscriptions", "socket") => ("GET", Route::Socket),
+        _ => return None,
+    };
+    Some((route, method, percent_encoding::percent_decode_str(name).decode_utf8().ok()?))
+}
+
+/// Returns the credential of a request in the form of the header `Authorization`.
+fn credential(route: Route, request: &Request) -> Result<Vec<u8>, Error> {
+    let token = match route {
+        Route::Stream => query::<sse::Options>(request.uri())?.access_token,
+        Route::Socket => socket::token(request.headers()).map(str::to_owned),
+        _ => None,
+    };
+    match (request.headers().get(AUTHORIZATION), token) {
+        (Some(_), Some(_)) => Err(invalid("the request has two credentials; remove one")),
+        (None, Some(token)) => Ok(format!("Bearer {token}").into()),
+        (header, None) => Ok(header.map(|value| value.as_bytes().to_vec()).unwrap_or_default()),
+    }
+}
+
+/// The server of all listeners with the protocol `http`.
+#[derive(Clone)]
+pub struct ApiServer {
+    gateway: Arc<Gateway>,
+    grpc: Routes,
+    deadlines: Deadlines,
+}
+
+impl ApiServer {
+    /// Creates the server. `grpc` are the services of `weir.v1` with their authentication.
+    pub fn new(gateway: Gateway, grpc: Routes, deadlines: Deadlines) -> Arc<Self> {
+        Arc::new(Self { gateway: Arc::new(gateway), grpc: grpc.prepare(), deadlines })
+    }
+
+    fn builder(&self) -> Builder<TokioExecutor> {
+        let Deadlines { ping_after, answer_within, .. } = self.deadlines;
+        let mut builder = Builder::new(TokioExecutor::new());
+        builder
+            .http1()
+            .timer(TokioTimer::new())
+            .header_read_timeout(ping_after + answer_within)
+            .max_buf_size(HEAD_BYTES_MAX)
+            // a copy of an answer would be outside of the memory budget
+            .writev(true);
+        builder
+            .http2()
+            .timer(TokioTimer::new())
+            .initial_connection_window_size(WINDOW_BYTES)
+            .initial_stream_window_size(WINDOW_BYTES)
+            .max_send_buf_size(WINDOW_BYTES as usize)
+            .max_concurrent_streams(STREAMS_MAX)
+            .max_header_list_size(HEAD_BYTES_MAX as u32)
+            .keep_alive_interval(ping_after)
+            .keep_alive_timeout(answer_within);
+        builder
+    }
+}
+
+impl Listener for ApiServer {
+    const PROTOCOL: &'static str = "http";
+    const LIFETIME: Lifetime = Lifetime::Answering { beginning_bytes: b"GET / HTTP/1.1\r\n".len() };
+
+    async fn connection(&self, Accepted { stream, connection, stop }: Accepted) {
+        let (upgrade, mut upgraded) = mpsc::channel(1);
+        let peer = Arc::new(Peer { server: self.clone(), connection, stop: stop.clone(), upgrade });
+        let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+            let peer = peer.clone();
+            Box::pin(async move { Ok::<_, Infallible>(peer.answer(request.map(Body::new)).await) })
+        });
+        let builder = self.builder();
+        let mut serving =
+            Box::pin(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+        if stop.run_until_cancelled(serving.as_mut()).await.is_none() {
+            serving.as_mut().graceful_shutdown();
+            let _ = serving.as_mut().await;
+        }
+        drop(serving);
+        // in this task, so that the limits of the port still apply to a WebSocket
+        if let Ok(socket) = upgraded.try_recv() {
+            socket.await;
+        }
+    }
+}
+
+/// The state that the requests of one connection share.
+struct Peer {
+    server: ApiServer,
+    connection: Arc<Connection>,
+    stop: CancellationToken,
+    upgrade: mpsc::Sender<BoxFuture<'static, ()>>,
+}
+
+impl Peer {
+    fn problem(&self, error: Error) -> Problem {
+        Problem::counted(self.server.gateway.broker(), error)
+    }
+
+    async fn answer(&self, request: Request) -> Response {
+        let (origin, settings) = (&self.connection.origin, self.server.gateway.broker().settings());
+        let page = (settings.borrow().listener(&origin.listener).ok_or_else(Error::stopping))
+            .and_then(|listener| pages::admit(listener, origin, &request));
+        let response = match &page {
+            Err(refusal) => Err(refusal.clone()),
+            Ok(_) if request.method() == Method::OPTIONS => Ok(pages::preflight()),
+            Ok(_) if request.uri().path().starts_with("/weir.v1.") => self.grpc_web(request).await,
+            Ok(_) => self.call(request).await,
+        };
+        let mut response = response.unwrap_or_else(|error| self.problem(error).response());
+        pages::complete(response.headers_mut(), page.unwrap_or_default());
+        response
+    }
+
+    async fn grpc_web(&self, mut request: Request) -> Result<Response, Error> {
+        let is_offered = GRPC_WEB.iter().any(|path| request.uri().path().starts_with(path));
+        if !is_offered || !media_type(request.headers()).starts_with("application/grpc-web") {
+            let text = "an HTTP listener offers only gRPC-Web, and only Publisher, Subscriber and \
+                        Log; use a gRPC listener";
+            return Err(Error::new(ErrorKind::NotFound, text));
+        }
+        request.extensions_mut().insert(self.connection.clone());
+        let services = tonic_web::GrpcWebLayer::new().layer(self.server.grpc.clone());
+        let Ok(response) = services.oneshot(request).await;
+        Ok(response.map(Body::new))
+    }
+
+    async fn call(&self, request: Request) -> Result<Response, Error> {
+        let unknown = || Error::new(ErrorKind::NotFound, ROUTES);
+        let uri = request.uri().clone();
+        let (route, method, name) = route(uri.path()).ok_or_else(unknown)?;
+        if request.method() != method {
+            let problem = self.problem(invalid(format!("wrong method; use {method}")));
+            let problem = problem.with_status(StatusCode::METHOD_NOT_ALLOWED);
+            return Ok(([(ALLOW, method)], problem.response()).into_response());
+        }
+        let (gateway, connection) = (self.server.gateway.clone(), self.connection.clone());
+        let presented = credential(route, &request)?;
+        let login = gateway.broker().authenticator.login(&connection, &presented).await?;
+        gateway.broker().quotas().count_connection(&login.session, &connection)?;
+        let (names, open) = (Names(&login.session.namespace), connection.calls.begin());
+        let name = match route {
+            Route::Messages | Route::Events | Route::Stream => names.topic(&name)?,
+            Route::Pull | Route::Settle(_) | Route::Socket => names.full(&name)?,
+        };
+        let (deadlines, stop) = (self.server.deadlines, self.stop.clone());
+        let call = Call { gateway, connection, login, name, deadlines, stop };
+        let response = match route {
+            Route::Messages => call.publish_messages(request).await?,
+            Route::Events => call.publish_events(request).await?,
+            Route::Stream => call.stream(request).await?,
+            Route::Pull => call.pull(request).await?,
+            Route::Settle(verb) => call.settle(verb, request).await?,
+            Route::Socket => {
+                let (response, serving) = call.open_socket(request).await?;
+                let _ = self.upgrade.try_send(serving); // a connection is upgraded only once
+                response
+            }
+        };
+        // the call is open until its body is dropped
+        Ok(response.map(|body| {
+            Body::new(body.map_err(move |error| {
+                let _ = &open;
+                error
+            }))
+        }))
+    }
+}

@@ -1,0 +1,112 @@
+//! The records of a topic as server-sent events. The id of each event has the next offsets of all
+//! partitions, so any broker can resume after it. The log is the only buffer: records are read as
+//! the connection takes them, and a reader that takes nothing for too long is dropped.
+
+use super::call::{Call, query};
+use super::json;
+use super::message::Shown;
+use super::problem::{Problem, invalid};
+use axum::body::{Body, Bytes};
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use futures::{FutureExt as _, StreamExt as _};
+use serde::Deserialize;
+use std::convert::Infallible;
+use std::io::Write as _;
+use std::sync::Arc;
+use tokio::sync::mpsc::{self, Sender};
+use weir_engine::error::{Error, ErrorKind};
+use weir_gateway::{ReadFrom, Reader, Records};
+use weir_rpc::answer::holding;
+
+/// Size from which encoded events are passed to the connection, in bytes.
+const PIECE_BYTES: usize = 32 << 10;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Options {
+    from: Option<String>,
+    /// for browsers, whose `EventSource` cannot set headers
+    pub(super) access_token: Option<String>,
+}
+
+pub(super) fn parse_start(text: &str) -> Option<ReadFrom> {
+    match text {
+        "earliest" => Some(ReadFrom::Earliest),
+        "latest" => Some(ReadFrom::Latest),
+        _ => {
+            (text.parse().ok().map(ReadFrom::Position)).or(json::time_ms(text).map(ReadFrom::Time))
+        }
+    }
+}
+
+fn start(request: &Request) -> Result<ReadFrom, Error> {
+    let Options { from, .. } = query(request.uri())?;
+    if let Some(id) = request.headers().get("last-event-id").filter(|id| !id.is_empty()) {
+        let position = id.to_str().ok().and_then(|text| text.parse().ok());
+        let refusal = || invalid("invalid Last-Event-ID; use the id of an event of this stream");
+        return position.map(ReadFrom::Position).ok_or_else(refusal);
+    }
+    let text = "invalid from; use earliest, latest, the id of an event, or a time such as \
+                2027-01-31T08:00:00Z";
+    parse_start(from.as_deref().unwrap_or("latest")).ok_or_else(|| invalid(text))
+}
+
+impl Call {
+    pub(super) async fn stream(self, request: Request) -> Result<Response, Error> {
+        let (from, answers) = (start(&request)?, self.answers());
+        let counted = self.broker().quotas().count_stream(self.session())?;
+        let read = self.gateway.read(self.session(), &self.name, from, &answers);
+        let reader = self.guard(read).await?;
+        let (sender, mut pieces) = mpsc::channel(1);
+        // a task, so that the stream also ends while its client does not read
+        let last = tokio::spawn(async move {
+            let Err(error) = tokio::select! {
+                biased;
+                () = sender.closed() => return Bytes::new(),
+                failed = self.guard(self.relay(reader, &sender)) => failed,
+            };
+            let head = format!(": dropped: {}\nevent: problem\ndata: ", error.kind.reason());
+            let problem = json::encode(&Problem::counted(self.broker(), error));
+            [head.as_bytes(), &problem, b"\n"].concat().into()
+        });
+        let pieces = futures::stream::poll_fn(move |cx| {
+            let _ = &counted;
+            pieces.poll_recv(cx)
+        });
+        let body = Body::from_stream(pieces.map(Ok).chain(last.into_stream()));
+        // nginx would hold events back
+        let head = [("content-type", "text/event-stream"), ("x-accel-buffering", "no")];
+        Ok((head, body).into_response())
+    }
+
+    async fn send_piece(&self, to: &Sender<Bytes>, piece: Bytes) -> Result<(), Error> {
+        let text = "the client has stopped reading; resume with Last-Event-ID";
+        let sent = to.send_timeout(piece, self.deadlines.unread).await;
+        sent.map_err(|_| Error::new(ErrorKind::Overloaded, text))
+    }
+
+    async fn relay(&self, mut reader: Reader, to: &Sender<Bytes>) -> Result<Infallible, Error> {
+        // with this id, a reader that reconnects before its first event misses nothing
+        self.send_piece(to, format!("retry: 1000\nid: {}\n\n", reader.position()).into()).await?;
+        let comment_after = self.deadlines.ping_after * 3 / 2;
+        loop {
+            let Ok(next) = tokio::time::timeout(comment_after, reader.next()).await else {
+                self.send_piece(to, ": idle\n\n".into()).await?;
+                continue;
+            };
+            let Records { partition, records, held, .. } = next?;
+            let (mut position, held) = (reader.position().clone(), Arc::new(held));
+            let (mut records, mut piece) = (records.into_iter(), Vec::new());
+            while let Some(record) = records.next() {
+                position.advance(partition, record.offset + 1);
+                let _ = write!(piece, "id: {position}\ndata: ");
+                let _ = serde_json::to_writer(&mut piece, &Shown::stored(partition, &record));
+                piece.extend_from_slice(b"\n\n");
+                if piece.len() >= PIECE_BYTES || records.len() == 0 {
+                    self.send_piece(to, holding(std::mem::take(&mut piece), held.clone())).await?;
+                }
+            }
+        }
+    }
+}

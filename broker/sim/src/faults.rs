@@ -1,5 +1,6 @@
 //! Faults, and an administrator who drains and replaces brokers at the same time.
 
+use crate::host::ROUND_MS_MAX;
 use crate::World;
 use crate::clients::Asked;
 use crate::host::{GONE, Host};
@@ -224,6 +225,7 @@ impl World {
             host.low_until = 0;
             host.slow_until = 0;
             host.stalled_until = 0;
+            host.disk.iter_mut().for_each(|(_, due, _)| *due = (now + ROUND_MS_MAX).min(*due));
             host.failing = false;
         }
     }

@@ -7,6 +7,9 @@ use weir_core::features::{FeatureLevel, LEVEL_MAX};
 use weir_core::node::Node;
 use weir_store::mem::MemStore;
 
+/// Longest time that a healthy disk takes for a round, ms.
+pub(crate) const ROUND_MS_MAX: u64 = 8;
+
 /// Wall clock at the start of a simulation, ms since the epoch.
 pub(crate) const EPOCH_MS: i64 = 1_700_000_000_000;
 

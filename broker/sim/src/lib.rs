@@ -368,7 +368,7 @@ impl World {
                 return;
             }
             host.store.write(&round.ops).expect("memory");
-            let pace = if host.slow_until > self.now { 500 } else { 8 };
+            let pace = if host.slow_until > self.now { 500 } else { host::ROUND_MS_MAX };
             // The disk works in order.
             let before = host.disk.back().map_or(0, |last| last.1).max(host.stalled_until);
             let due = before.max(self.now + self.dice.roll(pace));

@@ -1613,6 +1613,16 @@ fn leadership_does_not_move_while_all_disks_stall() {
 }
 
 #[test]
+fn healing_ends_the_stall_of_writes_that_have_begun() {
+    let mut world = World::new(0, 3, 3);
+    world.run(3_000, Faults::None);
+    world.stall_disks(600_000);
+    world.run(200, Faults::None);
+    world.settle();
+    world.check();
+}
+
+#[test]
 fn a_broker_whose_peers_are_stopped_knows_no_leader() {
     for seed in 0..20 {
         let mut world = World::new(seed, 3, 3);

@@ -65,6 +65,8 @@ impl Link {
             .tcp_nodelay(true)
             .initial_stream_window_size(weir_proto::STREAM_WINDOW_BYTES)
             .initial_connection_window_size(weir_proto::CONNECTION_WINDOW_BYTES)
+            // with the default of 16 KiB, each frame needs a system call and two TLS records
+            .max_frame_size(weir_proto::FRAME_BYTES)
             .http2_keep_alive_interval(Duration::from_secs(1))
             .keep_alive_timeout(Duration::from_secs(2));
         let link = Arc::new(Self {

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Starts a Kubernetes cluster of $NODES nodes (default 3, each in its own zone) on this machine, in network namespaces, without a container engine:
 # etcd and the control plane beside node 0; on each node containerd, kubelet and kube-proxy. CoreDNS serves names.
-#   up.sh BIN HOME    BIN: the output folder of build.sh; HOME: a new folder
+#   up.sh BIN HOME    BIN: the folder of install.sh; HOME: a new folder
 # Prints "up" once all nodes are ready and stays in the foreground. When it ends, it ends all processes that it started.
 # In HOME: kubeconfig; ns (run a command in the cluster's network); images/*.tar (imported when a node starts); node-N/ with each
 # node's sockets, logs and volumes; commands/: a file called stop-node-N, start-node-N, stop-api or start-api is carried out and removed.
@@ -113,7 +113,7 @@ Y
 start_node() {
   local n=$1 dir=$home/node-$1 own; own=$(net_of "$1")
   run "node-$n/containerd" "$own" containerd -c "$dir/containerd.toml"
-  for _ in $(seq 100); do ctr -a "$dir/containerd.sock" version >/dev/null 2>&1 && break; sleep 0.1; done
+  for _ in $(seq 600); do ctr -a "$dir/containerd.sock" version >/dev/null 2>&1 && break; sleep 0.1; done
   for archive in "$home"/images/*.tar; do
     [ -e "$archive" ] || continue
     ctr -a "$dir/containerd.sock" -n k8s.io images import "$archive" >> "$dir/import.log" 2>&1
@@ -142,7 +142,7 @@ run etcd "$net" etcd --data-dir etcd --unsafe-no-fsync=true --listen-client-urls
   --advertise-client-urls http://127.0.0.1:2379
 start_api
 for n in $(seq 0 $((nodes - 1))); do make_node "$n"; done
-for _ in $(seq 240); do ask /readyz >/dev/null && break; sleep 0.25; done
+for _ in $(seq 960); do ask /readyz >/dev/null && break; sleep 0.25; done
 run controller-manager "$net" "$bin/kube-controller-manager" --kubeconfig kubeconfig --service-account-private-key-file=sa.key \
   --use-service-account-credentials --root-ca-file=certs/apiserver.crt --leader-elect=false --node-monitor-grace-period=20s
 run scheduler "$net" "$bin/kube-scheduler" --kubeconfig kubeconfig --leader-elect=false
@@ -160,7 +160,7 @@ cat > Corefile <<C
 C
 run coredns "$net" "$bin/coredns" -conf Corefile
 for n in $(seq 0 $((nodes - 1))); do start_node "$n"; done
-for _ in $(seq 240); do [ "$(nodes_ready)" = "$nodes" ] && break; sleep 0.25; done
+for _ in $(seq 960); do [ "$(nodes_ready)" = "$nodes" ] && break; sleep 0.25; done
 [ "$(nodes_ready)" = "$nodes" ] || { echo "the nodes did not become ready; see $home/*.log" >&2; exit 1; }
 echo up
 while sleep 0.1; do

@@ -7,6 +7,7 @@ pub mod faults;
 pub mod invalid;
 mod jobs;
 pub mod load;
+pub mod reach;
 pub mod security;
 pub mod upgrade;
 pub mod volumes;
@@ -41,6 +42,16 @@ pub fn container(pod: &Pod) -> Option<&ContainerStatus> {
 pub fn repository() -> PathBuf {
     let here = std::env::var_os("CARGO_MANIFEST_DIR").expect("run by cargo");
     Path::new(&here).parent().expect("a workspace").to_owned()
+}
+
+/// Path of a program that `e2e/cluster/install.sh` has installed.
+fn tool(name: &str) -> PathBuf {
+    PathBuf::from(std::env::var_os("WEIR_E2E_BIN").unwrap_or_default()).join(name)
+}
+
+/// Returns the number in an environment variable.
+fn number(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }
 
 /// Folder of the chart.
@@ -112,6 +123,26 @@ impl Kubernetes {
             bail!("helm {}: {}", arguments.join(" "), String::from_utf8_lossy(&said.stderr));
         }
         Ok(String::from_utf8_lossy(&said.stdout).into_owned())
+    }
+
+    /// Runs kubectl. An error contains its output.
+    async fn kubectl(&self, arguments: &[&str]) -> anyhow::Result<()> {
+        let said = tokio::process::Command::new(tool("kubectl")).args(arguments).output().await?;
+        if !said.status.success() {
+            bail!("kubectl {}: {}", arguments.join(" "), String::from_utf8_lossy(&said.stderr));
+        }
+        Ok(())
+    }
+
+    /// Waits until three brokers have loaded the settings of the cluster's current spec.
+    async fn settings_are_loaded(&self) -> anyhow::Result<Duration> {
+        self.until("the brokers have loaded their settings", LONG, async || {
+            let cluster = self.cluster().await.ok()?;
+            let status = cluster.status?;
+            let is_observed = status.observed_generation == cluster.metadata.generation;
+            (is_observed && status.security?.brokers_current == 3).then_some(())
+        })
+        .await
     }
 
     /// Installs or upgrades the chart, with this image or else $WEIR_IMAGE, and further values.

@@ -3,6 +3,7 @@
 use crate::{Kubernetes, LONG};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -49,6 +50,19 @@ impl Load {
         ensure!(found["failed"] == 0 && acknowledged > 0, "{what}: {log}");
         Ok(acknowledged)
     }
+}
+
+/// Waits until a consuming Job has printed all records of a load, stops it, and returns the number
+/// of deliveries.
+pub async fn consumed(k: &Kubernetes, job: &str, published: u64) -> anyhow::Result<u64> {
+    let is_record = |line: &&str| Load::is_record(line);
+    k.until("all records are consumed", LONG, async || {
+        let output = k.output(job).await.ok()?;
+        let distinct: BTreeSet<&str> = output.lines().filter(is_record).collect();
+        (distinct.len() as u64 == published).then_some(())
+    })
+    .await?;
+    Ok(k.stop(job).await?.lines().filter(is_record).count() as u64)
 }
 
 /// Publishes 600 records of 1 KiB a second until `during` has ended and three brokers have settled.

@@ -1,4 +1,5 @@
-//! Weir on a real Kubernetes. `make e2e` runs these, in order, one at a time.
+//! Weir on a real Kubernetes. `make e2e` starts a local cluster for each group of these tests, which
+//! `e2e/run.sh` selects by name. On the cluster of $KUBECONFIG they run in order, one at a time.
 
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod};
@@ -9,8 +10,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use weir_crds::{StreamCluster, Subscription, Topic};
 use weir_e2e::load::under_load;
-use weir_e2e::security::{access, certificates, migration, strangers};
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, invalid, upgrade};
+use weir_e2e::security::{
+    access, cert_manager, certificates, migration, outage, quotas, strangers,
+};
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, invalid, reach, upgrade};
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: make e2e"]
@@ -21,14 +24,6 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
     declare(&k).await?;
     invalid_resources_are_refused(&k).await?;
     publish_and_consume(&k).await?;
-    if k.home.is_some() {
-        strangers::can_do_nothing(&k).await?;
-        access::permissions(&k).await?;
-        access::grant_and_withdraw(&k).await?;
-        access::revoke(&k).await?;
-        certificates::change_under_load(&k).await?;
-        access::audit(&k).await?;
-    }
     by_pattern_key_and_time(&k).await?;
     kill_and_delete(&k).await?;
     drift(&k).await?;
@@ -37,7 +32,6 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
         grow(&k).await?; // elsewhere volumes may not be able to
         lose_volume(&k).await?;
         drain_two(&k).await?;
-        stop_api(&k, &home).await?;
         lose_node(&k, &home).await?;
     }
     if std::env::var_os("WEIR_E2E_SCALE").is_some() {
@@ -45,6 +39,9 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
     }
     other_namespace(&k).await?;
     reinstall(&k).await?;
+    if let Some(home) = &k.home {
+        reach::run(&k, home).await?;
+    }
     remove(&k).await
 }
 
@@ -63,6 +60,40 @@ async fn an_open_cluster_is_secured_and_upgraded() -> anyhow::Result<()> {
     k.mount_token();
     k.run("with-token", &["publish", "orders", "--file=/etc/hostname"]).await?;
     remove(&k).await
+}
+
+#[tokio::test]
+#[ignore = "needs a Kubernetes: make e2e"]
+async fn local_clients_need_grants_and_certificates_change() -> anyhow::Result<()> {
+    let (k, home) = local().await?;
+    access::suggest(&k).await?;
+    strangers::can_do_nothing(&k).await?;
+    access::permissions(&k).await?;
+    access::many_policies(&k).await?;
+    access::grant_and_withdraw(&k).await?;
+    access::revoke(&k).await?;
+    certificates::change_under_load(&k).await?;
+    access::audit(&k).await?;
+    cert_manager::replace_ca(&k, &home).await?;
+    quotas::run(&k).await
+}
+
+#[tokio::test]
+#[ignore = "needs a Kubernetes: make e2e"]
+async fn local_outage_of_the_api_server() -> anyhow::Result<()> {
+    let (k, home) = local().await?;
+    outage::run(&k, &home).await
+}
+
+/// Installs Weir in the cluster that `make e2e` has started, and returns the folder of that.
+async fn local() -> anyhow::Result<(Kubernetes, std::path::PathBuf)> {
+    let k = Kubernetes::connect().await?;
+    let home = k.home.clone().context("this test needs the cluster of `make e2e`")?;
+    k.namespace(NAMESPACE).await?;
+    k.install(None, &[])?;
+    k.settled(3, LONG).await?;
+    declare(&k).await?;
+    Ok((k, home))
 }
 
 async fn install(k: &Kubernetes) -> anyhow::Result<()> {
@@ -506,19 +537,6 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
     k.until("the broker is on the first node again", LONG, replaced).await?;
     nodes.uncordon(&shared).await?;
     k.settled(3, LONG).await.map(drop)
-}
-
-async fn stop_api(k: &Kubernetes, home: &std::path::Path) -> anyhow::Result<()> {
-    under_load(k, "API server stopped for a minute, a broker killed meanwhile", async || {
-        let pods = k.brokers().await?;
-        faults::command(home, "stop-api").await?;
-        tokio::time::sleep(Duration::from_secs(20)).await;
-        faults::kill_in_pod(&pods[2].uid().unwrap_or_default(), "weir-broker")?;
-        tokio::time::sleep(Duration::from_secs(40)).await;
-        faults::command(home, "start-api").await?;
-        k.restarted(&pods[2]).await
-    })
-    .await
 }
 
 async fn lose_node(k: &Kubernetes, home: &std::path::Path) -> anyhow::Result<()> {

@@ -1,8 +1,8 @@
 //! Faults, and an administrator who drains and replaces brokers at the same time.
 
-use crate::host::ROUND_MS_MAX;
 use crate::World;
 use crate::clients::Asked;
+use crate::host::ROUND_MS_MAX;
 use crate::host::{GONE, Host};
 use std::sync::Arc;
 use weir_core::effects::DiskSpace;

@@ -3,6 +3,7 @@
 use super::direct::with_token;
 use crate::{Kubernetes, LONG, NAMESPACE, apply, invalid};
 use anyhow::{Context as _, bail, ensure};
+use futures::{StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::authorization::v1::SelfSubjectRulesReview;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, ServiceAccount};
@@ -49,6 +50,69 @@ pub async fn grant_and_withdraw(k: &Kubernetes) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Mode `Audit` serves a request without a grant, and so does `Enforce` with the suggested policy.
+pub async fn suggest(k: &Kubernetes) -> anyhow::Result<()> {
+    k.namespace(BILLING).await?;
+    let (token, other) = (k.token(BILLING, "report").await?, k.token(BILLING, "job").await?);
+    let before = serde_json::to_value(k.cluster().await?.spec.authorization)?;
+    let administrators = json!([{"serviceAccount": "weir/default"}]);
+    k.change_cluster(json!({"authorization": {"mode": "Audit", "administrators": administrators}}))
+        .await?;
+    k.settings_are_loaded().await?;
+    read_orders(k, &token).await?;
+    let suggested = k.run("suggest", &["access", "suggest"]).await?;
+    k.apply(&suggested).await.with_context(|| suggested.clone())?;
+    let not_suggested = read_orders(k, &other).await?;
+    let enforce = json!({"mode": "Enforce", "administrators": before["administrators"]});
+    k.change_cluster(json!({"authorization": enforce})).await?;
+    k.settings_are_loaded().await?;
+    ends_with(not_suggested, Code::PermissionDenied).await?;
+    read_orders(k, &token).await.context(suggested)?;
+    println!("the policy of `weir access suggest` admits what mode Audit had served");
+    k.api::<AccessPolicy>().delete_collection(&Default::default(), &Default::default()).await?;
+    Ok(())
+}
+
+/// Applies $WEIR_E2E_POLICIES policies (100) of ten rules, a hundred in each namespace.
+pub async fn many_policies(k: &Kubernetes) -> anyhow::Result<()> {
+    let count = crate::number("WEIR_E2E_POLICIES", 100);
+    let namespace = |at: u64| format!("team-{}", at / 100);
+    for at in (0..count).step_by(100) {
+        k.namespace(&namespace(at)).await?;
+    }
+    let create = async |at: u64| {
+        let rule = |rule| {
+            json!({"from": [{"serviceAccount": format!("app-{at}")}], "allow": ["Seek"],
+                "subscriptions": [format!("queue-{rule}")]})
+        };
+        let policy = json!({"apiVersion": "weir.dev/v1alpha1", "kind": "AccessPolicy",
+            "metadata": {"name": format!("app-{at}")},
+            "spec": {"clusterRef": {"name": "default", "namespace": NAMESPACE},
+                "rules": (0..10).map(rule).collect::<Vec<_>>()}});
+        apply(&k.client, &namespace(at), &policy.to_string()).await
+    };
+    let begun = Instant::now();
+    futures::stream::iter(0..count).map(create).buffer_unordered(16).try_collect::<()>().await?;
+    let created = begun.elapsed();
+    for at in (0..count).step_by(100) {
+        let policies: Api<AccessPolicy> = Api::namespaced(k.client.clone(), &namespace(at));
+        k.until("all policies are enforced", 2 * LONG, async || {
+            let list = policies.list(&Default::default()).await.ok()?;
+            let is_enforced = |policy: &AccessPolicy| {
+                policy.status.iter().flat_map(|s| &s.conditions).any(|c| c.reason == "Enforced")
+            };
+            list.iter().all(is_enforced).then_some(())
+        })
+        .await?;
+    }
+    let (took, mib) = (begun.elapsed(), k.operators_mib().await?);
+    println!(
+        "{count} policies were created after {created:.0?} and enforced after {took:.0?}; \
+         operators hold {mib} MiB"
+    );
+    Ok(())
+}
+
 /// The token of a deleted ServiceAccount is refused, also if the operator missed the deletion.
 pub async fn revoke(k: &Kubernetes) -> anyhow::Result<()> {
     for is_operator_down in [false, true] {
@@ -76,7 +140,7 @@ pub async fn revoke(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 /// Sets the number of the operator's pods, and returns the former one.
-async fn scale_operator(k: &Kubernetes, replicas: usize) -> anyhow::Result<usize> {
+pub(super) async fn scale_operator(k: &Kubernetes, replicas: usize) -> anyhow::Result<usize> {
     let deployments = k.api::<Deployment>();
     let before = deployments.get_scale("weir-operator").await?.spec.and_then(|s| s.replicas);
     let patch = Patch::Merge(json!({"spec": {"replicas": replicas}}));

@@ -2,7 +2,7 @@
 
 use super::access;
 use super::direct::{DAY, SERVICE, now_ms, trusting, with_token};
-use crate::load::Load;
+use crate::load::{Load, consumed};
 use crate::{Kubernetes, LONG, NAMESPACE, container, invalid};
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::Service;
@@ -10,7 +10,7 @@ use k8s_openapi::api::events::v1::Event;
 use kube::ResourceExt as _;
 use kube::api::Patch;
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Instant;
 use weir_crds::cluster::security::SecurityStatus;
 use weir_crds::{StreamCluster, Subscription};
@@ -39,14 +39,8 @@ pub async fn change_under_load(k: &Kubernetes) -> anyhow::Result<()> {
     rotate(k).await?;
     add_listener(k).await?;
     assert_eq!((containers(k).await?, terms(k).await?), before, "containers and terms");
-    let published = load.verify(k, "certificates, CAs and listeners changed").await? as usize;
-    let count = |output: &str| {
-        let records: Vec<_> = output.lines().filter(|line| Load::is_record(line)).collect();
-        (records.iter().collect::<BTreeSet<_>>().len(), records.len())
-    };
-    let has_all = async || (count(&k.output("rotation").await.ok()?).0 == published).then_some(());
-    k.until("all records are consumed", LONG, has_all).await?;
-    assert_eq!(count(&k.stop("rotation").await?).1, published, "each is delivered once");
+    let published = load.verify(k, "certificates, CAs and listeners changed").await?;
+    assert_eq!(consumed(k, "rotation", published).await?, published, "each is delivered once");
     k.api::<Subscription>().delete("rotation", &Default::default()).await?;
     Ok(())
 }
@@ -158,7 +152,7 @@ async fn broker_certificate(k: &Kubernetes) -> anyhow::Result<Identity> {
 }
 
 /// Counts the brokers that serve a new client that trusts only `ca`.
-async fn serving(k: &Kubernetes, port: u16, ca: &str) -> anyhow::Result<usize> {
+pub(super) async fn serving(k: &Kubernetes, port: u16, ca: &str) -> anyhow::Result<usize> {
     let (token, mut count) = (k.token(NAMESPACE, "default").await?, 0);
     for channel in k.channels(port, trusting(ca)?).await? {
         let request = with_token(&token, v1::WhoAmIRequest {});
@@ -178,7 +172,7 @@ async fn terms(k: &Kubernetes) -> anyhow::Result<BTreeMap<u64, u64>> {
     Ok(terms)
 }
 
-async fn containers(k: &Kubernetes) -> anyhow::Result<Vec<String>> {
+pub(crate) async fn containers(k: &Kubernetes) -> anyhow::Result<Vec<String>> {
     Ok(k.brokers().await?.iter().filter_map(|pod| container(pod)?.container_id.clone()).collect())
 }
 

@@ -2,7 +2,10 @@
 //! the network of the local cluster.
 
 pub mod access;
+pub mod cert_manager;
 pub mod certificates;
 pub mod direct;
 pub mod migration;
+pub mod outage;
+pub mod quotas;
 pub mod strangers;

@@ -15,7 +15,6 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tonic_types::StatusExt as _;
 use weir_checker::Event;
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Error, Record, proto as v1};
@@ -94,6 +93,18 @@ async fn fault_02_no_publish_fails_when_a_follower_is_killed() {
     check(&client, "t", 1, &seen).await;
 }
 
+/// Sends a batch on a stream, which no broker forwards. Returns `None` if the connection fails.
+async fn refusal_of(
+    mut publisher: PublisherClient<tonic::transport::Channel>,
+    batch: v1::PublishBatch,
+) -> Option<v1::Error> {
+    let acks = publisher.publish_stream(futures::stream::iter([batch])).await.ok()?;
+    match acks.into_inner().message().await.ok()??.outcome? {
+        v1::publish_ack::Outcome::Error(error) => Some(error),
+        v1::publish_ack::Outcome::BaseOffset(_) => panic!("a replaced leader stored a record"),
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn fault_03_a_paused_leader_acknowledges_nothing_afterwards_and_names_its_successor() {
     let cluster = Cluster::start(3);
@@ -102,8 +113,7 @@ async fn fault_03_a_paused_leader_acknowledges_nothing_afterwards_and_names_its_
     writer.surge().await;
     let (old, name) = leader(&client, "t").await;
     let address = client.cluster().address(old).unwrap();
-    let mut publisher =
-        v1::publisher_client::PublisherClient::new(client.channel(&address).unwrap());
+    let publisher = PublisherClient::new(client.channel(&address).unwrap());
     cluster.signal(&name, "-STOP");
     // a batch that is refused with NOT_LEADER is not stored; the state of the others is unknown
     let mut attempts = Vec::new();
@@ -111,22 +121,13 @@ async fn fault_03_a_paused_leader_acknowledges_nothing_afterwards_and_names_its_
         let number = attempts.len() as u64;
         attempts.push(Event::Offered { producer: 900 + number, value: (900, number) });
         let value = format!("900-{number}").into();
-        let messages = vec![v1::Message { value: Some(value), ..Default::default() }];
-        (
-            v1::PublishRequest {
-                topic: "t".into(),
-                partition: Some(0),
-                messages,
-                ..Default::default()
-            },
-            (900, number),
-        )
+        let record = Record { value: Some(value), ..Default::default() };
+        let batch = records::encode(&[record], Default::default(), None).unwrap();
+        let batch =
+            v1::PublishBatch { topic: "t".into(), partition: Some(0), batch, ..Default::default() };
+        (refusal_of(publisher.clone(), batch), (900, number))
     };
-    let mut again = publisher.clone();
-    let asked_while_stopped = {
-        let (request, _) = attempt();
-        tokio::spawn(async move { again.publish(request).await })
-    };
+    let asked_while_stopped = tokio::spawn(attempt().0);
     let took = another_leads(&client, "t", old).await;
     tokio::time::sleep(Duration::from_secs(10).saturating_sub(took)).await;
     cluster.signal(&name, "-CONT");
@@ -134,27 +135,20 @@ async fn fault_03_a_paused_leader_acknowledges_nothing_afterwards_and_names_its_
     let end = Instant::now() + PATIENCE;
     let mut refused_for_good = Vec::new();
     loop {
-        let (request, value) = attempt();
-        let refused = publisher
-            .publish(request)
-            .await
-            .expect_err("a broker that does not lead accepted a record");
-        // there is no answer if the connection was closed meanwhile
-        let (reason, metadata) =
-            refused.get_details_error_info().map(|i| (i.reason, i.metadata)).unwrap_or_default();
+        let (refusal, value) = attempt();
+        let v1::Error { reason, leader: named, .. } = refusal.await.unwrap_or_default();
         if reason == "NOT_LEADER" {
             refused_for_good.push(Event::Refused { value });
         }
         let (new, _) = leader(&client, "t").await;
-        let named = metadata.get("leader").cloned().unwrap_or_default();
         if (reason.as_str(), Some(&named)) == ("NOT_LEADER", client.cluster().address(new).as_ref())
         {
             break;
         }
-        assert!(Instant::now() < end, "{refused:?} and {named}");
+        assert!(Instant::now() < end, "{reason} and {named}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert!(asked_while_stopped.await.unwrap().is_err(), "a replaced leader acknowledged a record");
+    asked_while_stopped.await.unwrap();
     println!("a stopped leader was replaced after {took:?}");
     let (mut seen, _) = writer.finish().await;
     attempts.into_iter().chain(refused_for_good).for_each(|event| seen.push(event));

@@ -23,5 +23,6 @@ mod security;
 mod serve;
 mod silence;
 mod soak;
+mod stubs;
 mod subscriptions;
 mod transports;

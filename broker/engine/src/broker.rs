@@ -110,7 +110,7 @@ mod tests {
             let later = Messages { topic: name.into(), due_ms: vec![1], ..Default::default() };
             let refusals = [
                 broker.publish(client, batch).await.err(),
-                broker.choose_partition(client, name, None).err(),
+                broker.topic_route(client, weir_security::Action::Publish, name).err(),
                 broker.fetch(client, &at, limits, &answers).await.err(),
                 broker.check_position(client, &at).await.err(),
                 broker.offsets(client, &at, None).await.err(),

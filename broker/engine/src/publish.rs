@@ -101,29 +101,6 @@ impl Broker {
         (producer, Outcomes { engine: self.engine.clone(), outcomes, in_flight })
     }
 
-    /// Chooses the partition of a key. A message without a key is published to a partition that is
-    /// led here, which saves the client another call.
-    pub fn choose_partition(
-        &self,
-        session: &Session,
-        topic: &str,
-        key: Option<&[u8]>,
-    ) -> Result<u32, Error> {
-        self.engine.resolve_partition(session, Action::Publish, topic, 0)?;
-        let meta = self.engine.view.metadata();
-        let groups = meta.topics.get(topic).map_or(&[][..], |topic| &topic.groups);
-        if let Some(key) = key {
-            return Ok(records::partition_of(key, groups.len() as u32));
-        }
-        let led = groups.iter().position(|group| self.engine.view.leads(RaftGroupId(*group)));
-        Ok(led.unwrap_or(0) as u32)
-    }
-
-    /// Returns the largest batch that a topic accepts, in bytes, if the session may publish to it.
-    pub fn batch_bytes_max(&self, session: &Session, topic: &str) -> Result<u32, Error> {
-        Ok(self.engine.resolve_partition(session, Action::Publish, topic, 0)?.batch_bytes_max)
-    }
-
     /// Allocates `count` consecutive ids for idempotent producers. Returns the first one.
     pub async fn allocate_producer_ids(&self, session: &Session, count: u32) -> Result<u64, Error> {
         self.engine.allocate_producer_ids(session, count).await

@@ -77,6 +77,21 @@ impl Broker {
         })
     }
 
+    /// Returns the address of a partition's leader at the caller's listener, unless this broker
+    /// leads it. The caller must be authorized for the topic.
+    pub fn other_leader(&self, session: &Session, topic: &str, partition: u32) -> Option<String> {
+        let (leader, _) =
+            self.partition_route(topic, partition)?.leader.filter(|(id, _)| *id != self.id())?;
+        Some(
+            self.engine
+                .view
+                .metadata()
+                .broker(leader)?
+                .address_of(&session.origin.listener)
+                .to_owned(),
+        )
+    }
+
     /// Chooses a partition for messages without a key: one that is led here, or else one that has
     /// a leader.
     pub fn nearest_partition(&self, topic: &str) -> u32 {

@@ -27,4 +27,4 @@ pub use pull::PullSpec;
 pub use read::{LogRecord, ReadFrom, ReadPosition, Reader, Records};
 pub use receive::{Credit, Lease, ReceiveSpec, Receiver};
 pub use received::{Handover, Received, ReceivedMessage};
-pub use settle::Settlement;
+pub use settle::{REASON_BYTES_MAX, Settlement};

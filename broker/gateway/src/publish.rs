@@ -7,7 +7,7 @@ use crate::message;
 use futures::StreamExt as _;
 use std::time::Duration;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::messages::{Identity, Messages};
+use weir_engine::messages::{Identity, MESSAGE_ID_BYTES_MAX, Messages};
 use weir_engine::publish::Batch;
 use weir_engine::routes::TopicRoute;
 use weir_proto::v1::{self, publisher_client::PublisherClient};
@@ -107,6 +107,10 @@ impl Publish {
             ),
             (None, None, _) => return Ok(Identity::None),
             (Some(stamp), None, false) => return Ok(Identity::Producer(stamp)),
+            // checked here too, because each partition gets a copy
+            (_, Some(id), _) if id.len() > MESSAGE_ID_BYTES_MAX => {
+                (ErrorKind::InvalidMessages, "the message id is too long; use up to 1024 bytes")
+            }
             (None, Some(id), false) => return Ok(Identity::MessageId(id)),
             _ => (ErrorKind::InvalidProducer, "set either a producer or a message id, not both"),
         };
@@ -182,6 +186,13 @@ impl Gateway {
         let to =
             once_known(|| broker.topic_route(session, Action::Publish, &request.topic)).await?;
         to.check(&request.topic, request.topic_id, request.partition)?;
+        // a forwarded message may be one of several in its call
+        if let (Identity::MessageId(id), [Outgoing { record, .. }], None) =
+            (&identity, &mut request.messages[..], &session.via)
+            && record.header(message::MESSAGE_ID).is_none()
+        {
+            record.set_header(message::MESSAGE_ID, id.clone());
+        }
         let caller = self.admit(session).await?;
         let mut results = Vec::with_capacity(request.messages.len());
         let mut partitions = request.divide(identity, to, |topic| broker.nearest_partition(topic));

@@ -15,7 +15,7 @@ use weir_security::{Action, Session};
 /// Limit of settlements in one request.
 pub(crate) const ITEMS_MAX: usize = 10_000;
 /// Length to which the reason of a rejection is cut, in bytes.
-const REASON_BYTES_MAX: usize = 255;
+pub const REASON_BYTES_MAX: usize = 255;
 
 /// The answer of a consumer to a delivery.
 #[derive(Clone, Debug, PartialEq, Eq)]

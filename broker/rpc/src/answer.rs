@@ -18,10 +18,12 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
 use tonic::{Response, Status};
-use weir_engine::budget::{Budget, Connection, Held};
+use weir_engine::budget::{Answers, Budget, Connection, Held};
 
 /// Size of the pieces that are passed to HTTP/2; an answer counts as handed out with its last one.
 const PIECE_BYTES: usize = 64 << 10;
+/// Largest answer outside the budget, in bytes; it is smaller than the state of its call.
+const SMALL_BYTES_MAX: usize = 512;
 /// Size of gRPC's message prefix: a flag and the length.
 pub const PREFIX_BYTES: usize = 5;
 
@@ -152,6 +154,19 @@ pub fn stream<T>(
 /// Builds a response with one answer.
 pub fn once<T>(placeholder: T, answer: EncodedAnswer) -> Response<T> {
     stream(placeholder, futures::stream::iter([Ok(answer)]))
+}
+
+/// Builds a response that is usually small. Only a larger one waits for memory.
+pub async fn within<T: Message + Default>(
+    message: T,
+    answers: impl FnOnce() -> Answers,
+) -> Response<T> {
+    let bytes = wire_bytes(&message);
+    if bytes <= SMALL_BYTES_MAX {
+        return Response::new(message);
+    }
+    let held = answers().take(bytes).await;
+    once(T::default(), EncodedAnswer::new(&message, held))
 }
 
 /// Takes the body of a [`stream`] from its response.

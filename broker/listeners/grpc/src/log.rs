@@ -15,7 +15,7 @@ use weir_rpc::answer::{self, EncodedAnswer};
 use weir_rpc::bounds;
 use weir_rpc::names::Names;
 use weir_rpc::status::{self, OrStatus as _};
-use weir_security::Session;
+use weir_security::{Action, Session};
 
 /// Longest wait of a fetch, in ms.
 const WAIT_MS_MAX: u32 = 30_000;
@@ -127,8 +127,10 @@ impl Log for GrpcContext {
         let v1::ListOffsetsRequest { topic, partition, time_ms, topic_id } = request.into_inner();
         let topic = Names(&session.namespace).any_topic(&topic).or_status()?;
         let partition = bounds::partition(partition).or_status()?;
-        let of = Position { topic, topic_id, partition, offset: 0 };
-        let offsets = self.offsets(&session, &of, time_ms).await.or_status()?;
+        let route = self.topic_route(&session, Action::Read, &topic).or_status()?;
+        route.check(&topic, topic_id, Some(partition)).or_status()?;
+        let offsets =
+            self.gateway.offsets(&session, &topic, partition, time_ms).await.or_status()?;
         Ok(Response::new(v1::ListOffsetsResponse {
             start_offset: offsets.start,
             high_watermark: offsets.high_watermark,

@@ -5,14 +5,15 @@ use futures::Stream;
 use std::pin::Pin;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::messages::{Identity, Messages};
-use weir_engine::publish::{Appended, Batch, Outcomes, Producer};
+use weir_engine::fetch::Position;
+use weir_engine::publish::{Batch, Outcomes, Producer};
+use weir_gateway::{Outgoing, Publish, Published};
 use weir_proto::v1;
 use weir_proto::v1::publisher_server::Publisher;
 use weir_records::{Record, Stamp, now_ms};
-use weir_rpc::bounds;
 use weir_rpc::names::Names;
 use weir_rpc::status::{self, OrStatus as _};
+use weir_rpc::{answer, bounds};
 use weir_security::Session;
 
 /// Converts a message to a record; the current time is the default.
@@ -29,36 +30,16 @@ impl Publisher for GrpcContext {
         &self,
         request: Request<v1::PublishRequest>,
     ) -> Result<Response<v1::PublishResponse>, Status> {
-        let session = &self.session(&request);
-        let request = request.into_inner();
-        if request.messages.is_empty() {
-            let text = "messages must not be empty";
-            return Err(status::of(Error::new(ErrorKind::Empty, text)));
+        let (session, connection) = (&self.session(&request), self.connection(&request));
+        let request = publication(session, request.into_inner()).or_status()?;
+        let topic = request.topic.clone();
+        let results = self.gateway.publish(session, request).await.or_status()?;
+        let mut response = response(results).or_status()?;
+        if !response.scheduled {
+            response.leader_hint =
+                self.other_leader(session, &topic, response.partition).unwrap_or_default();
         }
-        let topic = Names(&session.namespace).topic(&request.topic).or_status()?;
-        let partition = match request.partition {
-            Some(partition) => partition,
-            None => {
-                let key = request.messages[0].key.as_deref();
-                self.choose_partition(session, &topic, key).or_status()?
-            }
-        };
-        let identity = identity(&request).or_status()?;
-        let times = request.messages.iter().filter_map(|m| m.deliver_at_ms);
-        let due_ms: Result<Vec<_>, _> = times.map(|at| bounds::deliver_at(at, now_ms())).collect();
-        let (due_ms, topic_id) = (due_ms.or_status()?, request.topic_id);
-        let (scheduled, records) =
-            (!due_ms.is_empty(), request.messages.into_iter().map(record).collect());
-        let messages = Messages { topic, topic_id, partition, records, due_ms, identity };
-        let Appended { topic_id, base_offset } =
-            self.publish_messages(session, messages).await.or_status()?;
-        Ok(Response::new(v1::PublishResponse {
-            partition,
-            base_offset,
-            scheduled,
-            topic_id,
-            ..Default::default()
-        }))
+        Ok(answer::within(response, || self.budget().outcomes(connection)).await)
     }
 
     type PublishStreamStream = AckStream;
@@ -100,7 +81,8 @@ impl Publisher for GrpcContext {
             Names(&session.namespace).topic(&topic).or_status()?,
             bounds::offset(offset).or_status()?,
         );
-        self.schedules.cancel(&session, &topic, topic_id, partition, offset).await.or_status()?;
+        let at = Position { topic, topic_id, partition, offset };
+        self.gateway.cancel_scheduled(&session, &at).await.or_status()?;
         Ok(Response::new(v1::CancelScheduledResponse {}))
     }
 
@@ -135,23 +117,43 @@ async fn submit(
     }
 }
 
-/// Returns the producer stamp or the message id that makes a call idempotent.
-fn identity(request: &v1::PublishRequest) -> Result<Identity, Error> {
-    let v1::ProducerStamp { id, sequence } = match (request.producer, &*request.message_id) {
-        (None, "") => return Ok(Identity::None),
-        (None, id) => return Ok(Identity::MessageId(id.to_owned())),
-        (Some(producer), "") => producer,
-        (Some(_), _) => {
-            let text = "producer and message_id exclude each other; set one of them";
-            return Err(Error::new(ErrorKind::InvalidProducer, text));
-        }
-    };
-    if request.partition.is_none() {
-        return Err(Error::new(
-            ErrorKind::PartitionNotSet,
-            "a call with a producer must set its partition, since sequences are per partition",
-        ));
+fn publication(session: &Session, request: v1::PublishRequest) -> Result<Publish, Error> {
+    let v1::PublishRequest { topic, partition, messages, producer, topic_id, message_id } = request;
+    let outgoing =
+        |m: v1::Message| Outgoing { deliver_at_ms: m.deliver_at_ms, record: record(m), id: None };
+    if messages.is_empty() {
+        return Err(Error::new(ErrorKind::Empty, "messages must not be empty"));
     }
+    Ok(Publish {
+        topic: Names(&session.namespace).topic(&topic)?,
+        topic_id,
+        partition,
+        stamp: producer.map(stamp).transpose()?,
+        message_id: Some(message_id).filter(|id| !id.is_empty()),
+        is_atomic: true,
+        messages: messages.into_iter().map(outgoing).collect(),
+    })
+}
+
+/// Returns the positions of all messages of a call, or the first error.
+fn response(results: Vec<Result<Published, Error>>) -> Result<v1::PublishResponse, Error> {
+    let all: Vec<Published> = results.into_iter().collect::<Result<_, _>>()?;
+    let Published { topic_id, partition, offset: base_offset, is_scheduled: scheduled } = all[0];
+    let mut response =
+        v1::PublishResponse { partition, base_offset, scheduled, topic_id, ..Default::default() };
+    if all
+        .iter()
+        .zip(base_offset..)
+        .any(|(at, next)| (at.partition, at.offset) != (partition, next))
+    {
+        let position =
+            |at: &Published| v1::MessagePosition { partition: at.partition, offset: at.offset };
+        response.positions = all.iter().map(position).collect();
+    }
+    Ok(response)
+}
+
+fn stamp(v1::ProducerStamp { id, sequence }: v1::ProducerStamp) -> Result<Stamp, Error> {
     if id == 0 || sequence < 0 {
         return Err(Error::new(
             ErrorKind::InvalidProducer,
@@ -161,5 +163,5 @@ fn identity(request: &v1::PublishRequest) -> Result<Identity, Error> {
             ),
         ));
     }
-    Ok(Identity::Producer(Stamp { id: id as i64, epoch: 0, sequence }))
+    Ok(Stamp { id: id as i64, epoch: 0, sequence })
 }

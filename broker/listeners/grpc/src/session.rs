@@ -21,7 +21,7 @@ const SASL_BYTES_MAX: usize = scram::MESSAGE_BYTES_MAX + 64;
 /// Longest exchange of `Authenticate`.
 const SASL_WITHIN: Duration = Duration::from_secs(10);
 
-fn login<T>(request: &Request<T>) -> Result<Arc<Login>, Status> {
+pub(crate) fn login<T>(request: &Request<T>) -> Result<Arc<Login>, Status> {
     let missing = || Error::new(ErrorKind::Unauthenticated, "the call has no session");
     request.extensions().get().cloned().ok_or_else(missing).or_status()
 }

@@ -1,6 +1,8 @@
 //! Streams and calls of consumers. Their requests are passed to the
 //! [dispatcher](weir_engine::subscribe::dispatcher) of the subscription and partition.
 
+use crate::offsets::{extensions, nacks, place, ranges};
+use crate::receive::{self, handed_over, received};
 use crate::{GrpcContext, leases, log};
 use futures::{Stream, StreamExt as _};
 use std::pin::Pin;
@@ -8,47 +10,22 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::forward::Published;
-use weir_engine::model::{OffsetRange, Outstanding, Return};
-use weir_engine::subscribe::dispatcher::{AckOutcome, Extension, Nack, ToPublish, Update};
+use weir_engine::model::{OffsetRange, Outstanding};
+use weir_engine::subscribe::Receives;
+use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::Inlet;
 use weir_engine::subscribe::response::{self as engine, Content, Message};
-use weir_engine::subscribe::seek::Target;
-use weir_engine::subscribe::{Permitted, Receives, SubscriptionPartition};
-use weir_gateway::{PullSpec, Received, ReceivedMessage};
+use weir_gateway::{PullSpec, Received, Settlement, from_peer};
 use weir_proto::v1;
+use weir_proto::v1::subscriber_client::SubscriberClient;
 use weir_proto::v1::subscriber_server::Subscriber;
 use weir_rpc::answer::{self, EncodedAnswer};
 use weir_rpc::bounds;
-use weir_rpc::declare;
-use weir_rpc::names::Names;
 use weir_rpc::status::{self, OrStatus as _};
-use weir_security::Session;
+use weir_security::Action;
 
 /// Longest wait of a pull call.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-
-fn range(range: v1::OffsetRange) -> OffsetRange {
-    OffsetRange { start: range.start, end: range.end }
-}
-
-fn ranges(ranges: Vec<v1::OffsetRange>) -> Vec<OffsetRange> {
-    ranges.into_iter().map(range).collect()
-}
-
-fn nacks(nacks: Vec<v1::Nacked>) -> Vec<Nack> {
-    let nack = |n: v1::Nacked| {
-        let failed = Return::Failed { delay_ms: n.delay_ms };
-        let how = if n.uncounted { Return::Uncounted } else { failed };
-        (OffsetRange { start: n.start, end: n.end }, how)
-    };
-    nacks.into_iter().map(nack).collect()
-}
-
-fn extensions(extensions: Vec<v1::Extension>) -> Vec<Extension> {
-    let extension = |e: v1::Extension| (OffsetRange { start: e.start, end: e.end }, e.deadline_ms);
-    extensions.into_iter().map(extension).collect()
-}
 
 fn update(mut request: v1::PullRequest) -> Update {
     Update {
@@ -78,22 +55,6 @@ fn message(message: Message) -> v1::ReceivedMessage {
         subscription_id: message.subscription_id,
         ack_id: String::new(),
         lease: message.lease,
-    }
-}
-
-/// Converts a delivery of the gateway.
-pub(crate) fn received(message: ReceivedMessage) -> v1::ReceivedMessage {
-    v1::ReceivedMessage {
-        partition: message.partition,
-        offset: message.offset,
-        delivery_attempt: message.delivery_attempt,
-        message: Some(message.record.into()),
-        append_time_ms: message.append_time_ms,
-        topic: message.topic.to_string(),
-        topic_id: message.ack_id.topic_id,
-        subscription_id: message.ack_id.subscription_id,
-        lease: message.ack_id.lease,
-        ack_id: message.ack_id.to_string(),
     }
 }
 
@@ -145,34 +106,27 @@ fn into_answers(
     })
 }
 
-/// Checks the syntax of the names in a request, which come with their expected ids.
-fn place(
-    session: &Session,
-    (subscription, subscription_id): (&str, u64),
-    (topic, topic_id): (&str, u64),
-    partition: Option<u32>,
-) -> Result<SubscriptionPartition, Error> {
-    let topic = if topic.is_empty() {
-        String::new()
-    } else {
-        Names(&session.namespace).any_topic(topic)?
-    };
-    let subscription = Names(&session.namespace).any(subscription)?;
-    let partition = bounds::partition(partition)?;
-    Ok(SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id })
-}
-
-impl GrpcContext {
-    /// Decides whether the caller may consume a subscription. The syntax of names is checked first.
-    fn permit(
-        &self,
-        session: &Session,
-        subscription: (&str, u64),
-        topic: (&str, u64),
-        partition: Option<u32>,
-    ) -> Result<Permitted, Error> {
-        self.subscriptions.permit(session, place(session, subscription, topic, partition)?)
-    }
+/// Handles a call about one partition with the method `here`, which also checks and authorizes it.
+/// If another broker leads the partition, the call is passed to its method `there`.
+macro_rules! at_leader {
+    ($context:ident, $request:ident, $action:ident, $here:ident, $there:ident) => {{
+        use ErrorKind::{NoAnswer, NotLeader, Restarted};
+        let (session, request) = (&$context.session(&$request), $request.get_ref());
+        match $context.$here(session, request.clone()).await {
+            Err(Error { kind: NotLeader | NoAnswer | Restarted, .. }) if session.via.is_none() => {}
+            answer => return answer.map(Response::new).or_status(),
+        }
+        let at = place(session, (&request.subscription, 0), (&request.topic, 0), request.partition);
+        let at = at.or_status()?;
+        let topic = $context.topic_of(session, Action::$action, &at).or_status()?;
+        let call = |peer| async move {
+            let Some(peer) = peer else { return $context.$here(session, request.clone()).await };
+            let answer = SubscriberClient::new(peer).$there(request.clone()).await;
+            answer.map(Response::into_inner).map_err(from_peer)
+        };
+        let answer = Box::pin($context.gateway.at_leader(session, &topic, at.partition, call));
+        answer.await.map(Response::new).or_status()
+    }};
 }
 
 #[tonic::async_trait]
@@ -266,157 +220,70 @@ impl Subscriber for GrpcContext {
         let Received { messages, held, handover } = pulled.or_status()?;
         let messages = messages.into_iter().map(received).collect();
         let answer = EncodedAnswer::new(&v1::PullMessagesResponse { messages, ready: false }, held);
-        let answer = answer.on_end(move |handed_out| {
-            if handed_out {
-                handover.complete();
-            }
-        });
-        Ok(answer::once(Default::default(), answer))
+        Ok(answer::once(Default::default(), handed_over(answer, handover)))
     }
 
     type ReceiveStream = futures::stream::Empty<Result<v1::ReceiveResponse, Status>>;
 
     async fn receive(
         &self,
-        _: Request<v1::ReceiveRequest>,
+        request: Request<v1::ReceiveRequest>,
     ) -> Result<Response<Self::ReceiveStream>, Status> {
-        Err(Status::unimplemented("the broker has no gateway"))
+        Ok(answer::stream(futures::stream::empty(), self.open_receiver(request).await?))
     }
 
     async fn acknowledge_ids(
         &self,
-        _: Request<v1::AcknowledgeIdsRequest>,
+        request: Request<v1::AcknowledgeIdsRequest>,
     ) -> Result<Response<v1::SettleIdsResponse>, Status> {
-        Err(Status::unimplemented("the broker has no gateway"))
+        let v1::AcknowledgeIdsRequest { subscription, ack_ids } = request.get_ref();
+        self.settle_ids(&request, subscription, ack_ids, Settlement::Ack).await.or_status()
     }
 
     async fn nack_ids(
         &self,
-        _: Request<v1::NackIdsRequest>,
+        request: Request<v1::NackIdsRequest>,
     ) -> Result<Response<v1::SettleIdsResponse>, Status> {
-        Err(Status::unimplemented("the broker has no gateway"))
+        let v1::NackIdsRequest { subscription, ack_ids, .. } = request.get_ref();
+        let how = receive::settlement(request.get_ref()).or_status()?;
+        self.settle_ids(&request, subscription, ack_ids, how).await.or_status()
     }
 
     async fn extend_ids(
         &self,
-        _: Request<v1::ExtendIdsRequest>,
+        request: Request<v1::ExtendIdsRequest>,
     ) -> Result<Response<v1::SettleIdsResponse>, Status> {
-        Err(Status::unimplemented("the broker has no gateway"))
+        let v1::ExtendIdsRequest { subscription, ack_ids, deadline_ms } = request.get_ref();
+        let how = Settlement::Extend { deadline: Duration::from_millis(*deadline_ms) };
+        self.settle_ids(&request, subscription, ack_ids, how).await.or_status()
     }
 
     async fn acknowledge(
         &self,
         request: Request<v1::AcknowledgeRequest>,
     ) -> Result<Response<v1::AcknowledgeResponse>, Status> {
-        let session = self.session(&request);
-        let v1::AcknowledgeRequest {
-            subscription,
-            partition,
-            offsets,
-            topic,
-            topic_id,
-            subscription_id,
-        } = request.into_inner();
-        bounds::settlement_call(&offsets, &[], &[]).or_status()?;
-        let subscription = (&*subscription, subscription_id);
-        let place =
-            self.permit(&session, subscription, (&topic, topic_id), partition).or_status()?;
-        let acknowledged =
-            self.subscriptions.acknowledge(&place, ranges(offsets)).await.or_status()?;
-        Ok(Response::new(v1::AcknowledgeResponse { acknowledged }))
+        at_leader!(self, request, Consume, acknowledge_here, acknowledge)
     }
 
     async fn acknowledge_with_publish(
         &self,
         request: Request<v1::AcknowledgeWithPublishRequest>,
     ) -> Result<Response<v1::AcknowledgeWithPublishResponse>, Status> {
-        let session = self.session(&request);
-        let request = request.into_inner();
-        let offset = bounds::offset(request.offset).or_status()?;
-        let what = if request.give_back {
-            if !request.to.is_empty() || !request.messages.is_empty() {
-                let text = "give_back excludes to and messages: a dead letter names its own topic";
-                return Err(status::of(Error::new(ErrorKind::InvalidMessages, text)));
-            }
-            ToPublish::GiveBack
-        } else {
-            if request.messages.is_empty() {
-                let text = "messages must not be empty";
-                return Err(status::of(Error::new(ErrorKind::InvalidMessages, text)));
-            }
-            if request.messages.iter().any(|m| m.deliver_at_ms.is_some()) {
-                let text = "messages of an acknowledgement cannot be scheduled; omit deliver_at_ms";
-                return Err(status::of(Error::new(ErrorKind::InvalidDelay, text)));
-            }
-            let records = request.messages.into_iter().map(super::publisher::record).collect();
-            let to = Names(&session.namespace).topic(&request.to).or_status()?;
-            ToPublish::Result { to, records }
-        };
-        let place = self
-            .permit(
-                &session,
-                (&request.subscription, request.subscription_id),
-                (&request.topic, request.topic_id),
-                request.partition,
-            )
-            .or_status()?;
-        let outcome =
-            self.subscriptions.acknowledge_with_publish(&session, &place, offset, what).await;
-        let response = match outcome.or_status()? {
-            AckOutcome::Published(Published { partition, base_offset }) => {
-                v1::AcknowledgeWithPublishResponse { partition, base_offset, already: false }
-            }
-            AckOutcome::Already => {
-                v1::AcknowledgeWithPublishResponse { already: true, ..Default::default() }
-            }
-        };
-        Ok(Response::new(response))
+        at_leader!(self, request, Consume, acknowledge_with_publish_here, acknowledge_with_publish)
     }
 
     async fn nack(
         &self,
         request: Request<v1::NackRequest>,
     ) -> Result<Response<v1::NackResponse>, Status> {
-        let session = self.session(&request);
-        let v1::NackRequest {
-            subscription,
-            partition,
-            mut offsets,
-            topic,
-            topic_id,
-            subscription_id,
-        } = request.into_inner();
-        bounds::settlement_call(&[], &offsets, &[]).or_status()?;
-        let subscription = (&*subscription, subscription_id);
-        let place =
-            self.permit(&session, subscription, (&topic, topic_id), partition).or_status()?;
-        let rejections = leases::take_rejections(&mut offsets);
-        if !rejections.is_empty() {
-            self.subscriptions.reject(&place, rejections).await.or_status()?;
-        }
-        self.subscriptions.adjust(&place, nacks(offsets), Vec::new()).await.or_status()?;
-        Ok(Response::new(v1::NackResponse {}))
+        at_leader!(self, request, Consume, nack_here, nack)
     }
 
     async fn extend_deadline(
         &self,
         request: Request<v1::ExtendDeadlineRequest>,
     ) -> Result<Response<v1::ExtendDeadlineResponse>, Status> {
-        let session = self.session(&request);
-        let v1::ExtendDeadlineRequest {
-            subscription,
-            partition,
-            offsets,
-            topic,
-            topic_id,
-            subscription_id,
-        } = request.into_inner();
-        bounds::settlement_call(&[], &[], &offsets).or_status()?;
-        let subscription = (&*subscription, subscription_id);
-        let place =
-            self.permit(&session, subscription, (&topic, topic_id), partition).or_status()?;
-        self.subscriptions.adjust(&place, Vec::new(), extensions(offsets)).await.or_status()?;
-        Ok(Response::new(v1::ExtendDeadlineResponse {}))
+        at_leader!(self, request, Consume, extend_deadline_here, extend_deadline)
     }
 
     async fn settle(
@@ -431,45 +298,14 @@ impl Subscriber for GrpcContext {
         let place = self.permit(&session, subscription, topic, request.partition).or_status()?;
         let response =
             leases::response(self.subscriptions.settle(&place, items).await.or_status()?);
-        if response.refused.is_empty() {
-            return Ok(Response::new(response)); // acknowledgements never wait for memory
-        }
-        let held = answers.take(answer::wire_bytes(&response)).await;
-        Ok(answer::once(Default::default(), EncodedAnswer::new(&response, held)))
+        Ok(answer::within(response, || answers).await)
     }
 
     async fn seek(
         &self,
         request: Request<v1::SeekRequest>,
     ) -> Result<Response<v1::SeekResponse>, Status> {
-        let session = self.session(&request);
-        use v1::seek_request::To;
-        let request = request.into_inner();
-        let place = place(
-            &session,
-            (&request.subscription, request.subscription_id),
-            (&request.topic, request.topic_id),
-            request.partition,
-        )
-        .or_status()?;
-        let nowhere = || {
-            let text = "to must be one of offset, time_ms, earliest, latest and snapshot";
-            status::of(Error::new(ErrorKind::InvalidSeek, text))
-        };
-        let to = request.to.filter(|to| !matches!(to, To::Earliest(false) | To::Latest(false)));
-        let to = to.ok_or_else(nowhere)?;
-        let target = match to {
-            To::Snapshot(snapshot) => {
-                declare::snapshot_name(&snapshot).or_status()?;
-                Target::Snapshot(snapshot)
-            }
-            To::Offset(offset) => Target::Offset(offset),
-            To::TimeMs(time_ms) => Target::Time(time_ms),
-            To::Earliest(_) => Target::Earliest,
-            To::Latest(_) => Target::Latest,
-        };
-        let offset = self.subscriptions.seek(&session, place, target).await.or_status()?;
-        Ok(Response::new(v1::SeekResponse { offset }))
+        at_leader!(self, request, Seek, seek_here, seek)
     }
 }
 

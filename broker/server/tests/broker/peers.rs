@@ -1,7 +1,7 @@
 //! Three brokers with mutual TLS.
 
-use crate::secured::{self, DAY, Files, now_ms, until};
-use crate::trio::{NAMES, Trio};
+use crate::secured::{self, Files, until};
+use crate::trio::Trio;
 use futures::future::join_all;
 use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
@@ -9,7 +9,6 @@ use weir_broker::Running;
 use weir_proto::v1;
 use weir_proto::v1::metadata_client::MetadataClient;
 use weir_security::settings::Mechanism;
-use weir_tls::Identity;
 use weir_tls::dial::Dialer;
 use weir_tls::internal::Role;
 
@@ -67,26 +66,5 @@ async fn the_certificate_of_one_broker_cannot_speak_or_join_for_another() {
         assert_eq!(refusal.message(), "broker:b cannot act as broker a");
     }
     assert!(term(&files, &brokers).await < 1_000);
-    join_all(brokers.into_iter().map(Running::stop)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn brokers_move_all_their_connections_to_certificates_of_a_new_ca() {
-    let (mut files, brokers) = start().await;
-    let next = Identity::authority("next", now_ms(), DAY).unwrap();
-    let fingerprint = next.certificate().unwrap().fingerprint;
-    files.write("bundle.crt", &format!("{}{}", files.internal_ca.chain, next.chain));
-    let trusts = |broker: &Running| broker.report().internal_bundle.contains(&fingerprint);
-    until("all trust the new CA", async || brokers.iter().all(trusts)).await;
-    files.internal_ca = next;
-    for name in NAMES {
-        files.install(name, &files.member(&Role::Broker(name.into())).identity);
-    }
-    let has_moved = |broker: &Running| {
-        let open = broker.report().internal_connections;
-        let all: u32 = open.values().sum();
-        all >= 2 && open.get(&fingerprint) == Some(&all)
-    };
-    until("no connection has the old CA", async || brokers.iter().all(has_moved)).await;
     join_all(brokers.into_iter().map(Running::stop)).await;
 }

@@ -1,8 +1,8 @@
 //! Quotas on real connections. The engine's tests measure their rates on a paused clock.
 
-use crate::node;
-use crate::process::{PATIENCE, free};
-use crate::secured::{self, Files, Secured, until};
+use crate::process::PATIENCE;
+use crate::secured::{self, Secured, until};
+use crate::trio::Trio;
 use futures::future::join_all;
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
@@ -109,23 +109,14 @@ async fn settles_at_the_quota(channels: &[Channel]) {
 async fn three_brokers_divide_a_quota_and_one_gets_all_of_it_after_another_has_stopped() {
     let mut settings = Settings::open();
     settings.quotas.default.publish_bytes_per_second = Some(1_000_000);
-    let files = Files::new(&settings);
-    let members = ["a", "b", "c"].map(|name| (name, free()));
-    let peers = format!("--peers={}", members.map(|(name, at)| format!("{name}={at}")).join(","));
-    let start = async |(name, peer_listen)| {
-        let config = weir_broker::config::Config { peer_listen, ..files.config(name, &[&peers]) };
-        let running = weir_broker::start(config).await.unwrap();
-        running.ready().await;
-        running
-    };
-    let mut brokers = join_all(members.map(start)).await;
-    create_topic(node::connect(brokers[0].admin).await, 3).await;
-    let channels = join_all(brokers.iter().map(|broker| node::connect(broker.client))).await;
+    let mut trio = Trio::start(settings).await;
+    create_topic(trio.operator(), 3).await;
+    let channels = join_all((0..3).map(|at| trio.channel(at))).await;
     for channel in &channels {
         until("the broker leads a partition", async || publish(channel).await.is_ok()).await;
     }
     settles_at_the_quota(&channels).await;
-    brokers.remove(2).stop().await;
+    trio.stop_broker(2).await;
     settles_at_the_quota(&channels[..1]).await;
-    join_all(brokers.into_iter().map(weir_broker::Running::stop)).await;
+    trio.stop().await;
 }

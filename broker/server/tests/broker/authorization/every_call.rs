@@ -98,6 +98,15 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     });
     denied!(subscriber.streaming_pull(iter([first])));
     denied!(subscriber.pull(PullMessagesRequest { subscription: name() }));
+    denied!(subscriber.receive(ReceiveRequest { subscription: name() }));
+    denied!(
+        subscriber
+            .acknowledge_ids(AcknowledgeIdsRequest { subscription: name(), ack_ids: vec![name()] })
+    );
+    denied!(subscriber.nack_ids(NackIdsRequest { subscription: name(), ack_ids: vec![name()] }));
+    denied!(
+        subscriber.extend_ids(ExtendIdsRequest { subscription: name(), ack_ids: vec![name()] })
+    );
     let acks = vec![message!(OffsetRange { end: 1 })];
     denied!(subscriber.acknowledge(AcknowledgeRequest {
         subscription: name(),

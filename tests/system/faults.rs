@@ -95,7 +95,7 @@ async fn fault_02_no_publish_fails_when_a_follower_is_killed() {
 
 /// Sends a batch on a stream, which no broker forwards. Returns `None` if the connection fails.
 async fn refusal_of(
-    mut publisher: PublisherClient<tonic::transport::Channel>,
+    mut publisher: PublisherClient<weir_client::transport::Transport>,
     batch: v1::PublishBatch,
 ) -> Option<v1::Error> {
     let acks = publisher.publish_stream(futures::stream::iter([batch])).await.ok()?;

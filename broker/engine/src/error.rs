@@ -272,6 +272,8 @@ kinds! {
     Unauthenticated = "UNAUTHENTICATED",
     /// The credential of an open call has expired, and the session was not renewed.
     Expired = "EXPIRED",
+    /// The credential of an open call has expired, and its API cannot renew sessions.
+    Reauthenticate = "REAUTHENTICATE" => Later,
     /// The credential was revoked, or the listener of an open call no longer accepts it.
     Revoked = "REVOKED",
     /// The session to renew belongs to another principal.

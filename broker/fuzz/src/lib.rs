@@ -3,8 +3,10 @@
 //! runs them with libFuzzer, `tests/corpus.rs` with the stored corpus.
 
 mod credential;
+mod pubsub_filter;
 
 pub use credential::credential;
+pub use pubsub_filter::pubsub_filter;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -39,7 +41,7 @@ use weir_store::keys::{log, offsets, state};
 pub type Target = fn(&[u8]);
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 8] = [
+pub const TARGETS: [(&str, Target); 9] = [
     ("batch", batch),
     ("record", record),
     ("entry", entry),
@@ -47,6 +49,7 @@ pub const TARGETS: [(&str, Target); 8] = [
     ("rows", rows),
     ("manifest", manifest),
     ("spec", spec),
+    ("pubsub_filter", pubsub_filter),
     ("credential", credential),
 ];
 

@@ -21,7 +21,7 @@ mod settle;
 
 pub use ack_id::AckId;
 pub use gateway::Gateway;
-pub use links::from_peer;
+pub use links::{from_peer, once_known};
 pub use publish::{Outgoing, Publish, Published};
 pub use pull::PullSpec;
 pub use read::{LogRecord, ReadFrom, ReadPosition, Reader, Records};

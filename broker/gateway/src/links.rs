@@ -75,7 +75,7 @@ pub(crate) fn is_passing(error: &Error) -> bool {
 }
 
 /// Repeats a lookup for a moment while its topic or subscription is unknown.
-pub(crate) async fn once_known<T>(find: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+pub async fn once_known<T>(find: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
     for _ in 0..10 {
         match find() {
             Err(Error {

@@ -78,13 +78,22 @@ pub fn holding(bytes: Vec<u8>, held: impl Send + 'static) -> Bytes {
 impl EncodedAnswer {
     /// Encodes a message. What `held` has beyond its size is returned to the budget at once, the
     /// rest when its bytes are written.
-    pub fn new(message: &impl Message, mut held: Held) -> Self {
-        let length = message.encoded_len();
-        held.shrink_to(PREFIX_BYTES + length);
-        let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
-        bytes.put_u8(0);
-        bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
-        message.encode_raw(&mut bytes);
+    pub fn new(message: &impl Message, held: Held) -> Self {
+        Self::several(std::slice::from_ref(message), held)
+    }
+
+    /// As [`Self::new`], for consecutive messages of a stream.
+    pub fn several(messages: &[impl Message], mut held: Held) -> Self {
+        let size = messages.iter().map(wire_bytes).sum();
+        held.shrink_to(size);
+        let mut bytes = Vec::with_capacity(size);
+        for message in messages {
+            bytes.put_bytes(0, PREFIX_BYTES);
+            let start = bytes.len();
+            message.encode_raw(&mut bytes);
+            let length = u32::try_from(bytes.len() - start).unwrap_or(u32::MAX).to_be_bytes();
+            bytes[start - length.len()..start].copy_from_slice(&length);
+        }
         Self { bytes: holding(bytes, held), end: OnEnd(None), pieces: None }
     }
 

@@ -14,7 +14,7 @@ pub fn code(kind: ErrorKind) -> Code {
         UnknownTopic | UnknownPartition | UnknownSubscription | UnknownSnapshot | UnknownBroker
         | NotFound | InboxClosed | NotScheduled | NeverScheduled => Code::NotFound,
         LeaderUnreachable | LeadershipLost | NoController | NotReady | Starting | Stopping
-        | InboxUnreachable | NoCursor | UnderWay | NotRead | Busy => Code::Unavailable,
+        | InboxUnreachable | NoCursor | UnderWay | NotRead | Busy | Reauthenticate => Code::Unavailable,
         NoAnswer => Code::DeadlineExceeded,
         Restarted | Stale | Replaced => Code::Aborted,
         Overloaded | Throttled | DiskFull | BacklogFull | InboxFull => Code::ResourceExhausted,
@@ -124,7 +124,7 @@ mod tests {
         (
             Code::Unavailable,
             "NOT_LEADER LEADERSHIP_LOST NO_CONTROLLER NOT_READY STARTING STOPPING NO_INBOX \
-             NO_CURSOR UNDER_WAY NOT_READ BUSY",
+             NO_CURSOR UNDER_WAY NOT_READ BUSY REAUTHENTICATE",
         ),
         (Code::DeadlineExceeded, "NO_ANSWER"),
         (Code::Aborted, "AGAIN STALE REPLACED"),

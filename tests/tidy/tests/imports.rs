@@ -31,10 +31,11 @@ const IMPORTS: &[(&str, &str)] = &[
     ("net", "engine security tls"),
     ("grpc", "engine gateway net proto records rpc security"),
     ("http", "engine gateway net records rpc security"),
+    ("pubsub", "engine gateway proto records rpc security"),
     ("webhook", "engine security"),
     (
         "broker",
-        "core engine gateway grpc http net peer proto rpc security stderr store tls webhook",
+        "core engine gateway grpc http net peer proto pubsub rpc security stderr store tls webhook",
     ),
     // the operator and clients know brokers only by their wire protocol
     ("crds", "proto security"),
@@ -44,7 +45,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("cli", "broker checker client crds proto records security tls"),
     ("e2e", "crds proto tls"),
     ("sim", "checker core store"),
-    ("fuzz", "core crds engine http proto records rpc security sim store webhook"),
+    ("fuzz", "core crds engine http proto pubsub records rpc security sim store webhook"),
     ("bench", "broker client core engine proto records security store tls"),
 ];
 
@@ -224,7 +225,7 @@ fn the_leaves_of_the_core_import_only_each_other() {
 fn within_the_engine_only_the_requests_of_the_facade_depend_on_it() {
     let graph = modules("broker/engine/src/");
     let above: Vec<_> = graph.keys().filter(|m| reachable(&graph, m).contains("broker")).collect();
-    assert_eq!(above, ["admin", "cluster", "fetch", "grants", "publish"]);
+    assert_eq!(above, ["admin", "cluster", "fetch", "grants", "lookup", "messages", "publish"]);
 }
 
 /// The compiler keeps these types out of reach of a `Broker`. This test keeps the server from

@@ -52,6 +52,11 @@ impl<'a> Method<'a> {
         Some(Self { needs, is_stream: kind == CallKind::Stream, of: Some(of) })
     }
 
+    /// Returns true if its clients can renew the session of an open call.
+    pub(crate) fn can_renew(&self) -> bool {
+        self.of.is_none()
+    }
+
     /// Returns the answer for a port that does not offer the method. Every port offers the methods
     /// that need no session.
     pub(crate) fn refusal(&self, broker: &Broker, at: &Origin) -> Option<Response> {

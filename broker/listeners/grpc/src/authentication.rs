@@ -127,13 +127,25 @@ async fn call(
     } else {
         let (mut end, broker) = (login.end(), broker.clone());
         let guarded = std::future::poll_fn(|cx| end.guard(cx, |cx| response.as_mut().poll(cx)));
-        let Ok(response) = guarded.await?;
-        Ok(response.map(|body| Body::new(Responses { body: Some(body), end, broker, _counted })))
+        let can_renew = method.can_renew();
+        let Ok(response) = guarded.await.map_err(|error| reported(error, can_renew))?;
+        Ok(response.map(|body| {
+            Body::new(Responses { body: Some(body), end, broker, can_renew, _counted })
+        }))
     };
     if let Some(id) = login.id().and_then(|id| id.parse().ok()) {
         response.headers_mut().insert(SESSION, id);
     }
     Ok(crate::redirect::apply(broker, &login.session.origin, response))
+}
+
+/// The error with which an open call ends. Clients of other systems give up at UNAUTHENTICATED, so
+/// they get a code at which they repeat the call with their current token.
+fn reported(error: Error, can_renew: bool) -> Error {
+    if can_renew || error.kind != ErrorKind::Expired {
+        return error;
+    }
+    Error::new(ErrorKind::Reauthenticate, "the credential has expired; retry with a new one")
 }
 
 /// Returns a body that keeps a value until it is dropped.
@@ -190,6 +202,7 @@ struct Responses {
     body: Option<Body>,
     end: End,
     broker: Arc<Broker>,
+    can_renew: bool,
     _counted: Counted,
 }
 
@@ -203,6 +216,7 @@ impl HttpBody for Responses {
         Poll::Ready(ready!(this.end.guard(cx, |cx| poll(body, cx))).unwrap_or_else(|error| {
             this.body = None;
             let mut trailers = HeaderMap::new();
+            let error = reported(error, this.can_renew);
             let added = refuse(&this.broker, error).add_header(&mut trailers);
             Some(added.map(|()| Frame::trailers(trailers)))
         }))

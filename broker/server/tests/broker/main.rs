@@ -15,6 +15,7 @@ mod node;
 mod options;
 mod peers;
 mod process;
+mod pubsub;
 mod push;
 mod quotas;
 mod secured;

@@ -127,6 +127,8 @@ mutate "a restarted broker decides by its former policies" $core/node/replicas.r
 mutate "a delayed change restores a former policy" $core/machine/metadata/access.rs 'generation < stored' 'false'
 dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
+mutate "a selector that is UNKNOWN selects the message" broker/engine/src/subscribe/selector.rs '== Some(true)' '!= Some(false)'
+mutate "older brokers ignore a selector" $core/machine/metadata/levels.rs '|| !selector.is_empty()' ''
 mutate "a negative acknowledgement does not end the lease" $dispatcher/acks.rs 'self.delivery.give_back(nacks, now_ms);' 'drop(nacks);'
 mutate "messages that never left the broker count as failed deliveries" $dispatcher/consumers.rs 'self.delivery.take_back(id, &to.withdraw());' 'to.withdraw();'
 mutate "a rejection is forgotten at a failover" $dispatcher/acks.rs 'update.rejected.extend(self.delivery.take_rejected());' 'self.delivery.take_rejected();'

@@ -312,6 +312,8 @@ pub struct Redelivery {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)").message("clusterRef cannot change: create a new subscription"))]
 #[x_kube(validation = Rule::new("!has(self.priorities) || !self.priorities || self.mode == 'shared'").message("priorities require mode shared: the other modes keep the order"))]
+#[x_kube(validation = Rule::new("!has(self.filter) || !has(self.selector)")
+    .message("selector cannot be combined with a filter"))]
 #[x_kube(validation = Rule::new(
     "has(self.subscriptionName) == has(oldSelf.subscriptionName) && \
      (!has(self.subscriptionName) || self.subscriptionName == oldSelf.subscriptionName)"
@@ -379,6 +381,11 @@ pub struct SubscriptionSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2_048))]
     pub filter: Option<String>,
+    /// Deliver only messages for which this SQL-92 condition over their headers is true. Example:
+    /// `region = 'eu' AND amount > 100`. It cannot be combined with `filter`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 8_192))]
+    pub selector: Option<String>,
     /// Limit of the delivery rate, over all partitions. Messages above the limit are delayed.
     /// Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]

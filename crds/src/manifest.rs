@@ -492,6 +492,7 @@ mod tests {
             ("spec.rate.messagesPerSecond", "rate: {messagesPerSecond: 0}"),
             ("spec.rate.burst", "rate: {burst: 0}"),
             ("spec.filter", "filter: \"\""),
+            ("spec.selector", "selector: \"\""),
         ] {
             let text = format!(
                 "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {{name: s}}\nspec:\n  topic: a\n  {bad}\n"

@@ -259,10 +259,12 @@ impl Subscription {
                 "a topic cannot take its own dead letters",
             ));
         }
-        if spec.filter.as_ref().is_some_and(String::is_empty) {
-            return Err(limits::FILTER
-                .refuse(format!("must have {} characters", limits::FILTER.bounds()))
-                .into());
+        for (text, limit) in [(&spec.filter, limits::FILTER), (&spec.selector, limits::SELECTOR)] {
+            if text.as_ref().is_some_and(String::is_empty) {
+                return Err(limit
+                    .refuse(format!("must have {} characters", limit.bounds()))
+                    .into());
+            }
         }
         if spec.priorities && spec.mode != Mode::Shared {
             return Err(invalid(
@@ -293,6 +295,7 @@ impl Subscription {
             deliveries_max: dead_letter.and_then(|d| d.max_deliveries),
             dead_letter_topic,
             filter: spec.filter.clone().unwrap_or_default(),
+            selector: spec.selector.clone().unwrap_or_default(),
             messages_per_second: rate.messages_per_second,
             bytes_per_second: bytes(limits::BYTE_RATE, &rate.bytes_per_second)?,
             burst_messages: rate.burst,

@@ -179,7 +179,7 @@ fn number_or_text(limit: &Limit) -> String {
         Unit::Count if *limit == limits::START => {
             "a time in UTC such as '2026-01-31T08:00:00Z', as text".to_owned()
         }
-        Unit::Count if *limit == limits::FILTER || *limit == limits::ENDPOINT => {
+        Unit::Count if [limits::FILTER, limits::SELECTOR, limits::ENDPOINT].contains(limit) => {
             format!("text of {bounds} characters")
         }
         Unit::Count => format!("a whole number from {bounds}"),

@@ -92,6 +92,7 @@ pub fn cases() -> Vec<(String, &'static str)> {
             "spec.redelivery.maxBackoff",
         ),
         (subscription("bad", "topic: load, filter: ''"), "spec.filter"),
+        (subscription("bad", "topic: load, filter: a, selector: b"), "cannot be combined"),
         (subscription("mail", "topic: load"), "topic cannot change"),
     ]
 }

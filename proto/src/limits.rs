@@ -119,6 +119,8 @@ limits! {
     START = "start_ms", "spec.startTime", "START", 0, 253_402_300_799_999, Count;
     /// Length of a filter in characters.
     FILTER = "filter", "spec.filter", "FILTER", 1, 2_048, Count;
+    /// Length of a selector in characters.
+    SELECTOR = "selector", "spec.selector", "FILTER", 1, 8_192, Count;
     /// Number of routing-key patterns.
     ROUTING_KEYS = "routing_keys", "spec.routingKeys", "ROUTING_KEYS", 0, 32, Count;
     /// Length of a push endpoint in characters.
@@ -308,6 +310,12 @@ pub fn check_subscription(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds
     BURST.check_set(spec.burst_messages)?;
     if !spec.filter.is_empty() {
         FILTER.check_chars(&spec.filter)?;
+    }
+    if !spec.selector.is_empty() {
+        SELECTOR.check_chars(&spec.selector)?;
+        if !spec.filter.is_empty() {
+            return Err(SELECTOR.refuse("cannot be combined with a filter; remove one of them"));
+        }
     }
     ROUTING_KEYS.check(spec.routing_keys.len() as u64)?;
     let Some(push) = &spec.push else { return Ok(()) };

@@ -15,6 +15,7 @@ pub mod node;
 pub mod rate;
 pub mod replica;
 pub mod schedule;
+pub mod selector;
 pub mod storage;
 
 pub use raft::eraftpb;

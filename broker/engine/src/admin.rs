@@ -154,6 +154,7 @@ impl Broker {
         needs.each().try_for_each(|(action, on)| access.authorize(session, action, on))?;
         access.authorize_subscription(needs)?;
         self.subscriptions.filters.get(&spec.filter).await?;
+        crate::subscribe::selector::Selector::parse(&spec.selector)?;
         self.engine.view.metadata().check_not_expired(&change)?;
         let name = change.name.clone();
         let object = declare::Object::Subscription;

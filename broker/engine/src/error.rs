@@ -257,7 +257,7 @@ kinds! {
     InvalidPattern = "PATTERN",
     /// A pattern for routing keys is invalid.
     InvalidRoutingKeys = "ROUTING_KEYS",
-    /// The filter is invalid.
+    /// The filter or the selector is invalid.
     InvalidFilter = "FILTER",
     /// The push endpoint is invalid.
     InvalidEndpoint = "ENDPOINT",

@@ -4,9 +4,11 @@
 
 mod credential;
 mod pubsub_filter;
+mod selector;
 
 pub use credential::credential;
 pub use pubsub_filter::pubsub_filter;
+pub use selector::selector;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -47,6 +49,7 @@ pub const TARGETS: [(&str, Target); 9] = [
     ("entry", entry),
     ("snapshot", snapshot),
     ("rows", rows),
+    ("selector", selector),
     ("manifest", manifest),
     ("spec", spec),
     ("pubsub_filter", pubsub_filter),
@@ -153,6 +156,7 @@ fn carry(source: &Source, record: Record, compression: Compression) {
     let selection = Selection {
         subscription: Bytes::from_static(b"default/s"),
         filter: None,
+        selector: None,
         routing_keys: vec!["a.#".to_owned()],
         topic: String::new(),
         metrics: METRICS.clone(),

@@ -13,6 +13,7 @@ use weir_core::pattern;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::schedule;
 use weir_engine::subscribe::filter::Filters;
+use weir_engine::subscribe::selector::Selector;
 use weir_proto::limits::{self, OutOfBounds};
 use weir_proto::v1;
 
@@ -83,6 +84,7 @@ pub fn subscription(spec: Option<v1::SubscriptionSpec>) -> Result<core::Subscrip
             topic => topic_name(topic)?,
         },
         filter: spec.filter,
+        selector: spec.selector,
         messages_per_second: spec.messages_per_second.unwrap_or(0),
         bytes_per_second: spec.bytes_per_second.unwrap_or(0),
         burst_messages: spec.burst_messages.unwrap_or(0),
@@ -143,6 +145,7 @@ pub fn subscription_declared(spec: &core::SubscriptionSpec) -> v1::SubscriptionS
         deliveries_max: set(spec.deliveries_max),
         dead_letter_topic: spec.dead_letter_topic.clone(),
         filter: spec.filter.clone(),
+        selector: spec.selector.clone(),
         messages_per_second: set(spec.messages_per_second),
         bytes_per_second: set(spec.bytes_per_second),
         burst_messages: set(spec.burst_messages),
@@ -231,6 +234,7 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
             full_name(&change.name)?;
             owner_uid(change.owner_uid.clone())?;
             filters.get(&change.spec.filter).await?;
+            Selector::parse(&change.spec.selector)?;
             let mut declared = subscription(Some(subscription_declared(&change.spec)))?;
             declared.annotation = annotation(change.spec.annotation.clone())?;
             declared.outlives_topic = change.spec.outlives_topic;
@@ -590,6 +594,8 @@ mod tests {
             subscribed(&|s| s.backoff_max_ms = 0),
             subscribed(&|s| s.in_flight_max = u32::MAX),
             subscribed(&|s| s.filter = "no filter (".into()),
+            subscribed(&|s| s.selector = "no selector (".into()),
+            subscribed(&|s| (s.filter, s.selector) = ("true".into(), "TRUE".into())),
             subscribed(&|s| s.routing_keys = vec!["a".into(); 33]),
             subscribed(&|s| s.routing_keys = vec!["a*".into()]),
             subscribed(&|s| s.push.iter_mut().for_each(|p| p.concurrency = u32::MAX)),

@@ -199,6 +199,7 @@ fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
     json!({
         "mode": mode_of(spec), "priorities": spec.priorities,
         "filter": (!spec.filter.is_empty()).then_some(&spec.filter),
+        "selector": (!spec.selector.is_empty()).then_some(&spec.selector),
         "routingKeys": spec.routing_keys,
         "messagesPerSecond": spec.messages_per_second, "bytesPerSecond": spec.bytes_per_second,
         "burst": spec.burst_messages, "ackDeadlineMs": spec.ack_deadline_ms,
@@ -293,6 +294,7 @@ fn spec_lines(spec: &v1::SubscriptionSpec) -> Vec<(&'static str, String)> {
     let lines = [
         ("mode", mode),
         ("filter", spec.filter.replace(['\n', '\r'], " ")),
+        ("selector", spec.selector.replace(['\n', '\r'], " ")),
         ("routing keys", spec.routing_keys.join(", ")),
         ("rate", listed(&rate)),
         ("ack deadline", spec.ack_deadline_ms.map_or(String::new(), time)),

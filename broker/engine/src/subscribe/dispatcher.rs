@@ -129,6 +129,7 @@ impl Subscriptions {
                 metrics: engine.metrics.clone(),
                 subscription: name.to_owned().into(),
                 filter,
+                selector: super::selector::Selector::parse(&spec.selector)?,
                 routing_keys: spec.routing_keys.clone(),
                 topic: topic.to_owned(),
             }),
@@ -396,6 +397,7 @@ impl Dispatcher {
     /// delivered as they were published.
     fn needs_records(&self) -> bool {
         self.selection.filter.is_some()
+            || self.selection.selector.is_some()
             || self.policy.deliveries_max > 0
             || self.spec.message_ttl_ms > 0
             || !self.spec.routing_keys.is_empty()

@@ -10,6 +10,7 @@ pub mod rate_limit;
 pub mod response;
 pub mod seek;
 pub mod selection;
+pub mod selector;
 mod supervisor;
 mod unreadable;
 

@@ -1,9 +1,10 @@
 //! Selection of messages for a subscription: messages that are not reserved for another one, whose
-//! routing key matches, and that pass the filter. Selection runs in limited steps, so that other
-//! tasks have their turn.
+//! routing key matches, and that pass the filter or selector. Selection runs in limited steps, so
+//! that other tasks have their turn.
 
 use super::dead_letter::ONLY_FOR;
 use super::filter::{Evaluator, Filter, Verdict};
+use super::selector::Selector;
 use crate::metrics::Metrics;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -23,6 +24,8 @@ pub struct Selection {
     pub subscription: Bytes,
     /// Compiled filter.
     pub filter: Option<Arc<Filter>>,
+    /// Parsed selector.
+    pub selector: Option<Selector>,
     /// Patterns of routing keys; empty for all messages.
     pub routing_keys: Vec<String>,
     /// Full name of the topic, for log messages.
@@ -56,7 +59,7 @@ pub struct Limit {
 impl Selection {
     /// Returns true if the subscription has criteria of its own.
     pub(super) fn is_selective(&self) -> bool {
-        self.filter.is_some() || !self.routing_keys.is_empty()
+        self.filter.is_some() || self.selector.is_some() || !self.routing_keys.is_empty()
     }
 
     fn is_wanted(&self, evaluator: &mut Option<Evaluator<'_>>, record: &Record) -> bool {
@@ -68,6 +71,7 @@ impl Selection {
         };
         record.header(ONLY_FOR).is_none_or(|name| *name == self.subscription)
             && (self.routing_keys.is_empty() || routed())
+            && self.selector.as_ref().is_none_or(|selector| selector.selects(record))
             && evaluator.as_mut().is_none_or(|e| match e.verdict(record) {
                 Verdict::Wanted => true,
                 Verdict::Unwanted => false,
@@ -93,7 +97,8 @@ impl Selection {
             if wanted >= limit.wanted {
                 return Stopped::Done;
             }
-            let costly = self.filter.as_ref().is_some_and(|f| f.is_costly(record));
+            let costly = self.filter.as_ref().is_some_and(|f| f.is_costly(record))
+                || self.selector.as_ref().is_some_and(|s| s.is_costly(record));
             if costly && !limit.costly {
                 return Stopped::Costly;
             }
@@ -117,7 +122,14 @@ mod tests {
         let metrics = Arc::new(Metrics::default());
         let (topic, routing_keys) = (String::new(), vec!["a.*".into()]);
         let filter = filter.map(Arc::new);
-        Selection { subscription: "default/s".into(), filter, routing_keys, topic, metrics }
+        Selection {
+            subscription: "default/s".into(),
+            filter,
+            selector: None,
+            routing_keys,
+            topic,
+            metrics,
+        }
     }
 
     fn record(key: &str, headers: &[(&str, &str)]) -> Record {

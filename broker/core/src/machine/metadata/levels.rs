@@ -147,6 +147,7 @@ fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
         deliveries_max: _,
         dead_letter_topic,
         filter: _,
+        selector,
         messages_per_second: _,
         bytes_per_second: _,
         burst_messages: _,
@@ -161,7 +162,7 @@ fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
         expire_after_ms,
     } = spec;
     let has_limits = *message_ttl_ms > 0 || quota.is_some() || *expire_after_ms > 0;
-    if has_limits || *outlives_topic || !annotation.is_empty() {
+    if has_limits || *outlives_topic || !annotation.is_empty() || !selector.is_empty() {
         return LEVEL_REACH;
     }
     let names = of_topic_name(topic).max(of_topic_name(dead_letter_topic));

@@ -211,6 +211,9 @@ pub struct SubscriptionSpec {
     /// CEL expression that selects messages; empty for all.
     #[prost(string, tag = "10")]
     pub filter: String,
+    /// SQL-92 condition that selects messages; empty for all.
+    #[prost(string, tag = "40")]
+    pub selector: String,
     /// Limit of messages per second over all partitions; 0 for no limit.
     #[prost(uint64, tag = "11")]
     pub messages_per_second: u64,

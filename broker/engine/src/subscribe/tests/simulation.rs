@@ -85,7 +85,12 @@ fn random_spec(dice: &mut Dice) -> SubscriptionSpec {
 impl World {
     fn new(seed: u64) -> Self {
         let mut dice = Dice(mix(seed));
-        let spec = random_spec(&mut dice);
+        let mut spec = random_spec(&mut dice);
+        if !spec.filter.is_empty() && seed.is_multiple_of(2) {
+            // UNKNOWN for the key k0
+            spec.selector = "JMSXGroupID <> 'k0' OR missing = 1".to_owned();
+            spec.filter.clear();
+        }
         let mut oracle = Oracle::new(spec.clone());
         oracle.is_printed = number("SEED").is_some();
         if oracle.is_printed {
@@ -255,7 +260,8 @@ impl World {
             let base = forward::append(engine, topic, 0, data, limit).await.unwrap();
             for (offset, record) in (base..).zip(&batch) {
                 let key = record.key.as_ref().unwrap()[1];
-                let is_selected = (self.spec.filter.is_empty() || key != b'0')
+                let is_selected = (self.spec.filter.is_empty() && self.spec.selector.is_empty()
+                    || key != b'0')
                     && (self.spec.routing_keys.is_empty()
                         || record.header("weir-routing-key").is_some_and(|k| k[0] == b'a'));
                 let priority = priority(record);

@@ -128,3 +128,13 @@ fn snapshots_and_the_redrive_are_deleted_with_their_subscription_and_nothing_els
     let left: Vec<&String> = state.subscriptions.keys().collect();
     assert_eq!(left, ["default/s.redrive", "default/s.scheduled"]);
 }
+
+#[test]
+fn a_broker_that_would_ignore_a_selector_refuses_it() {
+    use crate::features::{LEVEL_REACH, LEVEL_SECURITY};
+    let spec = SubscriptionSpec { selector: "a = 1".into(), ..Default::default() };
+    let change = ApplySubscription { spec, ..Default::default() };
+    let bytes = Command::from(CommandKind::ApplySubscription(change)).to_bytes();
+    assert!(Command::read(&bytes, LEVEL_SECURITY).is_err());
+    assert!(Command::read(&bytes, LEVEL_REACH).is_ok());
+}

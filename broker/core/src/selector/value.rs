@@ -1,0 +1,122 @@
+//! Values of selectors, with their comparison and arithmetic.
+
+use std::cmp::Ordering;
+
+/// Longest text that is read as a number, in bytes.
+const NUMBER_BYTES_MAX: usize = 64;
+
+/// A numeric value.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Number {
+    /// A whole number.
+    Exact(i64),
+    /// A finite floating-point number.
+    Approximate(f64),
+}
+
+/// The value of a property or of an expression.
+#[derive(Clone, Copy, Debug)]
+pub enum Value<'a> {
+    /// A missing value, or UNKNOWN.
+    Null,
+    /// TRUE or FALSE.
+    Truth(bool),
+    /// A number.
+    Number(Number),
+    /// Text that is never converted, such as a literal.
+    Text(&'a [u8]),
+    /// Text that takes the type of the other operand, such as the value of a header.
+    Untyped(&'a [u8]),
+}
+
+/// An arithmetic operator.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Operator {
+    Add,
+    Subtract,
+    Multiply,
+    Divide,
+}
+
+impl Number {
+    pub(super) fn parse(text: &[u8]) -> Option<Self> {
+        let text = str::from_utf8(Some(text).filter(|t| t.len() <= NUMBER_BYTES_MAX)?).ok()?;
+        text.parse().ok().map(Self::Exact).or_else(|| Self::finite(text.parse().ok()?))
+    }
+
+    fn finite(value: f64) -> Option<Self> {
+        value.is_finite().then_some(Self::Approximate(value))
+    }
+
+    fn rounded(self) -> f64 {
+        match self {
+            Self::Exact(value) => value as f64,
+            Self::Approximate(value) => value,
+        }
+    }
+
+    fn compare(self, other: Self) -> Option<Ordering> {
+        // Whole numbers above 2^53 can be rounded to the same value.
+        let whole = |number| match number {
+            Self::Exact(value) => i128::from(value),
+            Self::Approximate(value) => value as i128,
+        };
+        let order = self.rounded().partial_cmp(&other.rounded())?;
+        Some(order.then_with(|| whole(self).cmp(&whole(other))))
+    }
+
+    /// Returns `None` for an overflow or a division by zero. A quotient of whole numbers is whole.
+    pub(super) fn apply(self, operator: Operator, other: Self) -> Option<Self> {
+        if let (Self::Exact(left), Self::Exact(right)) = (self, other) {
+            let result = match operator {
+                Operator::Add => left.checked_add(right),
+                Operator::Subtract => left.checked_sub(right),
+                Operator::Multiply => left.checked_mul(right),
+                Operator::Divide => left.checked_div(right),
+            };
+            return result.map(Self::Exact);
+        }
+        let (left, right) = (self.rounded(), other.rounded());
+        Self::finite(match operator {
+            Operator::Add => left + right,
+            Operator::Subtract => left - right,
+            Operator::Multiply => left * right,
+            Operator::Divide => left / right,
+        })
+    }
+}
+
+impl<'a> Value<'a> {
+    pub(super) fn truth(self) -> Option<bool> {
+        match self {
+            Self::Truth(truth) => Some(truth),
+            Self::Untyped(text) if text.eq_ignore_ascii_case(b"true") => Some(true),
+            Self::Untyped(text) if text.eq_ignore_ascii_case(b"false") => Some(false),
+            _ => None,
+        }
+    }
+
+    pub(super) fn number(self) -> Option<Number> {
+        match self {
+            Self::Number(number) => Some(number),
+            Self::Untyped(text) => Number::parse(text),
+            _ => None,
+        }
+    }
+
+    pub(super) fn text(self) -> Option<&'a [u8]> {
+        match self {
+            Self::Text(text) | Self::Untyped(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Returns `None` for a missing value or unlike types. Texts are compared by their bytes.
+    pub(super) fn compare(self, other: Self) -> Option<Ordering> {
+        match (self, other) {
+            (Self::Number(_), _) | (_, Self::Number(_)) => self.number()?.compare(other.number()?),
+            (Self::Truth(_), _) | (_, Self::Truth(_)) => Some(self.truth()?.cmp(&other.truth()?)),
+            _ => Some(self.text()?.cmp(other.text()?)),
+        }
+    }
+}

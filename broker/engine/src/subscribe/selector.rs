@@ -1,0 +1,74 @@
+//! SQL-92 selectors over records. Properties are headers, except for the names that JMS reserves.
+
+use crate::error::{Error, ErrorKind};
+use weir_core::selector::{self, Number, Value};
+use weir_records::Record;
+
+/// Steps of about 1 ns that a node needs at most for a byte, as in LIKE.
+const BYTE_WORK: usize = 10;
+/// Messages that cost fewer steps are evaluated beside other tasks, others on a separate thread.
+const WORK_INLINE_MAX: usize = 200_000;
+/// Longest value that a selector reads, in bytes; a longer one counts as missing. This bounds the
+/// cost of a message. RocketMQ has the same limit for all properties together.
+const VALUE_BYTES_MAX: usize = 16 << 10;
+/// A selector sees only this number of the last headers, for the same reason.
+const HEADERS_MAX: usize = 4_096;
+
+/// A parsed selector.
+pub struct Selector(selector::Selector);
+
+impl Selector {
+    /// Parses a selector; returns `None` if the text is empty. Fails with `InvalidFilter`.
+    pub fn parse(text: &str) -> Result<Option<Self>, Error> {
+        let parsed = (!text.is_empty()).then(|| selector::Selector::parse(text).map(Self));
+        parsed.transpose().map_err(|why| Error::new(ErrorKind::InvalidFilter, why.to_string()))
+    }
+
+    /// Returns true if the selector is TRUE for a message.
+    pub fn selects(&self, record: &Record) -> bool {
+        self.0.evaluate(&|name| property(record, name)) == Some(true)
+    }
+
+    /// Returns true if a message should be evaluated on a separate thread.
+    pub fn is_costly(&self, record: &Record) -> bool {
+        let values = headers(record).map(|(_, value)| value).chain([&record.key]);
+        let longest = values.flatten().map(|value| value.len()).max().unwrap_or(0);
+        self.0.nodes() * (record.headers.len() + longest) * BYTE_WORK > WORK_INLINE_MAX
+    }
+}
+
+fn headers(record: &Record) -> impl Iterator<Item = &(String, Option<bytes::Bytes>)> {
+    record.headers.iter().rev().take(HEADERS_MAX)
+}
+
+fn property<'a>(record: &'a Record, name: &str) -> Value<'a> {
+    let header = |name| headers(record).find(|header| header.0 == name)?.1.as_deref();
+    let text = match name {
+        "JMSTimestamp" => return Value::Number(Number::Exact(record.timestamp_ms)),
+        "JMSXGroupID" => record.key.as_deref(),
+        "JMSPriority" => header("weir-priority").or(Some(b"0")),
+        "JMSExpiration" => header("weir-expires-ms").or(Some(b"0")),
+        "JMSMessageID" => header("message-id"),
+        "JMSCorrelationID" => header("weir-correlation-id"),
+        _ => header(name),
+    };
+    text.filter(|text| text.len() <= VALUE_BYTES_MAX).map_or(Value::Null, Value::Untyped)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn properties_are_the_last_headers_and_the_fields_of_jms() {
+        let headers = [("n", "1"), ("n", "2"), ("weir-priority", "7"), ("message-id", "m")];
+        let headers = headers.map(|(name, value)| (name.into(), Some(value.into()))).into();
+        let mut record = Record { key: Some("k".into()), value: None, headers, timestamp_ms: 5 };
+        let text = "n = 2 AND JMSPriority > 6 AND JMSMessageID = \"message-id\" \
+                    AND JMSXGroupID = 'k' AND JMSTimestamp = 5 AND JMSCorrelationID IS NULL";
+        let selector = Selector::parse(text).unwrap().unwrap();
+        assert!(selector.selects(&record) && !selector.is_costly(&record));
+        record.headers.push(("n".into(), Some(vec![b'x'; 10_000].into())));
+        assert!(!selector.selects(&record) && selector.is_costly(&record));
+    }
+}

@@ -49,6 +49,9 @@ struct Args {
     /// Compare a secured cluster with an open one, instead of Weir with other systems.
     #[arg(long)]
     tls: bool,
+    /// Only compare Weir with RocketMQ through RocketMQ's gRPC client, in about two minutes.
+    #[arg(long)]
+    rocketmq_client: bool,
     /// Factor for the usual number of records.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
@@ -155,6 +158,9 @@ fn disk() -> std::io::Result<(f64, f64)> {
 
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
+    if args.rocketmq_client {
+        return rocket::compare_singles(&args);
+    }
     let load = Load { scale: args.scale, singles: (5_000.0 * args.scale) as u64 };
     let wanted = |s: &&System| {
         args.only.is_empty() || args.only.iter().any(|o| o.eq_ignore_ascii_case(s.name))

@@ -1,11 +1,13 @@
 //! RocketMQ: a name server and one broker, driven by its own client.
 
-use crate::run::{Stage, free_port, jars, java, java_client, loopback, result_of};
-use crate::{Figures, Load};
-use std::path::Path;
+use crate::run::{Stage, free_port, jars, java, java_client, loopback, result_of, run};
+use crate::{Args, Figures, Load, weir};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const VERSION: &str = "5.3.3";
+/// Version of the gRPC client.
+const CLIENT_VERSION: &str = "5.2.0";
 /// Options with which RocketMQ's scripts open internal packages of the JVM.
 const OPENED: [&str; 3] = [
     "--add-opens=java.base/java.nio=ALL-UNNAMED",
@@ -17,48 +19,87 @@ pub(crate) const SETTINGS: &str = "5.3.3, a name server and one broker with a he
     asynchronous flush (an acknowledged message is not on disk yet); batches of 500 from \
     4 threads; *singles*: one by one from 32 threads; its client (bench/clients/RocketLoad.java)";
 
-pub(crate) fn figures(cache: &Path, load: &Load) -> anyhow::Result<Figures> {
-    let jars_at = cache.join(format!("rocketmq-{VERSION}"));
-    let artifacts = ["rocketmq-broker", "rocketmq-namesrv"]
+/// The stored topics of a new broker. The proxy does not create topics.
+const TOPICS: &str = r#"{"topicConfigTable": {"singles": {"topicName": "singles", "perm": 6,
+    "readQueueNums": 6, "writeQueueNums": 6, "attributes": {"message.type": "NORMAL"}}}}"#;
+
+fn server_jars(cache: &Path) -> anyhow::Result<PathBuf> {
+    let folder = cache.join(format!("rocketmq-proxy-{VERSION}"));
+    let artifacts = ["rocketmq-proxy", "rocketmq-namesrv"]
         .map(|a| format!("org.apache.rocketmq:{a}:{VERSION}"));
-    jars(&jars_at, &artifacts.each_ref().map(String::as_str))?;
-    java_client(&jars_at, "RocketLoad", include_str!("../clients/RocketLoad.java"))?;
+    jars(&folder, &artifacts.each_ref().map(String::as_str))?;
+    Ok(folder)
+}
+
+fn program(stage: &Stage, jars_at: &Path, heap: &str) -> anyhow::Result<Command> {
+    let (mut command, home) = (java(jars_at, heap), stage.folder("home")?);
+    command.args(OPENED).arg(format!("-Duser.home={}", home.display())).env("ROCKETMQ_HOME", &home);
+    Ok(command)
+}
+
+/// Starts a name server and a broker, and returns the address of the former. With a port for
+/// `grpc`, the broker runs within its proxy, which saves a hop.
+fn start(jars_at: &Path, grpc: Option<u16>) -> anyhow::Result<(Stage, String)> {
     let mut stage = Stage::new()?;
     let (names, broker, replicas) = (free_port()?, free_port()?, free_port()?);
-    let (home, store) = (stage.folder("home")?, stage.folder("store")?);
-    let program = |heap: &str| -> Command {
-        let mut command = java(&jars_at, heap);
-        command
-            .args(OPENED)
-            .arg(format!("-Duser.home={}", home.display()))
-            .env("ROCKETMQ_HOME", &home);
-        command
-    };
     let config = stage.file("names.conf", &format!("listenPort={names}\n"))?;
-    let mut server = program("-Xmx256m");
-    stage.start(
-        "names",
-        server.args(["org.apache.rocketmq.namesrv.NamesrvStartup", "-c"]).arg(config),
-    )?;
+    let mut server = program(&stage, jars_at, "-Xmx256m")?;
+    server.args(["org.apache.rocketmq.namesrv.NamesrvStartup", "-c"]).arg(config);
+    stage.start("names", &mut server)?;
     stage.until_open("names", loopback(names))?;
     let text = format!(
         "brokerClusterName=bench\nbrokerName=b\nbrokerId=0\n\
          namesrvAddr=127.0.0.1:{names}\nbrokerIP1=127.0.0.1\nlistenPort={broker}\n\
          haListenPort={replicas}\nstorePathRootDir={0}\nstorePathCommitLog={0}/commitlog\n\
          autoCreateTopicEnable=true\nflushDiskType=ASYNC_FLUSH\n",
-        store.display()
+        stage.folder("store")?.display()
     );
     let config = stage.file("broker.conf", &text)?;
-    let mut server = program("-Xmx1G");
-    stage.start(
-        "broker",
-        server.args(["-Xms1G", "org.apache.rocketmq.broker.BrokerStartup", "-c"]).arg(config),
-    )?;
-    stage.until_open("broker", loopback(broker))?;
+    let mut server = program(&stage, jars_at, "-Xmx1G")?;
+    server.arg("-Xms1G");
+    if let Some(port) = grpc {
+        std::fs::write(stage.folder("store/config")?.join("topics.json"), TOPICS)?;
+        let proxy = serde_json::json!({
+            "rocketMQClusterName": "bench", "proxyMode": "local", "brokerConfigPath": config,
+            "namesrvAddr": loopback(names), "grpcServerPort": port,
+            "remotingListenPort": free_port()?,
+        });
+        let proxy = stage.file("proxy.json", &proxy.to_string())?;
+        server.args(["org.apache.rocketmq.proxy.ProxyStartup", "-pc"]).arg(proxy);
+    } else {
+        server.args(["org.apache.rocketmq.broker.BrokerStartup", "-c"]).arg(config);
+    }
+    stage.start("broker", &mut server)?;
+    stage.until_open("broker", loopback(grpc.unwrap_or(broker)))?;
     std::thread::sleep(std::time::Duration::from_secs(3)); // by then it is registered
-    let servers = format!("127.0.0.1:{names}");
+    Ok((stage, loopback(names).to_string()))
+}
+
+/// Prints how fast RocketMQ's gRPC client sends single messages to three brokers of Weir, which
+/// sync them, and to one of RocketMQ, which does not.
+pub(crate) fn compare_singles(args: &Args) -> anyhow::Result<()> {
+    let client = args.cache.join(format!("rocketmq-client-{CLIENT_VERSION}"));
+    jars(&client, &[&format!("org.apache.rocketmq:rocketmq-client-java:{CLIENT_VERSION}")])?;
+    java_client(&client, "RocketSingles", include_str!("../clients/RocketSingles.java"))?;
+    let topic = weir::topic("singles", 6, 3, "");
+    let weir = weir::start(&args.weir, 3, &["--apis=rocketmq".as_ref()], topic)?;
+    let port = free_port()?;
+    let (stage, _) = start(&server_jars(&args.cache)?, Some(port))?;
+    let mut command = program(&stage, &client, "-Xmx512m")?;
+    command.arg("RocketSingles").args([args.rounds.to_string(), args.scale.to_string()]);
+    let pid = |stage: &Stage, name| stage.pid(name).map(|pid| pid.to_string());
+    command.args(weir.servers.split(',').next()).args(pid(&weir.stage, "weir"));
+    command.arg(loopback(port).to_string()).args(pid(&stage, "broker"));
+    print!("{}", run(&mut command)?);
+    Ok(())
+}
+
+pub(crate) fn figures(cache: &Path, load: &Load) -> anyhow::Result<Figures> {
+    let jars_at = server_jars(cache)?;
+    java_client(&jars_at, "RocketLoad", include_str!("../clients/RocketLoad.java"))?;
+    let (stage, servers) = start(&jars_at, None)?;
     let client = |topic: &str, bytes: usize, records: u64, mode: &str| {
-        let mut command = program("-Xmx512m");
+        let mut command = program(&stage, &jars_at, "-Xmx512m")?;
         command.args([
             "RocketLoad",
             &servers,

@@ -149,6 +149,9 @@ pub(crate) async fn run(serve: Serve, output: Output) -> anyhow::Result<()> {
     let secrets =
         serve.secure.then(|| Secrets::prepare(&folder::of_security(&serve), &serve, &list));
     let secrets = secrets.transpose()?;
+    if !serve.secure && serve.listeners.need_tls() {
+        secrets::issue_serving(&folder::of_security(&serve), &serve)?;
+    }
     let control = Control::new(&list, secrets.as_ref())?;
     let report = Report { output, files: secrets.as_ref().map(Secrets::client_files) };
     let followed = (serve.clone(), list.clone());

@@ -15,13 +15,19 @@ fn the_generated_code_is_current() {
             .skip_debug([".weir.v1.SaslRequest", ".weir.v1.SaslResponse"]),
     );
     foreign("pubsub", "google.pubsub.v1");
+    foreign("rocketmq", "apache.rocketmq.v2");
 }
 
 /// Checks the servers of a listener for the API of another system. They are generated here, because
 /// the listener does not compile without them.
 fn foreign(listener: &str, package: &str) {
     let root = Path::new("../broker/listeners").join(listener);
-    check(&root, &[&format!("{listener}.proto")], package, configure().build_client(false));
+    check(
+        &root,
+        &[&format!("{listener}.proto")],
+        package,
+        configure().build_client(false).btree_map(".apache"),
+    );
 }
 
 fn check(root: &Path, files: &[&str], package: &str, builder: Builder) {

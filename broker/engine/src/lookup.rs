@@ -24,6 +24,13 @@ impl Broker {
         })
     }
 
+    /// Returns a subscription if it exists and the session may describe it. Nothing is audited.
+    pub fn subscription_if_visible(&self, session: &Session, name: &str) -> Option<Subscription> {
+        let on = Resource::Subscription(name);
+        let is_visible = |_: &_| self.engine.access.shows(session, Action::Describe, on);
+        self.engine.view.metadata().subscriptions.get(name).filter(is_visible).cloned()
+    }
+
     /// Returns a topic after [`Self::check_visible`], or [`ErrorKind::UnknownTopic`].
     pub fn visible_topic(
         &self,

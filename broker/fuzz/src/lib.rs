@@ -4,10 +4,12 @@
 
 mod credential;
 mod pubsub_filter;
+mod rocketmq;
 mod selector;
 
 pub use credential::credential;
 pub use pubsub_filter::pubsub_filter;
+pub use rocketmq::rocketmq;
 pub use selector::selector;
 
 use bytes::Bytes;
@@ -43,13 +45,14 @@ use weir_store::keys::{log, offsets, state};
 pub type Target = fn(&[u8]);
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 9] = [
+pub const TARGETS: [(&str, Target); 11] = [
     ("batch", batch),
     ("record", record),
     ("entry", entry),
     ("snapshot", snapshot),
     ("rows", rows),
     ("selector", selector),
+    ("rocketmq", rocketmq),
     ("manifest", manifest),
     ("spec", spec),
     ("pubsub_filter", pubsub_filter),

@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use weir_engine::budget::{ANSWER_BYTES_MAX, Answers};
 use weir_engine::error::Error;
+use weir_engine::subscribe::PullLease;
 use weir_proto::v1::{self, subscriber_client::SubscriberClient};
 use weir_rpc::bounds;
 use weir_security::{Action, Session};
@@ -39,6 +40,8 @@ pub struct PullSpec {
     pub wait: Duration,
     /// Duration of the leases; by default the subscription's deadline.
     pub deadline: Option<Duration>,
+    /// Whether the consumer holds at most one of the messages that have an order among them.
+    pub one_per_key: bool,
     /// Full name of the only topic to read.
     pub topic: Option<String>,
     /// The only partition to read.
@@ -47,8 +50,8 @@ pub struct PullSpec {
 
 impl Default for PullSpec {
     fn default() -> Self {
-        let (consumer, wait) = Default::default();
-        Self { consumer, messages_max: 100, wait, deadline: None, topic: None, partition: None }
+        let (consumer, wait, deadline, one_per_key, topic, partition) = Default::default();
+        Self { consumer, messages_max: 100, wait, deadline, one_per_key, topic, partition }
     }
 }
 
@@ -63,7 +66,8 @@ impl Gateway {
         answers: &Answers,
     ) -> Result<Received, Error> {
         let max = bounds::messages(Some(spec.messages_max))?;
-        let lease_ms = spec.deadline.map(ms).map(bounds::deadline).transpose()?;
+        let ms = spec.deadline.map(ms).map(bounds::deadline).transpose()?;
+        let lease = PullLease { ms, one_per_key: spec.one_per_key };
         bounds::consumer(&spec.consumer)?;
         let until = Instant::now() + spec.wait.min(WAIT_MAX);
         let (all, topic) = (&self.broker().subscriptions, spec.topic.as_deref());
@@ -78,8 +82,8 @@ impl Gateway {
             let sources: Vec<_> = places.into_iter().map(source).collect();
             let wait = until.duration_since(Instant::now()).min(PROBE_WAIT_MAX);
             let received = match &sources[..] {
-                [only] if spec.wait.is_zero() => take(only.clone(), max, lease_ms).await?,
-                _ => round(sources, wait, (max, lease_ms)).await?,
+                [only] if spec.wait.is_zero() => take(only.clone(), max, lease).await?,
+                _ => round(sources, wait, (max, lease)).await?,
             };
             if let Some(received) = received {
                 return Ok(received);
@@ -98,7 +102,7 @@ impl Gateway {
 async fn round(
     mut sources: Vec<Arc<Source>>,
     wait: Duration,
-    (max, lease_ms): (u32, Option<u64>),
+    (max, lease): (u32, PullLease),
 ) -> Result<Option<Received>, Error> {
     let count = sources.len();
     let waits = (1..=CALLS_MAX).contains(&count);
@@ -123,9 +127,9 @@ async fn round(
         let taken = match probed {
             // leases that have begun do not wait for a failover
             Ok(true) if all.is_some() => {
-                timeout(PAUSE, take(source.clone(), room, lease_ms)).await.unwrap_or(Ok(None))
+                timeout(PAUSE, take(source.clone(), room, lease)).await.unwrap_or(Ok(None))
             }
-            Ok(true) => take(source.clone(), room, lease_ms).await,
+            Ok(true) => take(source.clone(), room, lease).await,
             other => other.map(|_| None),
         };
         match (taken, &mut all) {
@@ -187,20 +191,17 @@ async fn probe(source: Arc<Source>, until: Instant) -> (Arc<Source>, Result<bool
 }
 
 /// Leases the messages that are ready in one partition.
-async fn take(
-    source: Arc<Source>,
-    max: u32,
-    lease_ms: Option<u64>,
-) -> Result<Option<Received>, Error> {
+async fn take(source: Arc<Source>, max: u32, lease: PullLease) -> Result<Option<Received>, Error> {
     let call = |peer| {
         let source = source.clone();
         async move {
-            let Some(peer) = peer else { return take_here(&source, max, lease_ms).await };
+            let Some(peer) = peer else { return take_here(&source, max, lease).await };
             // A task receives the answer of a cancelled call, and so releases its messages.
             let task = tokio::spawn(timeout(PATIENCE, async move {
                 let request = v1::PullMessagesRequest {
                     messages_max: Some(max),
-                    lease_ms,
+                    lease_ms: lease.ms,
+                    one_per_key: lease.one_per_key,
                     ..request(&source)
                 };
                 let mut leader = SubscriberClient::new(peer)
@@ -223,12 +224,12 @@ async fn take(
 async fn take_here(
     source: &Arc<Source>,
     max: u32,
-    lease_ms: Option<u64>,
+    lease: PullLease,
 ) -> Result<Option<Received>, Error> {
     let Source { caller, consumer, answers, .. } = &**source;
     let (place, broker, limits) = (source.permit()?, caller.broker(), (max.into(), Duration::ZERO));
     broker.quotas().admit_pull(&caller.session).await?;
-    let pulled = broker.subscriptions.pull_leased(&place, consumer, limits, lease_ms, answers);
+    let pulled = broker.subscriptions.pull_leased(&place, consumer, limits, lease, answers);
     let (messages, Some((held, release))) = pulled.await? else { return Ok(None) };
     release.cancel();
     let leases = source.leases(&messages);

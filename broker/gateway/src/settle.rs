@@ -80,6 +80,26 @@ fn to_wire(Settle { offset, lease, how }: Settle) -> v1::SettledLease {
 }
 
 impl Gateway {
+    /// Returns the smallest offset that a subscription has not acknowledged in a partition.
+    pub async fn position(
+        &self,
+        session: &Session,
+        of: SubscriptionPartition,
+    ) -> Result<u64, Error> {
+        let subscriptions = &self.broker().subscriptions;
+        let (topic, partition) = (Some(&*of.topic), Some(of.partition));
+        subscriptions.partitions(session, Action::Consume, &of.subscription, topic, partition)?;
+        let place = &subscriptions.permit(session, of.clone())?;
+        let call = |peer| async move {
+            let Some(peer) = peer else { return subscriptions.position(place).await };
+            let SubscriptionPartition { subscription, topic, .. } = place.names().clone();
+            let request = v1::GetPositionRequest { subscription, topic, partition };
+            let answer = SubscriberClient::new(peer).get_position(request).await;
+            Ok(answer.map_err(from_peer)?.into_inner().offset)
+        };
+        self.at_leader(session, &of.topic, of.partition, call).await
+    }
+
     /// Settles up to 10,000 deliveries of a subscription, and returns a result for each. A
     /// successful acknowledgement is in the log. An id whose lease has ended, or that belongs to
     /// another subscription, fails with `AckIdExpired`.

@@ -594,7 +594,7 @@ mod tests {
             subscribed(&|s| s.backoff_max_ms = 0),
             subscribed(&|s| s.in_flight_max = u32::MAX),
             subscribed(&|s| s.filter = "no filter (".into()),
-            subscribed(&|s| s.selector = "no selector (".into()),
+            subscribed(&|s| (s.filter, s.selector) = (String::new(), "a =".into())),
             subscribed(&|s| (s.filter, s.selector) = ("true".into(), "TRUE".into())),
             subscribed(&|s| s.routing_keys = vec!["a".into(); 33]),
             subscribed(&|s| s.routing_keys = vec!["a*".into()]),

@@ -133,7 +133,10 @@ impl Ports {
         config: &Config,
         context: &GrpcContext,
     ) -> anyhow::Result<Option<Registration>> {
-        let apis = vec![weir_pubsub::api(context.gateway().clone())];
+        let apis = vec![
+            weir_pubsub::api(context.gateway().clone()),
+            weir_rocketmq::api(context.gateway().clone()),
+        ];
         let context = &context.clone().with_apis(apis);
         let (clients, admins) = (context.client_services()?, context.admin_services()?);
         let taken = || format!("another broker in this process has the name '{}'", config.name);

@@ -7,7 +7,8 @@ use weir_security::settings::{Api, Cors, Listener, Protocol};
 
 #[derive(Args, Clone)]
 pub(super) struct Flags {
-    /// Further APIs at the address of --listen, separated by commas: pubsub, rocketmq.
+    /// Further APIs at the address of --listen, separated by commas: pubsub, rocketmq. With
+    /// rocketmq, that address also accepts TLS.
     #[arg(long, value_delimiter = ',', value_parser = api)]
     apis: Vec<Api>,
     /// Port at which the first broker serves HTTP clients and browsers, such as 7423. The port of
@@ -28,6 +29,11 @@ fn api(name: &str) -> Result<Api, String> {
 impl Flags {
     pub(super) fn are_set(&self) -> bool {
         !self.apis.is_empty() || self.http_port.is_some()
+    }
+
+    /// Returns true if some clients of an API use TLS by default.
+    pub(super) fn need_tls(&self) -> bool {
+        self.apis.contains(&Api::Rocketmq)
     }
 
     /// Adds the APIs to the first listener, and an HTTP listener with the same security. `ports`

@@ -82,6 +82,18 @@ fn authority(folder: &Path, name: &str) -> anyhow::Result<Identity> {
     read().with_context(|| format!("cannot use {}; delete it to get a new CA", chain.display()))
 }
 
+/// Writes the listeners' certificate and its CA into `folder`.
+pub(super) fn issue_serving(folder: &Path, serve: &Serve) -> anyhow::Result<()> {
+    let mut hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
+    hosts.extend(serve.advertise_host.clone());
+    let own = serve.listen.ip();
+    if !own.is_unspecified() && !hosts.contains(&own.to_string()) {
+        hosts.push(own.to_string());
+    }
+    let leaf = Leaf { name: NAME.to_owned(), hosts, uri: None, lifetime: CERTIFICATE_LIFETIME };
+    store(folder, &serving(), &authority(folder, "ca")?.issue(&leaf, now_ms())?)
+}
+
 impl Secrets {
     /// Writes all files into `folder`.
     pub(super) fn prepare(
@@ -89,14 +101,7 @@ impl Secrets {
         serve: &Serve,
         list: &[Addresses],
     ) -> anyhow::Result<Self> {
-        let mut hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
-        hosts.extend(serve.advertise_host.clone());
-        let own = serve.listen.ip();
-        if !own.is_unspecified() && !hosts.contains(&own.to_string()) {
-            hosts.push(own.to_string());
-        }
-        let leaf = Leaf { name: NAME.to_owned(), hosts, uri: None, lifetime: CERTIFICATE_LIFETIME };
-        store(folder, &serving(), &authority(folder, "ca")?.issue(&leaf, now_ms())?)?;
+        issue_serving(folder, serve)?;
         let internal = authority(folder, "internal-ca")?;
         let issue = |role: Role| internal.issue(&role.leaf(NAME, CERTIFICATE_LIFETIME), now_ms());
         for Addresses { name, .. } in list {

@@ -82,6 +82,10 @@ pub(super) fn write(serve: &Serve, list: &[Addresses]) -> anyhow::Result<()> {
     );
     let ports = list.iter().filter_map(|broker| Some((broker.name.clone(), broker.http?.port())));
     serve.listeners.apply(&mut settings.listeners, ports.collect());
+    let main = &mut settings.listeners[0];
+    if main.tls == TlsMode::Off && serve.listeners.need_tls() {
+        (main.tls, main.certificate) = (TlsMode::Optional, Some(secrets::serving()));
+    }
     if serve.secure {
         settings.internal = Some(secrets::internal());
         settings.authorization.administrators.push(secrets::administrator());

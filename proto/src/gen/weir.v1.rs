@@ -286,6 +286,10 @@ pub struct PullMessagesRequest {
     /// Duration of the leases, 1 ms to one day. Default: the acknowledgement deadline.
     #[prost(uint64, optional, tag = "7")]
     pub lease_ms: ::core::option::Option<u64>,
+    /// The consumer receives a message only after it has settled the earlier ones of its key
+    /// (keyShared) or of its partition (exclusive, failover). It can then process all in parallel.
+    #[prost(bool, tag = "40")]
+    pub one_per_key: bool,
     /// Only waits until a message is ready, and leases nothing. It requires `partition`, and only its
     /// leader accepts it.
     #[prost(bool, tag = "52")]
@@ -787,6 +791,23 @@ pub struct Redelivered {
     pub delivery_attempt: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPositionRequest {
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+    /// Required.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// Topic, if the subscription reads several topics.
+    #[prost(string, tag = "3")]
+    pub topic: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPositionResponse {
+    /// Smallest offset that is not acknowledged.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SeekRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
@@ -1162,6 +1183,10 @@ pub struct SubscriptionSpec {
     /// delivered.
     #[prost(string, tag = "10")]
     pub filter: ::prost::alloc::string::String,
+    /// SQL-92 condition over the headers, such as `region = 'eu' AND amount > 100`, of at most 8192
+    /// bytes. Messages for which it is not true are skipped. It cannot be combined with `filter`.
+    #[prost(string, tag = "40")]
+    pub selector: ::prost::alloc::string::String,
     /// Messages delivered per second, in total for all partitions, 1 to 10^9. Default: no limit.
     #[prost(uint64, optional, tag = "11")]
     pub messages_per_second: ::core::option::Option<u64>,
@@ -3212,6 +3237,31 @@ pub mod subscriber_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Seek"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the position in one partition. Only the leader of the partition answers.
+        pub async fn get_position(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetPositionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPositionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/GetPosition",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "GetPosition"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3329,6 +3379,14 @@ pub mod subscriber_server {
             &self,
             request: tonic::Request<super::SeekRequest>,
         ) -> std::result::Result<tonic::Response<super::SeekResponse>, tonic::Status>;
+        /// Returns the position in one partition. Only the leader of the partition answers.
+        async fn get_position(
+            &self,
+            request: tonic::Request<super::GetPositionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPositionResponse>,
+            tonic::Status,
+        >;
     }
     /// Delivers the messages of subscriptions. The leader of a partition delivers its messages.
     #[derive(Debug)]
@@ -3929,6 +3987,51 @@ pub mod subscriber_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SeekSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Subscriber/GetPosition" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetPositionSvc<T: Subscriber>(pub Arc<T>);
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::GetPositionRequest>
+                    for GetPositionSvc<T> {
+                        type Response = super::GetPositionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetPositionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Subscriber>::get_position(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetPositionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -4,6 +4,7 @@
 mod adapter;
 mod faulty;
 mod http;
+mod rocketmq;
 mod run;
 mod rust;
 mod scenarios;

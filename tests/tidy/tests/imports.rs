@@ -33,9 +33,11 @@ const IMPORTS: &[(&str, &str)] = &[
     ("http", "engine gateway net records rpc security"),
     ("pubsub", "engine gateway proto records rpc security"),
     ("webhook", "engine security"),
+    ("rocketmq", "engine gateway proto records rpc security"),
     (
         "broker",
-        "core engine gateway grpc http net peer proto pubsub rpc security stderr store tls webhook",
+        "core engine gateway grpc http net peer proto pubsub rocketmq rpc security stderr store \
+         tls webhook",
     ),
     // the operator and clients know brokers only by their wire protocol
     ("crds", "proto security"),
@@ -45,7 +47,10 @@ const IMPORTS: &[(&str, &str)] = &[
     ("cli", "broker checker client crds proto records security tls"),
     ("e2e", "crds proto tls"),
     ("sim", "checker core store"),
-    ("fuzz", "core crds engine http proto pubsub records rpc security sim store webhook"),
+    (
+        "fuzz",
+        "core crds engine gateway http proto pubsub records rocketmq rpc security sim store webhook",
+    ),
     ("bench", "broker client core engine proto records security store tls"),
 ];
 

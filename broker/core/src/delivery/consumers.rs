@@ -47,6 +47,8 @@ pub(super) struct Consumer {
     pub(super) credit: u64,
     /// True while the consumer receives nothing because it does not read its responses.
     pub(super) paused: bool,
+    /// Whether the consumer holds at most one message of each lane.
+    pub(super) one_per_lane: bool,
     /// Number of messages leased to the consumer.
     pub(super) leased: u64,
     leased_max: u64,
@@ -103,6 +105,7 @@ impl Consumers {
             name: name.to_owned(),
             credit: 0,
             paused: false,
+            one_per_lane: false,
             leased: 0,
             leased_max: self.leased_max,
             leased_bytes: 0,

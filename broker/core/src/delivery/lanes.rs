@@ -93,6 +93,9 @@ impl Lanes {
         if lane.leased > 0 && lane.holder != owner {
             return; // the lane moves when its former consumer holds no message of it any more
         }
+        if lane.leased > 0 && consumers.get(owner).is_some_and(|consumer| consumer.one_per_lane) {
+            return;
+        }
         self.last_ticket += 1;
         lane.ticket = self.last_ticket;
         let queue = &mut consumers.get_mut(owner).expect("the owner is attached").lanes;

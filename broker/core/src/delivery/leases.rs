@@ -94,6 +94,16 @@ impl Delivery {
         }
     }
 
+    /// Sets whether a consumer receives a message only after it has settled the earlier ones of its
+    /// lane. It can then process all its messages in parallel.
+    pub fn set_one_per_lane(&mut self, id: ConsumerId, is_on: bool) {
+        if let Some(consumer) = self.consumers.get_mut(id)
+            && std::mem::replace(&mut consumer.one_per_lane, is_on) != is_on
+        {
+            self.lanes.reassign(&mut self.consumers);
+        }
+    }
+
     /// Duration of a consumer's leases, ms; `None` if they have no deadline.
     pub fn lease_ms(&self, id: ConsumerId) -> Option<u64> {
         match self.consumers.get(id)?.lease {

@@ -1,8 +1,8 @@
 //! Requests of consumers to the dispatcher of a subscription in a partition led here.
 
 use super::dispatcher::{
-    AckOutcome, ConsumerCommand, Extension, Nack, Probe, Pulled, Rejection, Settle, Subscriptions,
-    ToPublish, Update, check_rejections,
+    AckOutcome, ConsumerCommand, Extension, Nack, Probe, PullLease, Pulled, Rejection, Settle,
+    Subscriptions, ToPublish, Update, check_rejections,
 };
 use super::outlet::{self, Inlet};
 use super::{Permitted, Resolved};
@@ -122,16 +122,16 @@ impl Subscriptions {
         limits: (u64, Duration),
         answers: &Answers,
     ) -> Result<Pulled, Error> {
-        self.pull_leased(place, name, limits, None, answers).await
+        self.pull_leased(place, name, limits, PullLease::default(), answers).await
     }
 
-    /// As [`Self::pull`], with leases of `lease_ms` instead of the acknowledgement deadline.
+    /// As [`Self::pull`], with other leases than the default ones.
     pub async fn pull_leased(
         &self,
         place: &Permitted,
         name: &str,
         (max, wait): (u64, Duration),
-        lease_ms: Option<u64>,
+        lease: PullLease,
         answers: &Answers,
     ) -> Result<Pulled, Error> {
         let pull = |answer| ConsumerCommand::Pull {
@@ -139,7 +139,7 @@ impl Subscriptions {
             caller: Box::new(place.1.clone()),
             max,
             wait,
-            lease_ms,
+            lease,
             answers: answers.clone(),
             answer,
         };

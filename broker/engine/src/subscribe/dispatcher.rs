@@ -15,7 +15,9 @@ mod probes;
 mod read_ahead;
 mod settle;
 
-pub use command::{AckOutcome, Extension, Nack, Pulled, Rejection, Release, ToPublish, Update};
+pub use command::{
+    AckOutcome, Extension, Nack, PullLease, Pulled, Rejection, Release, ToPublish, Update,
+};
 pub(crate) use command::{ConsumerCommand, SeekTo};
 pub use deliver::owned;
 pub(super) use limits::has_limits;
@@ -445,7 +447,7 @@ mod tests {
             caller: Box::new(partition.1.clone()),
             max: 10,
             wait,
-            lease_ms: None,
+            lease: PullLease::default(),
             answers: subscriptions.engine.budget.answers(Default::default()),
             answer,
         };

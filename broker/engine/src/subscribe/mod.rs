@@ -19,7 +19,7 @@ use crate::engine::{Engine, Found, check_id};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
 pub use consumer::{Consumer, Receives};
-pub use dispatcher::{Settle, Settlement, Subscriptions};
+pub use dispatcher::{PullLease, Settle, Settlement, Subscriptions};
 
 use std::time::Duration;
 use weir_core::ids::{RaftGroupId, SubscriptionId};

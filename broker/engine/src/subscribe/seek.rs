@@ -24,6 +24,12 @@ pub enum Target {
 }
 
 impl Subscriptions {
+    /// Returns the smallest offset that is not acknowledged in a partition led here.
+    pub async fn position(&self, place: &Permitted) -> Result<u64, Error> {
+        let Resolved { group, subscription, .. } = self.resolve(place)?;
+        Ok(super::cursor(&self.engine, group, subscription).await?.1.position())
+    }
+
     /// Moves the position of a subscription. Returns its offset, which is not known for a snapshot.
     pub async fn seek(
         &self,

@@ -2,6 +2,7 @@
 
 use crate::methods::{self, Needs};
 use axum::extract::Request;
+use axum::http::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use axum::response::Response;
 use axum::routing::Route;
 use std::convert::Infallible;
@@ -75,6 +76,20 @@ impl<'a> Method<'a> {
             );
             Status::unimplemented(text).into_http()
         })
+    }
+
+    /// Removes the credential from a request, and returns it in the form of `authorization`.
+    /// RocketMQ's clients put a signature there, which brokers cannot verify. Their security token
+    /// counts as a bearer token instead.
+    pub(crate) fn take_credential(&self, headers: &mut HeaderMap) -> Option<HeaderValue> {
+        let given = headers.remove(AUTHORIZATION);
+        if self.of.is_none_or(|of| of.api != Api::Rocketmq) {
+            return given;
+        }
+        match headers.remove("x-mq-session-token").filter(|token| !token.is_empty()) {
+            Some(token) => [b"Bearer ", token.as_bytes()].concat().try_into().ok(),
+            None => given.filter(|value| !value.as_bytes().starts_with(b"MQv2-HMAC")),
+        }
     }
 
     /// Calls the method; `own` is the route of a method of `weir.v1`.

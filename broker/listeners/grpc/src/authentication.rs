@@ -8,7 +8,6 @@ use crate::apis::{Method, Mounted};
 use crate::methods::Needs;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
-use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderName};
 use axum::response::Response;
 use axum::routing::Route;
@@ -114,7 +113,7 @@ async fn call(
         return Ok(response.map(|body| holding(body, place)));
     }
     // removed, so that no service can log it
-    let header = parts.headers.remove(AUTHORIZATION);
+    let header = method.take_credential(&mut parts.headers);
     let presented = header.as_ref().map_or(&[][..], |header| header.as_bytes());
     let login = broker.authenticator.login(connection, presented).await?;
     let _counted = count(broker, &login, connection, (parts.uri.path(), method.is_stream))?;

@@ -213,6 +213,7 @@ impl Subscriber for GrpcContext {
             messages_max: bounds::messages(request.messages_max).or_status()?,
             wait,
             deadline: request.lease_ms.map(Duration::from_millis),
+            one_per_key: request.one_per_key,
             topic: Some(names.topic).filter(|topic| !topic.is_empty()),
             partition: request.partition,
         };
@@ -299,6 +300,17 @@ impl Subscriber for GrpcContext {
         let response =
             leases::response(self.subscriptions.settle(&place, items).await.or_status()?);
         Ok(answer::within(response, || answers).await)
+    }
+
+    async fn get_position(
+        &self,
+        request: Request<v1::GetPositionRequest>,
+    ) -> Result<Response<v1::GetPositionResponse>, Status> {
+        let session = self.session(&request);
+        let v1::GetPositionRequest { subscription, partition, topic } = request.get_ref();
+        let place = self.permit(&session, (subscription, 0), (topic, 0), *partition).or_status()?;
+        let offset = self.subscriptions.position(&place).await.or_status()?;
+        Ok(Response::new(v1::GetPositionResponse { offset }))
     }
 
     async fn seek(

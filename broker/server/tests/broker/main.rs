@@ -18,6 +18,7 @@ mod process;
 mod pubsub;
 mod push;
 mod quotas;
+mod rocketmq;
 mod secured;
 mod small_clients;
 mod strangers;

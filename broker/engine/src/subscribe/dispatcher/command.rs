@@ -21,6 +21,15 @@ const SMALL_BYTES: usize = 16 << 10;
 /// Size of a range of offsets in a command, with the copy that is made to handle it, in bytes.
 const RANGE_BYTES: usize = 2 * size_of::<Nack>();
 
+/// How a pull leases its messages.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PullLease {
+    /// Duration of the leases, ms; by default the acknowledgement deadline.
+    pub ms: Option<u64>,
+    /// Whether the consumer holds at most one of the messages that have an order among them.
+    pub one_per_key: bool,
+}
+
 /// Messages that answer a pull, their part of the budget, and their release.
 pub type Pulled = (Vec<Message>, Option<(Held, Release)>);
 /// A negative acknowledgement.
@@ -73,7 +82,7 @@ pub(crate) enum ConsumerCommand {
         caller: Box<Caller>,
         max: u64,
         wait: Duration,
-        lease_ms: Option<u64>,
+        lease: PullLease,
         answers: Answers,
         answer: oneshot::Sender<Result<Pulled, Error>>,
     },

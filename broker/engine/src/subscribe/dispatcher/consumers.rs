@@ -1,6 +1,6 @@
 //! Consumers of a dispatcher: streams and pull calls.
 
-use super::{Dispatcher, Pulled};
+use super::{Dispatcher, PullLease, Pulled};
 use crate::access::{Caller, Needs};
 use crate::budget::Answers;
 use crate::error::{Error, ErrorKind};
@@ -178,14 +178,15 @@ impl Dispatcher {
         &mut self,
         name: String,
         caller: Caller,
-        (max, lease_ms): (u64, Option<u64>),
+        (max, lease): (u64, PullLease),
         waiting: Waiting,
     ) {
         let id = match self.caller_of_pulls(name, caller) {
             Ok(id) => id,
             Err(failure) => return drop(waiting.answer.send(Err(failure))),
         };
-        let ms = lease_ms.unwrap_or(self.policy.ack_deadline_ms);
+        self.delivery.set_one_per_lane(id, lease.one_per_key);
+        let ms = lease.ms.unwrap_or(self.policy.ack_deadline_ms);
         self.delivery.set_lease(id, Lease::Deadline { ms });
         self.delivery.revoke_credit(id);
         self.delivery.credit(id, max);

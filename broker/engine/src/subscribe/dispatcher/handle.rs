@@ -52,9 +52,9 @@ impl Dispatcher {
                 self.confirm.push(Confirm::Acks(count, answer));
             }
             ConsumerCommand::Detach { consumer, clean } => self.end(consumer, clean),
-            ConsumerCommand::Pull { name, caller, max, wait, lease_ms, answers, answer } => {
+            ConsumerCommand::Pull { name, caller, max, wait, lease, answers, answer } => {
                 let until = Instant::now() + wait;
-                self.pull(name, *caller, (max, lease_ms), Waiting { answer, answers, until });
+                self.pull(name, *caller, (max, lease), Waiting { answer, answers, until });
             }
             ConsumerCommand::Probe { name, caller, probe } => self.probe(name, *caller, probe),
             ConsumerCommand::Release(consumer, ranges) => {

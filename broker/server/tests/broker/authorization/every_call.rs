@@ -138,6 +138,9 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
         give_back: true
     }));
     let start = v1::seek_request::To::Offset(0);
+    denied!(
+        subscriber.get_position(GetPositionRequest { subscription: name(), partition: Some(0) })
+    );
     denied!(subscriber.seek(SeekRequest {
         subscription: name(),
         partition: Some(0),

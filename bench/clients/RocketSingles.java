@@ -1,0 +1,79 @@
+import java.time.Duration;
+import java.util.*;
+import java.util.concurrent.*;
+import java.util.function.ToDoubleFunction;
+import java.util.stream.Stream;
+import org.apache.rocketmq.client.apis.*;
+import org.apache.rocketmq.client.apis.producer.Producer;
+
+/**
+ * RocketMQ's gRPC client sends single messages of 100 bytes from 32 threads, to two systems in
+ * turns: `RocketSingles ROUNDS SCALE WEIR_ADDRESS WEIR_PID ROCKETMQ_ADDRESS ROCKETMQ_PID`.
+ */
+public class RocketSingles {
+    static final ClientServiceProvider LIBRARY = ClientServiceProvider.loadService();
+    static final ExecutorService THREADS = Executors.newCachedThreadPool();
+
+    /** Messages per second, and microseconds of processor time for each. */
+    record Turn(double rate, double servers, double client) {}
+
+    record Target(String name, Producer producer, ProcessHandle process, List<Turn> turns) {
+        static Target open(String name, String address, String pid) throws Exception {
+            var configuration = ClientConfiguration.newBuilder().setEndpoints(address)
+                .enableSsl(false).setRequestTimeout(Duration.ofSeconds(30)).build();
+            var producer = LIBRARY.newProducerBuilder().setClientConfiguration(configuration);
+            var process = ProcessHandle.of(Long.parseLong(pid)).orElseThrow();
+            return new Target(name, producer.setTopics("singles").build(), process, new ArrayList<>());
+        }
+
+        Turn run(double seconds) throws Exception {
+            var message = LIBRARY.newMessageBuilder().setTopic("singles").setBody(new byte[100]).build();
+            double servers = cpu(process), client = cpu(ProcessHandle.current()), count = 0;
+            long begun = System.nanoTime();
+            Callable<Long> sender = () -> {
+                long sent = 0;
+                for (; System.nanoTime() - begun < seconds * 1e9; sent++) producer.send(message);
+                return sent;
+            };
+            for (var sent : THREADS.invokeAll(Collections.nCopies(32, sender))) count += sent.get();
+            return new Turn(count * 1e9 / (System.nanoTime() - begun), (cpu(process) - servers) / count,
+                (cpu(ProcessHandle.current()) - client) / count);
+        }
+
+        double median(ToDoubleFunction<Turn> figure) {
+            return turns.stream().mapToDouble(figure).sorted().toArray()[turns.size() / 2];
+        }
+    }
+
+    static double cpu(ProcessHandle process) {
+        return Stream.concat(Stream.of(process), process.descendants())
+            .mapToDouble(one -> one.info().totalCpuDuration().orElseThrow().toNanos() / 1e3).sum();
+    }
+
+    static void compare(String[] args) throws Exception {
+        double scale = Double.parseDouble(args[1]);
+        Target weir = Target.open("Weir", args[2], args[3]);
+        Target rocket = Target.open("RocketMQ", args[4], args[5]);
+        weir.run(15 * scale); // warms up the compilers of the JVMs
+        rocket.run(45 * scale);
+        for (int round = Integer.parseInt(args[0]); round > 0; round--) {
+            for (Target target : List.of(weir, rocket)) target.turns.add(target.run(4 * scale));
+        }
+        for (Target target : List.of(weir, rocket)) {
+            System.out.printf("figure: %s: %.0f messages/s (turns %s); CPU for each: servers %.0f us, client %.0f us%n",
+                target.name, target.median(Turn::rate), target.turns.stream().map(turn -> (int) turn.rate).toList(),
+                target.median(Turn::servers), target.median(Turn::client));
+        }
+        System.out.printf("figure: Weir / RocketMQ: %.2f%n", weir.median(Turn::rate) / rocket.median(Turn::rate));
+    }
+
+    public static void main(String[] args) {
+        try {
+            compare(args);
+            System.exit(0);
+        } catch (Throwable e) {
+            e.printStackTrace(); // the client's own threads would keep running
+            System.exit(1);
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! The clients of this broker. A client is attached while it has a telemetry stream. The broker
+//! then knows its filters, and renews the leases that it has received as a push consumer. Losing
+//! this state only lets leases expire.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+use weir_engine::error::{Error, ErrorKind, Retry};
+use weir_gateway::{AckId, Gateway, Settlement};
+use weir_security::Session;
+
+/// Limit of the filters that are remembered for a client.
+pub(crate) const FILTERS_MAX: usize = 256;
+/// Limit of the renewed leases of a broker. Each takes about 200 bytes.
+const LEASES_MAX: usize = 1 << 18;
+/// Limit of the renewed leases of a client. Clients hold 1,024 by default.
+const CLIENT_LEASES_MAX: usize = 8_192;
+/// Age at which a lease is no longer renewed, because its handler is probably stuck.
+const AGE_MAX: Duration = Duration::from_mins(30);
+/// Interval of checking the leases of a client.
+const CHECK: Duration = Duration::from_millis(200);
+
+/// Identity of a client. Equal ids of different principals are different clients.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct ClientKey {
+    pub(crate) principal: Arc<str>,
+    /// Hash of the id that the client has chosen.
+    pub(crate) id: u64,
+}
+
+struct Lease {
+    subscription: Arc<str>,
+    duration: Duration,
+    begun: Instant,
+    renewed: Instant,
+    _place: OwnedSemaphorePermit,
+}
+
+#[derive(Default)]
+struct Client {
+    /// sessions of its telemetry streams
+    streams: Vec<Arc<Session>>,
+    wants_fifo: bool,
+    /// hashes of selectors, by the hash of their subscription's name
+    filters: HashMap<u64, u64>,
+    leases: HashMap<AckId, Lease>,
+    has_task: bool,
+}
+
+/// Settlements by the name of their subscription.
+type Settlements = HashMap<Arc<str>, Vec<(AckId, Settlement)>>;
+
+/// The table of clients. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Clients {
+    table: Arc<Mutex<HashMap<ClientKey, Client>>>,
+    places: Arc<Semaphore>,
+}
+
+/// Keeps a client attached until it is dropped.
+pub(crate) struct Attachment(Clients, ClientKey, Arc<Session>);
+
+impl Drop for Attachment {
+    fn drop(&mut self) {
+        let Self(clients, key, session) = self;
+        clients.with(key, |client| client.streams.retain(|other| !Arc::ptr_eq(other, session)));
+    }
+}
+
+/// Room for the leases of one answer.
+pub(crate) struct Room(Clients, ClientKey, OwnedSemaphorePermit);
+
+impl Room {
+    /// Renews leases that have just begun, until they are settled.
+    pub(crate) fn renew(self, by: Gateway, subscription: &str, ids: &[AckId], duration: Duration) {
+        let Self(clients, key, mut places) = self;
+        let (subscription, begun) = (Arc::<str>::from(subscription), Instant::now());
+        let had_task = clients.with(&key, |client| {
+            for (id, _place) in ids.iter().zip(std::iter::from_fn(|| places.split(1))) {
+                let subscription = subscription.clone();
+                let lease = Lease { subscription, duration, begun, renewed: begun, _place };
+                client.leases.insert(*id, lease);
+            }
+            std::mem::replace(&mut client.has_task, true)
+        });
+        if !had_task {
+            tokio::spawn(clients.keep_renewing(by, key));
+        }
+    }
+}
+
+impl Client {
+    /// Forgets expired leases, and returns the extensions of those of which a third has passed.
+    /// Returns `None`, which ends the task, if no lease is left.
+    fn due(&mut self, now: Instant) -> Option<Settlements> {
+        self.leases.retain(|_, l| now - l.renewed < l.duration && now - l.begun < AGE_MAX);
+        self.leases.shrink_to(2 * self.leases.len());
+        let mut due = Settlements::new();
+        for (id, lease) in self.leases.iter().filter(|(_, l)| now - l.renewed > l.duration / 3) {
+            let extension = Settlement::Extend { deadline: lease.duration };
+            due.entry(lease.subscription.clone()).or_default().push((*id, extension));
+        }
+        self.has_task = !self.leases.is_empty();
+        self.has_task.then_some(due)
+    }
+
+    fn on_renewal(&mut self, id: AckId, outcome: Result<(), Error>, at: Instant) {
+        match outcome {
+            Ok(()) => self.leases.get_mut(&id).into_iter().for_each(|lease| lease.renewed = at),
+            Err(error) if error.kind.retry() == Retry::Never => drop(self.leases.remove(&id)),
+            Err(_) => {}
+        }
+    }
+}
+
+impl Clients {
+    pub(crate) fn new() -> Self {
+        Self { table: Arc::default(), places: Arc::new(Semaphore::new(LEASES_MAX)) }
+    }
+
+    fn table(&self) -> MutexGuard<'_, HashMap<ClientKey, Client>> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Uses the state of a client. It is kept only while the client has a stream or leases.
+    fn with<T>(&self, key: &ClientKey, change: impl FnOnce(&mut Client) -> T) -> T {
+        let mut table = self.table();
+        let client = table.entry(key.clone()).or_default();
+        let result = change(client);
+        if client.streams.is_empty() {
+            client.filters = HashMap::new();
+            if !client.has_task {
+                table.remove(key);
+            }
+        }
+        result
+    }
+
+    pub(crate) fn attach(&self, key: ClientKey, session: &Session) -> Attachment {
+        let session = Arc::new(session.clone());
+        self.with(&key, |client| client.streams.push(session.clone()));
+        Attachment(self.clone(), key, session)
+    }
+
+    /// Replaces what a client has declared in its settings.
+    pub(crate) fn declare(&self, key: &ClientKey, wants_fifo: bool, filters: HashMap<u64, u64>) {
+        self.with(key, |client| (client.wants_fifo, client.filters) = (wants_fifo, filters));
+    }
+
+    pub(crate) fn wants_fifo(&self, key: &ClientKey) -> bool {
+        self.with(key, |client| client.wants_fifo)
+    }
+
+    pub(crate) fn note_filter(&self, key: &ClientKey, subscription: u64, selector: u64) {
+        self.with(key, |Client { filters, .. }| {
+            if filters.len() < FILTERS_MAX || filters.contains_key(&subscription) {
+                filters.insert(subscription, selector);
+            }
+        });
+    }
+
+    pub(crate) fn is_filter_in_use(&self, subscription: u64, selector: u64) -> bool {
+        self.table().values().any(|client| client.filters.get(&subscription) == Some(&selector))
+    }
+
+    /// Reserves room for leases. Fails with `Overloaded` at the limit of the client or the broker.
+    pub(crate) fn reserve(&self, key: ClientKey, count: usize) -> Result<Room, Error> {
+        let has_room = self.with(&key, |client| client.leases.len() + count <= CLIENT_LEASES_MAX);
+        let places = self.places.clone().try_acquire_many_owned(count as u32).ok();
+        let text = "push consumers hold too many messages; acknowledge some and retry";
+        let places = places.filter(|_| has_room);
+        Ok(Room(self.clone(), key, places.ok_or_else(|| Error::new(ErrorKind::Overloaded, text))?))
+    }
+
+    /// Stops renewing a lease.
+    pub(crate) fn forget(&self, key: &ClientKey, id: &AckId) {
+        self.with(key, |client| client.leases.remove(id));
+    }
+
+    /// Forgets the filters and leases of a client that stops. Returns the releases of the leases.
+    pub(crate) fn terminate(&self, key: &ClientKey) -> Settlements {
+        self.declare(key, false, HashMap::new());
+        let mut releases = Settlements::new();
+        for (id, lease) in self.with(key, |client| std::mem::take(&mut client.leases)) {
+            releases.entry(lease.subscription).or_default().push((id, Settlement::Release));
+        }
+        releases
+    }
+
+    async fn keep_renewing(self, gateway: Gateway, key: ClientKey) {
+        loop {
+            tokio::time::sleep(CHECK).await;
+            let now = Instant::now();
+            let (due, session) = self.with(&key, |c| (c.due(now), c.streams.last().cloned()));
+            let Some(due) = due else { return };
+            let Some(session) = session else { continue };
+            for (subscription, items) in due {
+                // After a failure, the leases are due again until they have expired.
+                let outcomes = gateway.settle(&session, &subscription, &items).await;
+                let outcomes = items.into_iter().zip(outcomes.unwrap_or_default());
+                self.with(&key, |client| {
+                    outcomes.for_each(|((id, _), outcome)| client.on_renewal(id, outcome, now));
+                });
+            }
+        }
+    }
+}

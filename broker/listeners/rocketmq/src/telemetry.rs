@@ -1,0 +1,96 @@
+//! The telemetry stream. A client sends its settings on it, and starts once the broker has answered
+//! with its own. The client is attached while the stream is open.
+
+use crate::call::{BATCH_MAX, Call, hash};
+use crate::clients::FILTERS_MAX;
+use crate::group::{BACKOFF_MS_MAX, DELIVERIES_MAX};
+use crate::refusal::ok;
+use crate::time::duration;
+use crate::{filter, v2};
+use futures::{Stream, TryStreamExt as _};
+use std::collections::HashMap;
+use tonic::{Status, Streaming};
+use weir_engine::model::SubscriptionSpec;
+use weir_proto::v1::SubscriptionMode;
+
+/// Time for which a push consumer waits for messages. It also waits this long when it stops.
+const POLLING_MS: u64 = 5_000;
+/// First backoff of a push consumer whose subscription has none.
+const BACKOFF_MS_DEFAULT: u64 = 1_000;
+
+fn of_producer(wanted: Option<v2::RetryPolicy>) -> v2::Settings {
+    let (initial, max) = (Some(duration(10)), Some(duration(1_000)));
+    let policy = v2::RetryPolicy {
+        max_attempts: wanted.map(|policy| policy.max_attempts).filter(|n| *n > 0).unwrap_or(3),
+        exponential_backoff: Some(v2::ExponentialBackoff { initial, max, multiplier: 2.0 }),
+        customized_backoff: None,
+    };
+    // The broker applies the limit of each topic.
+    let publishing = Some(v2::Publishing { max_body_size: weir_proto::MESSAGE_BYTES_MAX as i32 });
+    v2::Settings { backoff_policy: Some(policy), publishing, ..Default::default() }
+}
+
+/// Returns the policy of a subscription, or that of a new group.
+fn retry_policy(spec: Option<&SubscriptionSpec>) -> v2::RetryPolicy {
+    let (deliveries, first_ms, longest_ms) = spec
+        .map_or((DELIVERIES_MAX, 0, BACKOFF_MS_MAX), |s| {
+            (s.deliveries_max, s.backoff_min_ms, s.backoff_max_ms)
+        });
+    let first_ms = if first_ms == 0 { BACKOFF_MS_DEFAULT } else { first_ms };
+    let next = (0..DELIVERIES_MAX).map(|step| duration(longest_ms.min(first_ms << step))).collect();
+    v2::RetryPolicy {
+        max_attempts: deliveries.try_into().ok().filter(|count| *count > 0).unwrap_or(i32::MAX),
+        exponential_backoff: None,
+        customized_backoff: Some(v2::CustomizedBackoff { next }),
+    }
+}
+
+impl Call {
+    /// A client has one policy for all its topics, so the subscription that allows most deliveries
+    /// decides. Refusals are left to the calls that receive, where clients report them.
+    fn of_consumer(&self, wanted: &v2::Subscription) -> v2::Settings {
+        let (mut filters, mut policies, mut is_fifo) = (HashMap::new(), Vec::new(), false);
+        for entry in wanted.subscriptions.iter().take(FILTERS_MAX) {
+            let Ok(group) = self.group(&wanted.group, &entry.topic) else { continue };
+            if let Ok(selector) = filter::selector(&entry.expression) {
+                filters.insert(hash(&group.subscription), hash(&selector));
+            }
+            let spec = group.stored.as_ref().map(|stored| &stored.spec);
+            is_fifo |= spec.map_or(wanted.fifo(), |s| s.mode != SubscriptionMode::Shared as i32);
+            policies.push(retry_policy(spec));
+        }
+        self.clients.declare(&self.client(), wanted.fifo(), filters);
+        let policy = policies.into_iter().max_by_key(|policy| policy.max_attempts);
+        v2::Settings {
+            backoff_policy: policy.or_else(|| Some(retry_policy(None))),
+            subscription: Some(v2::Subscription {
+                fifo: Some(is_fifo),
+                receive_batch_size: Some(BATCH_MAX),
+                long_polling_timeout: Some(duration(POLLING_MS)),
+                ..Default::default()
+            }),
+            ..Default::default()
+        }
+    }
+
+    fn answer_settings(&self, wanted: v2::Settings) -> v2::TelemetryCommand {
+        let mut settings = match &wanted.subscription {
+            Some(subscription) => self.of_consumer(subscription),
+            None => of_producer(wanted.backoff_policy),
+        };
+        settings.metric = Some(v2::Metric {});
+        v2::TelemetryCommand { status: ok(), settings: Some(settings) }
+    }
+
+    /// Answers the settings in a stream. The next request is read only after an answer was taken.
+    pub(crate) fn telemetry(
+        self,
+        requests: Streaming<v2::TelemetryCommand>,
+    ) -> impl Stream<Item = Result<v2::TelemetryCommand, Status>> {
+        let attachment = self.clients.attach(self.client(), &self.session);
+        requests.try_filter_map(move |command| {
+            let _ = &attachment;
+            std::future::ready(Ok(command.settings.map(|wanted| self.answer_settings(wanted))))
+        })
+    }
+}

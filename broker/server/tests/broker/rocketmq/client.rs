@@ -1,0 +1,176 @@
+//! A client of the group `g` and the topic `t`.
+
+use crate::secured::until;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use prost::Message;
+use tokio::sync::oneshot;
+use tonic::transport::Channel;
+use tonic::{Status, Streaming};
+use weir_rocketmq::v2::{self, Code, SystemProperties};
+
+/// A duration that does not end during a test.
+pub(super) const LONG_MS: u64 = 3_600_000;
+
+#[derive(Clone)]
+pub(super) struct Client {
+    pub(super) channel: Channel,
+    pub(super) id: &'static str,
+    pub(super) token: String,
+}
+
+pub(super) fn named(name: &str) -> Option<v2::Resource> {
+    Some(of!(Resource { name: name.into() }))
+}
+
+pub(super) fn queue() -> Option<v2::MessageQueue> {
+    Some(of!(MessageQueue { topic: named("t") }))
+}
+
+pub(super) fn filter(kind: v2::FilterType, text: &str) -> Option<v2::FilterExpression> {
+    Some(v2::FilterExpression { r#type: kind.into(), expression: text.into() })
+}
+
+fn duration(ms: u64) -> Option<prost_types::Duration> {
+    std::time::Duration::from_millis(ms).try_into().ok()
+}
+
+pub(super) fn message(id: &str) -> v2::Message {
+    message_with(id, |_| ())
+}
+
+pub(super) fn message_with(id: &str, change: impl FnOnce(&mut SystemProperties)) -> v2::Message {
+    let mut system = of!(SystemProperties { message_id: id.into() });
+    change(&mut system);
+    of!(Message { topic: named("t"), body: "abc".into(), system_properties: Some(system) })
+}
+
+pub(super) fn receive(invisible_ms: u64) -> v2::ReceiveMessageRequest {
+    of!(ReceiveMessageRequest {
+        group: named("g"),
+        message_queue: queue(),
+        batch_size: 1,
+        invisible_duration: duration(invisible_ms),
+        long_polling_timeout: duration(100),
+    })
+}
+
+impl Client {
+    pub(super) fn new(channel: Channel, id: &'static str) -> Self {
+        Self { channel, id, token: String::new() }
+    }
+
+    async fn open<T: Message + Default + 'static>(
+        &self,
+        method: &str,
+        requests: impl Stream<Item = impl Message + 'static> + Send + 'static,
+    ) -> Result<Streaming<T>, Status> {
+        let mut request = tonic::Request::new(requests);
+        for (name, value) in [
+            ("authorization", "MQv2-HMAC-SHA1 Credential=key, Signature=00"),
+            ("x-mq-client-id", self.id),
+            ("x-mq-session-token", &self.token),
+        ] {
+            request.metadata_mut().insert(name, value.parse().unwrap());
+        }
+        let path = format!("/apache.rocketmq.v2.MessagingService/{method}").parse().unwrap();
+        let mut grpc = tonic::client::Grpc::new(self.channel.clone());
+        grpc.ready().await.unwrap();
+        Ok(grpc.streaming(request, path, tonic_prost::ProstCodec::new()).await?.into_inner())
+    }
+
+    pub(super) async fn call<T: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: impl Message + 'static,
+    ) -> Result<Vec<T>, Status> {
+        self.open(method, stream::iter([request])).await?.try_collect().await
+    }
+
+    pub(super) async fn one<T: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: impl Message + 'static,
+    ) -> T {
+        self.call(method, request).await.unwrap().remove(0)
+    }
+
+    /// Every response has its status in the same field.
+    pub(super) async fn code(&self, method: &str, request: impl Message + 'static) -> Code {
+        let status = self.one::<v2::HeartbeatResponse>(method, request).await.status.unwrap();
+        println!("{method}: {status:?}");
+        status.code()
+    }
+
+    pub(super) async fn publish(&self, message: v2::Message) -> v2::SendResultEntry {
+        let request = v2::SendMessageRequest { messages: vec![message] };
+        let mut response: v2::SendMessageResponse = self.one("SendMessage", request).await;
+        assert_eq!(response.status.as_ref().unwrap().code(), Code::Ok, "{response:?}");
+        response.entries.remove(0)
+    }
+
+    /// Repeats a request until it returns a message.
+    pub(super) async fn next(&self, request: v2::ReceiveMessageRequest) -> SystemProperties {
+        let mut found = None;
+        until("a message arrives", async || {
+            let parts: Vec<v2::ReceiveMessageResponse> =
+                self.call("ReceiveMessage", request.clone()).await.unwrap();
+            println!("ReceiveMessage: {:?}", parts[0].status);
+            found = parts.into_iter().find_map(|part| part.message?.system_properties);
+            found.is_some()
+        })
+        .await;
+        found.unwrap()
+    }
+
+    /// Opens a telemetry stream, which lasts until the second value is dropped.
+    pub(super) async fn attach(
+        &self,
+        expression: Option<v2::FilterExpression>,
+    ) -> (v2::Settings, impl Sized + use<>) {
+        let subscriptions = vec![v2::SubscriptionEntry { topic: named("t"), expression }];
+        let subscription = Some(of!(Subscription { group: named("g"), subscriptions }));
+        let command = of!(TelemetryCommand { settings: Some(of!(Settings { subscription })) });
+        let (open, closed) = oneshot::channel::<()>();
+        let commands = stream::iter([command]).chain(stream::pending()).take_until(closed);
+        let mut answers = self.open::<v2::TelemetryCommand>("Telemetry", commands).await.unwrap();
+        (answers.message().await.unwrap().unwrap().settings.unwrap(), (open, answers))
+    }
+
+    pub(super) async fn ack(&self, handle: &str) -> Code {
+        let entries = vec![of!(AckMessageEntry { receipt_handle: handle.into() })];
+        let request = v2::AckMessageRequest { group: named("g"), topic: named("t"), entries };
+        self.code("AckMessage", request).await
+    }
+
+    pub(super) async fn change(&self, handle: &str, ms: u64, suspend: bool) -> Code {
+        let request = v2::ChangeInvisibleDurationRequest {
+            group: named("g"),
+            topic: named("t"),
+            receipt_handle: handle.into(),
+            invisible_duration: duration(ms),
+            suspend,
+        };
+        self.code("ChangeInvisibleDuration", request).await
+    }
+
+    pub(super) async fn forward(&self, handle: &str) -> Code {
+        let (group, topic, receipt_handle) = (named("g"), named("t"), handle.into());
+        let request = of!(ForwardMessageToDeadLetterQueueRequest { group, topic, receipt_handle });
+        self.code("ForwardMessageToDeadLetterQueue", request).await
+    }
+
+    pub(super) async fn recall(&self, handle: &str) -> Code {
+        let request = v2::RecallMessageRequest { topic: named("t"), recall_handle: handle.into() };
+        self.code("RecallMessage", request).await
+    }
+
+    pub(super) async fn get_offset(&self) -> v2::GetOffsetResponse {
+        let request = v2::GetOffsetRequest { group: named("g"), message_queue: queue() };
+        self.one("GetOffset", request).await
+    }
+
+    pub(super) async fn update_offset(&self, offset: i64) -> Code {
+        let request = v2::UpdateOffsetRequest { group: named("g"), message_queue: queue(), offset };
+        self.code("UpdateOffset", request).await
+    }
+}

@@ -27,7 +27,7 @@ module=github.com/cert-manager/cert-manager version=v1.21.3 source=$(realpath "$
 folder=$out/cert-manager-$version-$(cksum < "$source" | cut -d' ' -f1)
 if [ ! -x "$folder/controller" ]; then
   command -v go >/dev/null || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; }
-  echo "compiling cert-manager, once: about 2 minutes"
+  echo "compiling cert-manager, once: about 3 minutes"
   rm -rf "$folder"; mkdir -p "$folder/crds"; cp "$source" "$folder"; cd "$folder"
   printf 'module controller\ngo 1.26.0\nrequire %s %s\n' $module $version > go.mod
   # without optimization, which compiles faster

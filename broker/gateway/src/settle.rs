@@ -102,7 +102,8 @@ impl Gateway {
 
     /// Settles up to 10,000 deliveries of a subscription, and returns a result for each. A
     /// successful acknowledgement is in the log. An id whose lease has ended, or that belongs to
-    /// another subscription, fails with `AckIdExpired`.
+    /// another subscription, fails with `AckIdExpired`. So does one that took effect just before
+    /// a failover.
     pub async fn settle(
         &self,
         session: &Session,

@@ -151,7 +151,7 @@ async fn open_here(source: Arc<Source>, lease: Lease) -> Result<(Requests, Event
         receipt.complete();
         std::future::ready(Ok(event))
     });
-    Ok((Requests::Local(Box::new(consumer)), events.boxed()))
+    Ok((Requests::Local(Box::new(consumer)), events.fuse().boxed()))
 }
 
 async fn open_at(
@@ -191,5 +191,5 @@ async fn open_at(
             Ok(Some(Event::Messages(Box::new(source.received(messages, held, leases)))))
         }
     });
-    Ok((Requests::Peer(requests), events.boxed()))
+    Ok((Requests::Peer(requests), events.fuse().boxed()))
 }

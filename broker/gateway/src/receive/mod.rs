@@ -33,6 +33,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const TURNS: u32 = 2;
 /// Time within which a leader must end a stream that is closed.
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
+/// Number of the report that a closing stream waits for.
+const LAST_REPORT: u64 = u64::MAX;
 
 /// A request for a stream of messages.
 #[derive(Clone, Debug, Default)]
@@ -245,9 +247,14 @@ impl Consumer {
             return error;
         }
         let close = async {
-            // messages that were never handed out are released first, so that they do not count
-            requests.send(Order::default()).await;
-            drop(timeout(INTERVAL, turns.acquire_many(TURNS)).await);
+            // Messages that were never handed out are released first, so that they do not count.
+            // The report follows the last of them.
+            let released = async {
+                requests.send(Order { window: [0; 2], report: LAST_REPORT }).await;
+                self.deliver(key, &mut events, turns).await;
+                drop(turns.acquire_many(TURNS).await);
+            };
+            let _ = timeout(CLOSE_WITHIN / 2, released).await;
             requests.end(self.is_clean.load(Ordering::Acquire)).await;
             while let Some(Ok(_)) = events.next().await {}
         };
@@ -267,6 +274,7 @@ impl Consumer {
                     received.handover.0[0].turn = turn;
                     let _ = self.out.send(Ok(received));
                 }
+                Ok(Event::Report(LAST_REPORT, _)) => return Error::stopping(),
                 Ok(Event::Report(number, leased)) => {
                     self.shares.send_if_modified(|shares| shares.reported(key, number, leased));
                 }

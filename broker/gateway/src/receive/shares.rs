@@ -42,6 +42,8 @@ struct Share {
     bound: Amount,
     /// messages in this interval
     delivered: u64,
+    /// messages in the last interval in which any partition delivered
+    recent: u64,
 }
 
 /// The shares of the partitions to which a consumer is attached.
@@ -85,13 +87,18 @@ impl Shares {
         [messages, self.credit.bytes].map(|limit| limit.map_or(0, |limit| limit.max(least)))
     }
 
-    /// Divides four fifths of the credit by the deliveries since the last division. The rest is
+    /// Divides four fifths of the credit by the most recent deliveries. The rest is
     /// divided equally, so that a small share can grow. Returns true if an order may have changed.
     pub(super) fn divide(&mut self) -> bool {
         self.round += 1;
         let count = self.open.len() as u64;
-        let delivered: u64 = self.open.values().map(|share| share.delivered).sum();
-        let weight = |share: &Share| u128::from(4 * count * share.delivered + delivered.max(1));
+        if self.open.values().any(|share| share.delivered > 0) {
+            for share in self.open.values_mut() {
+                share.recent = std::mem::take(&mut share.delivered);
+            }
+        }
+        let recent: u64 = self.open.values().map(|share| share.recent).sum();
+        let weight = |share: &Share| u128::from(4 * count * share.recent + recent.max(1));
         let mut weights: u128 = self.open.values().map(weight).sum();
         let total = self.total();
         let mut rest = total.map(|total| total.saturating_sub(count));
@@ -102,7 +109,6 @@ impl Shares {
                 share.target[unit] = part + total[unit].min(1);
             }
             weights -= weight(share);
-            share.delivered = 0;
         }
         self.approach() || self.open.values().any(|share| share.bound != share.window)
     }

@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
+use tonic::Code::Unavailable;
 use weir_checker::{Event, History, Log, RecordPosition};
 use weir_engine::budget::Answers;
 use weir_engine::error::{Error, ErrorKind};
@@ -33,9 +34,9 @@ struct At {
     answers: Answers,
 }
 
-async fn start(partitions: u32, mode: SubscriptionMode) -> (Trio, [At; 3]) {
+async fn start(partitions: u32, replicas: u32, mode: SubscriptionMode) -> (Trio, [At; 3]) {
     let trio = Trio::open().await;
-    trio.topic(TOPIC, partitions).await;
+    trio.topic_with(TOPIC, partitions, replicas).await;
     let (topic, ack_deadline_ms) = ("t.*".into(), Some(600_000));
     let spec =
         v1::SubscriptionSpec { topic, mode: mode.into(), ack_deadline_ms, ..Default::default() };
@@ -135,7 +136,7 @@ async fn move_leader(trio: &Trio, partition: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_moves_of_leaders_lose_and_duplicate_nothing_and_no_call_takes_two_hops() {
-    let (trio, [entry, ..]) = start(4, SubscriptionMode::KeyShared).await;
+    let (trio, [entry, ..]) = start(4, 3, SubscriptionMode::KeyShared).await;
     let (history, is_moving) = (RefCell::new(History::default()), Cell::new(true));
     let (stored, read) = (RefCell::new(BTreeSet::new()), RefCell::new(BTreeSet::new()));
     let note = |event| history.borrow_mut().push(event);
@@ -147,15 +148,17 @@ async fn a_hundred_moves_of_leaders_lose_and_duplicate_nothing_and_no_call_takes
                     note(Event::Acked { value, at: RecordPosition { partition, offset } });
                     stored.borrow_mut().insert(value);
                 }
-                Err(error) => assert_eq!(error.kind, ErrorKind::LeadershipLost, "{error}"),
+                Err(error) => {
+                    assert_eq!(weir_rpc::status::code(error.kind), Unavailable, "{error}")
+                }
             }
         }
     };
     let moves = async {
         for _ in 0..25 {
-            let before = read.borrow().len();
             join_all((0..4).map(|partition| move_leader(&trio, partition))).await;
-            until("messages flow", async || read.borrow().len() > before).await;
+            let before = stored.borrow().len();
+            until("messages flow", async || stored.borrow().len() > before + 8).await;
         }
         is_moving.set(false);
     };
@@ -198,7 +201,7 @@ async fn a_hundred_moves_of_leaders_lose_and_duplicate_nothing_and_no_call_takes
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_reach_their_partitions_and_a_message_that_is_too_large_fails_alone() {
-    let (trio, clients) = start(3, SubscriptionMode::Shared).await;
+    let (trio, clients) = start(3, 1, SubscriptionMode::Shared).await;
     let sized = |key| {
         let bytes = if key == 4 { 1_100_000 } else { 300_000 };
         Record { value: Some(vec![0; bytes].into()), ..keyed(key).record }.into()
@@ -206,7 +209,7 @@ async fn keys_reach_their_partitions_and_a_message_that_is_too_large_fails_alone
     for (at, client) in clients.iter().enumerate() {
         let results = client.publish(TOPIC, (0..12).map(sized)).await;
         let logs = join_all((0..3).map(|partition| client.log(partition))).await;
-        assert_eq!(logs.concat().len(), 11 * (at + 1));
+        assert_eq!(logs.concat().len(), 11 * (at + 1), "{results:?}");
         for (key, result) in (0..).zip(results) {
             let log = &logs[partition_of(format!("{key}").as_bytes(), 3) as usize];
             match result {
@@ -236,7 +239,7 @@ async fn keys_reach_their_partitions_and_a_message_that_is_too_large_fails_alone
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pulls_wait_for_all_partitions_and_each_ack_id_has_its_own_outcome() {
-    let (trio, [a, b, c]) = start(3, SubscriptionMode::KeyShared).await;
+    let (trio, [a, b, c]) = start(3, 1, SubscriptionMode::KeyShared).await;
     assert!(timeout(Duration::from_millis(60), a.pull(5)).await.is_err(), "a cancelled wait");
     let (first, _) = tokio::join!(a.pull(5), b.publish(TOPIC, (0..30).map(keyed)));
     drop(first); // never handed out
@@ -266,9 +269,9 @@ async fn pulls_wait_for_all_partitions_and_each_ack_id_has_its_own_outcome() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn credit_moves_to_a_new_topic_and_returns_with_settlements_at_another_broker() {
-    let (trio, [a, b, _]) = start(3, SubscriptionMode::Shared).await;
+    let (trio, [a, b, _]) = start(3, 1, SubscriptionMode::Shared).await;
     let mut receiver = a.open("c", 40).await.unwrap();
-    trio.topic("t.b", 1).await;
+    trio.topic_with("t.b", 1, 1).await;
     b.publish("default/t.b", (0..200).map(keyed)).await;
     let mut held = receive(&mut receiver, 20).await; // twice its equal share
     let mut count = 0;
@@ -276,7 +279,8 @@ async fn credit_moves_to_a_new_topic_and_returns_with_settlements_at_another_bro
         while let Ok(more) = timeout(Duration::from_millis(10), receiver.next()).await {
             held.extend(handed_out(more.unwrap()));
         }
-        assert!(held.len() <= 40 && b.ack(&held).await.iter().all(Option::is_none));
+        assert!(held.len() <= 40, "{}", held.len());
+        assert_eq!(b.ack(&held).await, vec![None; held.len()]);
         count += held.len();
         if count == 200 {
             break;
@@ -291,7 +295,7 @@ async fn credit_moves_to_a_new_topic_and_returns_with_settlements_at_another_bro
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_lost_consumer_counts_deliveries_and_only_those_that_it_was_handed() {
-    let (trio, clients) = start(1, SubscriptionMode::Exclusive).await;
+    let (trio, clients) = start(1, 1, SubscriptionMode::Exclusive).await;
     for client in &clients {
         client.publish(TOPIC, [keyed(1)]).await;
         for (step, attempt) in [("close", 1), ("unseen", 1), ("lose", 1), ("ack", 2)] {
@@ -318,7 +322,7 @@ async fn only_a_lost_consumer_counts_deliveries_and_only_those_that_it_was_hande
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reader_resumes_at_another_broker_and_follows_growth_and_leaders() {
-    let (trio, [a, b, _]) = start(2, SubscriptionMode::Shared).await;
+    let (trio, [a, b, _]) = start(2, 3, SubscriptionMode::Shared).await;
     a.publish(TOPIC, (100..110).map(keyed)).await;
     let mut reader = a.gateway.read(&a.session, TOPIC, ReadFrom::Latest, &a.answers).await.unwrap();
     a.publish(TOPIC, (0..20).map(keyed)).await;

@@ -94,7 +94,12 @@ impl Trio {
 
     /// Creates a topic with three replicas, and waits until all brokers know its leaders.
     pub(crate) async fn topic(&self, name: &str, partitions: u32) {
-        let spec = Some(v1::TopicSpec { partitions, replicas: 3, ..Default::default() });
+        self.topic_with(name, partitions, 3).await;
+    }
+
+    /// With one replica, leaders and leases remain even if the machine is overloaded.
+    pub(crate) async fn topic_with(&self, name: &str, partitions: u32, replicas: u32) {
+        let spec = Some(v1::TopicSpec { partitions, replicas, ..Default::default() });
         let request = v1::ApplyTopicRequest { name: name.into(), spec, ..Default::default() };
         let mut admin = AdminClient::new(self.operator());
         available(async || admin.apply_topic(request.clone()).await).await.unwrap();

@@ -247,7 +247,7 @@ impl Default for Budget {
     fn default() -> Self {
         Self {
             publishes: Memory::new(PUBLISHES_BYTES_MAX),
-            relayed: Memory::new(PART_BYTES_MAX),
+            relayed: Memory::new(PUBLISHES_BYTES_MAX),
             forwarded: Memory::new(PART_BYTES_MAX),
             scheduled: Memory::new(PART_BYTES_MAX),
             commands: Memory::new(PART_BYTES_MAX),

@@ -14,6 +14,13 @@ pub fn credential(data: &[u8]) {
         assert!(!matches!(session.principal.kind, PrincipalKind::Broker | PrincipalKind::Operator));
     }
     let text = String::from_utf8_lossy(data);
+    // ack ids and positions are tokens that clients return, too
+    if let Ok(id) = text.parse::<weir_gateway::AckId>() {
+        assert_eq!(id.to_string(), text);
+    }
+    if let Ok(position) = text.parse::<weir_gateway::ReadPosition>() {
+        assert_eq!(position.to_string().parse().ok(), Some(position));
+    }
     let signed = text.parse().ok().map(|claims| SIGNER.sign(&claims));
     for kind in [IssuerKind::Kubernetes, IssuerKind::OtherKubernetes, IssuerKind::Oidc] {
         let [name, issuer, audience, groups_claim] = ["n", "i", "a", "groups"].map(str::to_owned);

@@ -630,6 +630,7 @@ async fn a_pull_of_one_topic_returns_no_messages_of_others() {
     let pull = |subscription: &str, topic: &str| v1::PullMessagesRequest {
         subscription: subscription.into(),
         topic: topic.into(),
+        messages_max: Some(1),
         wait_ms: 30_000,
         ..Default::default()
     };

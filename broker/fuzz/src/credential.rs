@@ -8,7 +8,7 @@ use weir_security::{Principal, PrincipalKind};
 static SIGNER: LazyLock<Signer> = LazyLock::new(Signer::generate);
 
 /// Reads the input as a forwarded session, as a token, as the claims of a correctly signed token,
-/// as a key set, and as two lines of a SCRAM client. In these, `$` is replaced by the server's nonce.
+/// as a key set, and as two lines of a SCRAM client. In these, `$` means the server's nonce.
 pub fn credential(data: &[u8]) {
     if let Ok(session) = weir_rpc::forwarded::decode(data, |_| Ok("a".into())) {
         assert!(!matches!(session.principal.kind, PrincipalKind::Broker | PrincipalKind::Operator));

@@ -1,8 +1,8 @@
 //! The ids of messages that a partition remembers, so that a repetition gets the first offset.
 //!
-//! A batch carries 93 bits of its id's digest in the place of a producer's stamp: 62 in the producer
-//! id, which is in the range of brokers, and 31 in the sequence. The highest epoch marks it. Clients
-//! cannot write such a stamp, and the brokers' own producers have epoch 0.
+//! A batch carries 93 bits of its id's digest in the place of a producer's stamp: 62 in the
+//! producer id, which is in the range of brokers, and 31 in the sequence. The highest epoch marks
+//! it. Clients cannot write such a stamp, and the brokers' own producers have epoch 0.
 
 use crate::batch::ProducerStamp;
 use std::collections::{BTreeMap, VecDeque};

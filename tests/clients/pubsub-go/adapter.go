@@ -124,7 +124,7 @@ func handle(r request) (_ object, err error) {
 	switch r.Do {
 	case "hello":
 		library := "cloud.google.com/go/pubsub/v2 2.9.0"
-		return object{"library": library, "can": []string{"exclusive"}, "deadline_ms_min": 10000}, nil
+		return object{"library": library, "can": []string{}, "deadline_ms_min": 10000}, nil
 	case "publish":
 		return publish(r)
 	case "receive":

@@ -113,7 +113,7 @@ public class Adapter {
     switch (r.action) {
       case "hello" -> {
         var library = "google-cloud-pubsub " + GaxProperties.getLibraryVersion(Publisher.class);
-        return Map.of("library", library, "can", List.of("exclusive"), "deadline_ms_min", 10_000);
+        return Map.of("library", library, "can", List.of(), "deadline_ms_min", 10_000);
       }
       case "publish" -> {
         return publish(r);

@@ -13,7 +13,7 @@ const connect = r => new PubSub({projectId: 'default', apiEndpoint: r.address, e
 const handlers = {
   hello: () => ({
     library: Object.entries(dependencies)[0].join(' '),
-    can: ['exclusive'],
+    can: [],
     deadline_ms_min: 10000,
   }),
 

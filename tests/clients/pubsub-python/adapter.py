@@ -45,7 +45,7 @@ def answer(request, result):
 
 def hello(r):
     library = "google-cloud-pubsub " + importlib.metadata.version("google-cloud-pubsub")
-    answer(r, lambda: {"library": library, "can": ["exclusive"], "deadline_ms_min": 10_000})
+    answer(r, lambda: {"library": library, "can": [], "deadline_ms_min": 10_000})
 
 
 def publish(r):

@@ -57,6 +57,7 @@ impl Adapter {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         this.tasks.spawn(async move {
+            let mut child = child; // not only its input, because dropping it kills the process
             while let Some(request) = requests.recv().await {
                 let input = child.stdin.as_mut().unwrap();
                 let _ = input.write_all(format!("{request}\n").as_bytes()).await;

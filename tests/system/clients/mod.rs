@@ -4,6 +4,7 @@
 mod adapter;
 mod faulty;
 mod http;
+mod pubsub;
 mod rocketmq;
 mod run;
 mod rust;

@@ -15,8 +15,8 @@ use weir_security::Action;
 
 /// Limit of the messages of a publish or a pull.
 const MESSAGES_MAX: u32 = 1_000;
-/// Limit of a response with several messages, in bytes. A response above the limit of a client would
-/// be redelivered without end.
+/// Limit of a response with several messages, in bytes. A response above the limit of a client
+/// would be redelivered without end.
 const RESPONSE_BYTES_MAX: usize = 2 << 20;
 /// Longest wait of a pull. Clients give up after a minute.
 const PULL_WAIT: Duration = Duration::from_secs(20);

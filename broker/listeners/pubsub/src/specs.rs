@@ -1,5 +1,5 @@
-//! Conversion between the resources of Pub/Sub and the specs of Weir. A creation is an update of all
-//! fields. An update keeps the settings that Pub/Sub does not have.
+//! Conversion between the resources of Pub/Sub and the specs of Weir. A creation is an update of
+//! all fields. An update keeps the settings that Pub/Sub does not have.
 
 use crate::paths::{SUBSCRIPTIONS, TOPICS};
 use crate::refusal::{Result, not_offered, refuse};
@@ -19,7 +19,7 @@ pub(crate) const PUBLISH_BYTES_MAX: u32 = 10 << 20;
 /// Concurrent push requests of a partition.
 const PUSH_CONCURRENCY: u32 = 10;
 
-/// The settings of a topic or a subscription that only Pub/Sub has. It is stored, so tags are stable.
+/// The settings of an object that only Pub/Sub has. It is stored, so tags are stable.
 #[derive(Clone, prost::Message)]
 struct Annotation {
     #[prost(message, repeated, tag = "1")]

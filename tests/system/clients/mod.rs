@@ -117,7 +117,7 @@ async fn play_once(scenario: &Scenario, run: &Run<'_>) -> Outcome {
             Some(text) => (*text).to_owned(),
             None => panic.downcast_ref::<String>().cloned().unwrap_or_default(),
         }),
-        Err(_) => Outcome::Failed(format!("it does not end: {}", run.progress())),
+        Err(_) => Outcome::Failed(format!("it does not end: {}", run.progress().await)),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::adapter::{Adapter, Answer, Lines, text};
 use crate::cluster::{self, Cluster};
+use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
@@ -338,14 +339,20 @@ impl<'a> Run<'a> {
     }
 
     /// Describes how far a run has come that does not end.
-    pub(super) fn progress(&self) -> String {
-        let State { offered, history, consumers, arrived, acks, .. } = &*self.state.borrow();
-        let (offered, stored) = (offered.len(), history.acknowledged());
+    pub(super) async fn progress(&self) -> String {
+        let statuses = self.client.describe(std::slice::from_ref(&self.name)).await;
+        let statuses = statuses.iter().flatten().flat_map(|partition| &partition.subscriptions);
+        let backlogs: Vec<u64> = statuses.map(|status| status.backlog).collect();
+        let State { offered, history, arrived, acks, .. } = &mut *self.state.borrow_mut();
+        let (offered, stored, arrived) = (offered.len(), history.acknowledged(), arrived.len());
+        let answers: Vec<_> =
+            acks.drain(..).map(|ack| tokio::task::unconstrained(ack).now_or_never()).collect();
+        let (sent, open) = (answers.len(), answers.iter().filter(|a| a.is_none()).count());
+        let errors: BTreeSet<_> =
+            answers.into_iter().filter_map(|a| Some(a?.err()?.to_string())).collect();
         format!(
-            "{stored} of {offered} published, {} unprocessed, {} acks since the last close, \
-             consumers {consumers:?}",
-            arrived.len(),
-            acks.len()
+            "{stored} of {offered} published, {arrived} unprocessed, backlogs {backlogs:?}, \
+             {open} of {sent} acks without an answer, errors of acks: {errors:?}"
         )
     }
 }

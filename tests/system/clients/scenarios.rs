@@ -1,4 +1,4 @@
-//! The twenty scenarios. After each, its open consumers work off the backlog, and the checker judges
+//! The twenty scenarios. After each, its consumers work off the backlog, and the checker judges
 //! the history. Assertions here cover only what the checker does not know.
 
 use super::run::{BATCH_BYTES_MAX, IDLE, KEYS, Run, can};

@@ -1,4 +1,4 @@
-//! The packages of `make stubs`, installed as the book describes, with one address of three brokers.
+//! The packages of `make stubs`, installed as in the book, with one address of three brokers.
 
 use super::{in_repository, is_selected, script};
 use crate::cluster::{self, Cluster, Down, PATIENCE};
@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use weir_client::producer::Producer;
 use weir_client::{Client, Record, proto as v1};
 
-/// Builds a package, and runs a script with it as `$0`, in a folder of the cache. Returns the folder.
+/// Builds a package, and runs a script with it as `$0`, in the folder that is returned.
 fn install(language: &str, commands: &str) -> Option<PathBuf> {
     is_selected("ADAPTERS", &format!("stubs-{language}")).then_some(())?;
     let package = script("clients/stubs/build.sh", language)?;

@@ -61,3 +61,35 @@ pub struct SubscriptionDefaults {
     #[x_kube(validation = Rule::new(HOUR_RULE).message("expireAfter must be at least 1h"))]
     pub expire_after: Option<String>,
 }
+
+#[cfg(all(test, feature = "wire"))]
+mod tests {
+    use crate::{StreamClusterSpec, Subscription};
+
+    #[test]
+    fn defaults_fill_the_limits_that_are_not_set_but_never_expire_a_retained_subscription() {
+        let defaults = "{messageTtl: 1s, backlogQuota: {bytes: 1Mi}, expireAfter: 1h}";
+        let cluster = format!("{{storage: {{size: 1Gi}}, subscriptionDefaults: {defaults}}}");
+        let cluster: StreamClusterSpec = serde_yaml_ng::from_str(&cluster).unwrap();
+        let limits = |fields: &str| {
+            let spec = serde_yaml_ng::from_str(&format!("{{topic: t, {fields}}}")).unwrap();
+            let spec = Subscription::new("s", spec).with_defaults(&cluster).validate().ok()?.spec;
+            Some(
+                [spec.message_ttl_ms, spec.backlog_quota?.bytes, spec.expire_after_ms]
+                    .map(|n| n.unwrap_or(0)),
+            )
+        };
+        assert_eq!(limits("messageTtl: 2s"), Some([2_000, 1 << 20, 3_600_000]));
+        assert_eq!(
+            limits("deletionPolicy: Retain, backlogQuota: {messages: 1}"),
+            Some([1_000, 0, 0])
+        );
+        assert_eq!(
+            limits("deletionPolicy: Retain, expireAfter: 2h"),
+            Some([1_000, 1 << 20, 7_200_000])
+        );
+        for invalid in ["expireAfter: 59m", "backlogQuota: {}", "backlogQuota: {bytes: 1Ki}"] {
+            assert_eq!(limits(invalid), None, "{invalid}");
+        }
+    }
+}

@@ -300,6 +300,7 @@ fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_
         rate: {messagesPerSecond: 1000, bytesPerSecond: 1Mi, burst: 7}, \
         redelivery: {minBackoff: 100ms, maxBackoff: 5m}, \
         maxInFlight: 500, maxInFlightPerConsumer: 10, deadLetter: {maxDeliveries: 5, topic: dead}, \
+        messageTtl: 2h, backlogQuota: {messages: 9, bytes: 1Mi}, expireAfter: 3h, \
         push: {endpoint: 'http://127.0.0.1:1/x', concurrency: 3, timeout: 2s}}";
     let plain = MAIL.replace("mail", "plain");
     let mail = MAIL.replace("{topic: orders, start: earliest}", spec);
@@ -309,7 +310,8 @@ fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_
         "messagesPerSecond": 1000, "bytesPerSecond": 1048576, "burst": 7, "ackDeadlineMs": 90000, "minBackoffMs": 100,
         "maxBackoffMs": 300000, "maxInFlight": 500, "maxInFlightPerConsumer": 10, "maxDeliveries": 5,
         "deadLetterTopic": "default/dead", "deadLetterTopicExists": false, "pushEndpoint": "http://127.0.0.1:1/x",
-        "pushConcurrency": 3, "pushTimeoutMs": 2000});
+        "pushConcurrency": 3, "pushTimeoutMs": 2000, "messageTtlMs": 7200000, "maxBacklog": 9,
+        "maxBacklogBytes": 1048576, "whenFull": "dropOldest", "expireAfterMs": 10800000});
     assert!(has(&json, &right), "{json}");
     let text = served.good(&["subscription", "describe", "mail"], "");
     for line in [

@@ -1,6 +1,7 @@
 //! Tests with broker processes, in one program: linking one for each file would take minutes.
 
 mod away;
+mod backlogs;
 mod clients;
 mod cluster;
 mod commands;

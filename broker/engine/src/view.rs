@@ -5,7 +5,7 @@ use crate::blocking::run_blocking;
 use crate::clock::Clock;
 use crate::error::{Error, ErrorKind};
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -88,6 +88,8 @@ pub struct BrokerView {
     /// Time without progress although work is pending, in ms; see
     /// [`weir_core::node::Node::stalled_for_ms`].
     pub stalled_ms: AtomicU64,
+    /// See [`weir_core::node::Node::clock_correction_ms`].
+    pub(crate) clock_correction_ms: AtomicI64,
     /// Number of replicas here that have not yet applied everything that was committed before this
     /// broker started; see `catch_up.rs`.
     pub lacking: AtomicUsize,
@@ -130,6 +132,7 @@ impl BrokerView {
         Self {
             broker,
             stalled_ms: AtomicU64::new(0),
+            clock_correction_ms: AtomicI64::new(0),
             lacking: AtomicUsize::new(usize::MAX),
             incarnation: AtomicU64::new(0),
             standing: RwLock::default(),
@@ -204,6 +207,12 @@ impl BrokerView {
     /// Current time of the core. Its log time does not follow a wall clock that is set meanwhile.
     pub fn now(&self) -> Now {
         self.clock.now()
+    }
+
+    /// The append time that a record would get now, in ms since the epoch. If this broker's clock
+    /// is wrong, it is the time of the others.
+    pub(crate) fn stamp_ms(&self) -> u64 {
+        self.now().log_ms.saturating_add_signed(self.clock_correction_ms.load(Ordering::Relaxed))
     }
 
     /// Current metadata.

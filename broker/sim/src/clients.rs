@@ -7,7 +7,8 @@ use stateright::semantics::{ConsistencyTester as _, LinearizabilityTester, Seque
 use weir_checker::{Event, RecordPosition};
 use weir_core::batch::{BatchHeader, ProducerStamp, synthetic};
 use weir_core::effects::Reply;
-use weir_core::entry::Control;
+use weir_core::entry::{Control, Losses, Rejected};
+use weir_core::features::LEVEL_REACH;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::command::{Answer, CommandKind, MetadataError};
 use weir_core::machine::partition::cursor::{CursorUpdate, OffsetRange};
@@ -243,8 +244,15 @@ impl World {
             // Some messages are acknowledged out of order.
             let start = if self.dice.chance(20) { (position + 1).min(end - 1) } else { position };
             let acked = vec![OffsetRange { start, end }];
-            let update =
+            let mut update =
                 CursorUpdate { subscription: self.subscription, acked, ..Default::default() };
+            let is_enabled =
+                self.node(at).is_some_and(|node| node.metadata().feature_level() >= LEVEL_REACH);
+            if start > position && is_enabled && !self.mixed {
+                // The oracle compares these parts of the cursor among the replicas.
+                update.rejected.push(Rejected { offset: position, reason: "no".to_owned() });
+                update.losses = Some(Losses { expired: start, overflowed: end });
+            }
             let ticket = self.ticket(at, Asked::Ack(partition));
             if let Some(node) = self.node(at) {
                 node.control(ticket, id, &Control { cursors: vec![update], ..Default::default() });

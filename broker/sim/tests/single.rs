@@ -17,7 +17,9 @@ use weir_core::machine::metadata::command::{
     Answer, ApplySubscription, ApplyTopic, Command, CommandKind, MetadataError, OpenRedrive,
     Placement, Reassign,
 };
-use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
+use weir_core::machine::metadata::state::{
+    BacklogQuota, Broker, MetadataState, SubscriptionSpec, TopicSpec,
+};
 use weir_core::machine::partition::cursor::CursorUpdate;
 use weir_core::node::Node;
 use weir_core::replica::Replica;
@@ -86,6 +88,25 @@ fn publish(node: &mut Node, ticket: u64, group: RaftGroupId, records: u32, value
     let data = synthetic(records, None, value);
     let header = BatchHeader::validate(&data).unwrap();
     node.publish(Ticket(ticket), group, data.into(), &header);
+}
+
+#[test]
+fn a_backlog_quota_counts_batches_that_are_not_committed_yet() {
+    let mut meta = formed(1, TopicSpec::default());
+    let backlog_quota = Some(BacklogQuota { messages: 5, bytes: 0, refuse_publish: true });
+    let spec = SubscriptionSpec { topic: "default/t".into(), backlog_quota, ..Default::default() };
+    let change = ApplySubscription { name: "default/s".into(), spec, ..Default::default() };
+    meta.apply(&CommandKind::ApplySubscription(change).into()).unwrap();
+    let (mut node, store, group) = start(1, &meta, Limits::default());
+    for ms in (50..1_000).step_by(50) {
+        node.tick(Now { mono_ms: ms, log_ms: ms });
+        settle(&mut node, &store);
+    }
+    for (ticket, records) in [(1, 3), (2, 3), (3, 2)] {
+        publish(&mut node, ticket, group, records, b"value");
+    }
+    assert!(settle(&mut node, &store).contains(&(Ticket(2), Reply::Refused(Refusal::BacklogFull))));
+    assert_eq!(node.group(group).unwrap().machine().next_offset(), 5);
 }
 
 #[test]

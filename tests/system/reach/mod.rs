@@ -3,3 +3,4 @@
 
 mod consumers;
 mod hop;
+mod many_subscriptions;

@@ -201,6 +201,11 @@ impl Node {
         self.clocks.is_skewed()
     }
 
+    /// Time that is added to this broker's clock for append times, ms; 0 unless it is wrong.
+    pub fn clock_correction_ms(&self) -> i64 {
+        self.clocks.stamp_ms(self.now.log_ms).wrapping_sub(self.now.log_ms) as i64
+    }
+
     /// Log time in ms since the epoch; `None` while no majority of the brokers confirms it.
     pub fn confirmed_ms(&self) -> Option<u64> {
         self.clocks.confirmed_ms(self.now.log_ms)

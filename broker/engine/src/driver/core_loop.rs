@@ -155,6 +155,7 @@ impl CoreLoop {
         // a round that was written inline has effects of its own
         while self.execute_effects() {}
         self.view.stalled_ms.store(self.node.stalled_for_ms(), Ordering::Relaxed);
+        self.view.clock_correction_ms.store(self.node.clock_correction_ms(), Ordering::Relaxed);
     }
 
     /// Writes checkpoints, then ends the disk threads.

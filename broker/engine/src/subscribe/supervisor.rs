@@ -83,10 +83,10 @@ impl Expiry {
             tokio::time::sleep(INTERVAL).await;
             let Ok(meta) = self.engine.view.recent_metadata() else { continue };
             self.count_losses(&meta);
+            self.record_uses(&meta, self.engine.view.stamp_ms()).await;
             if meta.subscriptions.values().any(|s| s.spec.expire_after_ms > 0)
                 && let Ok(Some(now_ms)) = self.engine.driver.inspect(Node::confirmed_ms).await
             {
-                self.record_uses(&meta, now_ms).await;
                 self.delete_due(&meta, now_ms).await;
             } else {
                 self.due.clear();

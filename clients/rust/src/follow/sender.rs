@@ -453,7 +453,7 @@ impl<L: Links> PartitionSender<L> {
         for mut batch in std::mem::take(&mut self.in_flight) {
             let v1::Error { code, reason, mut message, .. } =
                 batch.refusal.take().expect("all are refused");
-            if reason == "DISK_FULL" {
+            if matches!(reason.as_str(), "DISK_FULL" | "BACKLOG_FULL") {
                 // The leader did not find this batch in its log, so no later one is there either.
                 self.uncertain_before = 0;
             }

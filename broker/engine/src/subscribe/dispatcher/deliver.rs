@@ -222,7 +222,7 @@ impl Dispatcher {
         let Some(record) = ahead.record(grant.offset) else { return };
         // the exclusive and failover modes may lease a message before they decode it
         let expiry_ms = self.expiry_ms(record, ahead.batch.append_time_ms);
-        if expiry_ms != NEVER && expiry_ms <= self.engine.view.now().log_ms {
+        if expiry_ms != NEVER && expiry_ms <= self.engine.view.stamp_ms() {
             return outgoing.expired.push(grant.offset);
         }
         if outgoing.last_batch != Some(ahead.batch.base_offset) {

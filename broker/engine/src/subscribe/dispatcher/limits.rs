@@ -88,7 +88,7 @@ impl Dispatcher {
             end = self.limits.measured_end;
         }
         let before = (self.limits.scan_end, self.delivery.scan_room());
-        self.delivery.expire(self.engine.view.now().log_ms);
+        self.delivery.expire(self.engine.view.stamp_ms());
         if has_limits(&self.spec) {
             self.advance_to(partition.tail.start_offset());
             let excess_end = self.drop_oldest(end);

@@ -17,6 +17,7 @@ pub mod manifest;
 pub mod quantity;
 #[cfg(feature = "wire")]
 mod settings;
+mod status;
 pub mod subject;
 #[cfg(feature = "wire")]
 mod wire;
@@ -25,6 +26,7 @@ mod wording;
 mod yaml;
 
 pub use cluster::{StreamCluster, StreamClusterSpec, StreamClusterStatus};
+pub use status::{SubscriptionStatus, TopicPartitionStatus, TopicStatus};
 pub use yaml::crd_files;
 #[cfg(feature = "wire")]
 pub use {
@@ -33,7 +35,6 @@ pub use {
 };
 
 use backlog::{BacklogQuota, HOUR_RULE};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -198,44 +199,6 @@ pub struct TopicSpec {
     /// the topic's Subscriptions, which start anew if a Topic of the same name is created.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-}
-
-/// Observed state of a topic.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct TopicStatus {
-    /// Latest generation of the spec that the operator has processed.
-    pub observed_generation: Option<i64>,
-    /// `Ready`: the topic accepts records. `Degraded`: a partition lacks a leader or a replica.
-    #[serde(default)]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
-    pub conditions: Vec<Condition>,
-    /// Replicas of each partition, as applied.
-    pub replicas: Option<u32>,
-    /// Partitions that currently have no leader.
-    pub leaderless: Option<u32>,
-    /// Partitions with fewer in-sync replicas than configured.
-    pub under_replicated: Option<u32>,
-    /// Log size of all partitions, one replica of each, at `measuredAt`. Metrics are more recent.
-    pub size: Option<String>,
-    /// Time at which `size` was measured: at most every five minutes, or when another field of the
-    /// status changes.
-    pub measured_at: Option<Time>,
-    /// The first 100 partitions.
-    #[serde(default)]
-    pub partitions: Vec<TopicPartitionStatus>,
-}
-
-/// Observed state of a partition.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct TopicPartitionStatus {
-    /// Number of the partition, from 0.
-    pub partition: u32,
-    /// Name of the broker that leads the partition.
-    pub leader: Option<String>,
-    /// Names of the brokers whose replicas are in sync.
-    pub in_sync: Vec<String>,
 }
 
 /// Where a new subscription starts.
@@ -474,33 +437,6 @@ pub struct DeadLetter {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 507))]
     pub topic: Option<String>,
-}
-
-/// Observed state of a subscription.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct SubscriptionStatus {
-    /// Latest generation of the spec that the operator has processed.
-    pub observed_generation: Option<i64>,
-    /// `Ready`: consumers can connect. `DeadLetterTopicMissing`: that topic does not exist.
-    /// `BacklogFull`, `QuotaLowered`, `Expiring` and `Expired` report the effects of limits.
-    #[serde(default)]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
-    pub conditions: Vec<Condition>,
-    /// Unacknowledged messages over all partitions. They were counted at `measuredAt`; metrics are
-    /// more recent.
-    pub backlog: Option<i64>,
-    /// Approximate size of the unacknowledged messages in the log, such as `1.5Mi`.
-    pub backlog_size: Option<String>,
-    /// Age of the oldest unacknowledged message, in seconds.
-    pub oldest_unacked_seconds: Option<i64>,
-    /// Messages that have expired since the subscription was created.
-    pub expired_messages: Option<i64>,
-    /// Messages that a full backlog has lost since the subscription was created.
-    pub overflowed_messages: Option<i64>,
-    /// Time at which the backlog was measured: at most every five minutes, or when another field of
-    /// the status changes.
-    pub measured_at: Option<Time>,
 }
 
 fn one() -> u32 {

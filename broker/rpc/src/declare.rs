@@ -6,7 +6,7 @@ pub mod security;
 use crate::bounds;
 use crate::names::{full_name, topic_name};
 use weir_core::delivery::Mode;
-use weir_core::machine::metadata::command::{Command, CommandKind};
+use weir_core::machine::metadata::command::{ApplyTopic, Command, CommandKind};
 use weir_core::machine::metadata::security::ClusterKey;
 use weir_core::machine::metadata::state as core;
 use weir_core::pattern;
@@ -217,19 +217,7 @@ fn push(push: v1::Push) -> core::Push {
 /// are proposed by the metadata leader only, and it verifies a broker that joins itself.
 pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error> {
     match &command.kind {
-        Some(CommandKind::ApplyTopic(change)) => {
-            owner_uid(change.owner_uid.clone())?;
-            let mut declared = change.spec.clone();
-            annotation(std::mem::take(&mut declared.annotation))?;
-            if declared.schedule_for.is_empty() {
-                topic_name(&change.name)?;
-            } else {
-                declared.message_bytes_max =
-                    declared.message_bytes_max.saturating_sub(schedule::OVERHEAD_BYTES);
-                declared.schedule_for = String::new();
-            }
-            spec_of(&change.name, topic(Some(topic_declared(&declared)))? == declared)
-        }
+        Some(CommandKind::ApplyTopic(change)) => topic_handed_on(change),
         Some(CommandKind::ApplySubscription(change)) => {
             full_name(&change.name)?;
             owner_uid(change.owner_uid.clone())?;
@@ -289,6 +277,20 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
             "this command is never forwarded between brokers",
         )),
     }
+}
+
+fn topic_handed_on(change: &ApplyTopic) -> Result<(), Error> {
+    owner_uid(change.owner_uid.clone())?;
+    let mut declared = change.spec.clone();
+    annotation(std::mem::take(&mut declared.annotation))?;
+    if declared.schedule_for.is_empty() {
+        topic_name(&change.name)?;
+    } else {
+        declared.message_bytes_max =
+            declared.message_bytes_max.saturating_sub(schedule::OVERHEAD_BYTES);
+        declared.schedule_for = String::new();
+    }
+    spec_of(&change.name, topic(Some(topic_declared(&declared)))? == declared)
 }
 
 fn spec_of(name: &str, is_right: bool) -> Result<(), Error> {

@@ -27,7 +27,7 @@ pub(super) fn check_lowered(
     if (after.0 >= before.0 && after.1 >= before.1) || known.iter().any(was_announced) {
         return Ok(());
     }
-    let message = "the lower backlogQuota is applied in a minute, and drops the messages beyond it; \
+    let message = "the lower backlogQuota is applied in a minute, and drops older messages; \
                    restore the spec to keep them";
     Err(Blocked { reason: Reason::QuotaLowered, message: message.to_owned() })
 }

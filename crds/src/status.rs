@@ -1,0 +1,70 @@
+//! Observed states of topics and subscriptions.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Observed state of a topic.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct TopicStatus {
+    /// Latest generation of the spec that the operator has processed.
+    pub observed_generation: Option<i64>,
+    /// `Ready`: the topic accepts records. `Degraded`: a partition lacks a leader or a replica.
+    #[serde(default)]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    pub conditions: Vec<Condition>,
+    /// Replicas of each partition, as applied.
+    pub replicas: Option<u32>,
+    /// Partitions that currently have no leader.
+    pub leaderless: Option<u32>,
+    /// Partitions with fewer in-sync replicas than configured.
+    pub under_replicated: Option<u32>,
+    /// Log size of all partitions, one replica of each, at `measuredAt`. Metrics are more recent.
+    pub size: Option<String>,
+    /// Time at which `size` was measured: at most every five minutes, or when another field of the
+    /// status changes.
+    pub measured_at: Option<Time>,
+    /// The first 100 partitions.
+    #[serde(default)]
+    pub partitions: Vec<TopicPartitionStatus>,
+}
+
+/// Observed state of a partition.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct TopicPartitionStatus {
+    /// Number of the partition, from 0.
+    pub partition: u32,
+    /// Name of the broker that leads the partition.
+    pub leader: Option<String>,
+    /// Names of the brokers whose replicas are in sync.
+    pub in_sync: Vec<String>,
+}
+
+/// Observed state of a subscription.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SubscriptionStatus {
+    /// Latest generation of the spec that the operator has processed.
+    pub observed_generation: Option<i64>,
+    /// `Ready`: consumers can connect. `DeadLetterTopicMissing`: that topic does not exist.
+    /// `BacklogFull`, `QuotaLowered`, `Expiring` and `Expired` report the effects of limits.
+    #[serde(default)]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    pub conditions: Vec<Condition>,
+    /// Unacknowledged messages over all partitions. They were counted at `measuredAt`; metrics are
+    /// more recent.
+    pub backlog: Option<i64>,
+    /// Approximate size of the unacknowledged messages in the log, such as `1.5Mi`.
+    pub backlog_size: Option<String>,
+    /// Age of the oldest unacknowledged message, in seconds.
+    pub oldest_unacked_seconds: Option<i64>,
+    /// Messages that have expired since the subscription was created.
+    pub expired_messages: Option<i64>,
+    /// Messages that a full backlog has lost since the subscription was created.
+    pub overflowed_messages: Option<i64>,
+    /// Time at which the backlog was measured: at most every five minutes, or when another field of
+    /// the status changes.
+    pub measured_at: Option<Time>,
+}

@@ -10,7 +10,7 @@ use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Error, Record};
 use weir_proto::v1;
 
-async fn publish(client: &Client, count: usize, bytes: usize) -> Result<(), Error> {
+async fn publish(client: &Client, count: u64, bytes: usize) -> Result<(), Error> {
     let producer = Producer::open(client, "t", Options::default()).await?;
     let record = Record { value: Some(vec![b'x'; bytes].into()), ..Default::default() };
     let mut receipts = Vec::new();
@@ -50,6 +50,8 @@ async fn kill_leader(cluster: &Cluster, client: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_messages_become_dead_letters_once_and_not_early_without_consumers() {
+    // brokers without optimization move few messages a second
+    const COUNT: u64 = if cfg!(debug_assertions) { 400 } else { 10_000 };
     const TTL_MS: u64 = 300;
     let (cluster, client) = start(3).await;
     make_topic(&client, "dead", 2, 3).await;
@@ -57,19 +59,19 @@ async fn expired_messages_become_dead_letters_once_and_not_early_without_consume
     let wanted =
         v1::SubscriptionSpec { message_ttl_ms, dead_letter_topic, ..spec("t", Default::default()) };
     subscribe(&client, "s", wanted).await.unwrap();
-    publish(&client, 5_000, 10).await.unwrap();
+    publish(&client, COUNT / 2, 10).await.unwrap();
     status(&client, |t| t.subscriptions[0].expired > 0).await;
-    publish(&client, 5_000, 10).await.unwrap();
+    publish(&client, COUNT / 2, 10).await.unwrap();
     kill_leader(&cluster, &client).await;
     let done = status(&client, |t| t.subscriptions[0].backlog == 0).await;
-    assert_eq!(done.subscriptions[0].expired, 10_000);
+    assert_eq!(done.subscriptions[0].expired, COUNT);
     let (published, mut dead) =
         (read_all(&client, "t", 1).await, read_all(&client, "dead", 2).await);
     let origin = |letter: &Message| -> u64 {
         str::from_utf8(letter.record.header("weir-dead-offset").unwrap()).unwrap().parse().unwrap()
     };
     dead.sort_by_key(origin);
-    assert!(dead.iter().map(origin).eq(0..10_000));
+    assert!(dead.iter().map(origin).eq(0..COUNT));
     assert!(
         dead.iter().all(|letter| letter.record.header("weir-dead-reason").unwrap() == "expired")
     );

@@ -106,7 +106,7 @@ fn a_backlog_quota_counts_batches_that_are_not_committed_yet() {
         publish(&mut node, ticket, group, records, b"value");
     }
     assert!(settle(&mut node, &store).contains(&(Ticket(2), Reply::Refused(Refusal::BacklogFull))));
-    assert_eq!(node.group(group).unwrap().machine().next_offset(), 5);
+    assert_eq!(node.group(group).unwrap().machine().partition().unwrap().next_offset, 5);
 }
 
 #[test]

@@ -14,7 +14,9 @@ use weir_core::delivery::Delivery;
 use weir_core::machine::partition::cursor::Failed;
 use weir_records::Compression;
 
-/// Limit of messages that are moved at one time.
+/// Limits of messages that are moved at one time. Each success allows one more, and a failure
+/// returns to the minimum, so that an overloaded cluster gets no bursts.
+const MOVING_MIN: usize = 16;
 const MOVING_MAX: usize = 128;
 /// Backoff after a message could not be moved; it doubles until one is moved.
 const RETRY_MIN: Duration = Duration::from_millis(200);
@@ -33,12 +35,15 @@ pub(super) struct DeadLetters {
     pub(super) next: u64,
     retry_at: Option<Instant>,
     backoff: Duration,
+    /// successful moves since the last failure
+    successes: usize,
 }
 
 impl DeadLetters {
     /// Returns true if another message may be moved now.
     fn may_start(&self) -> bool {
-        self.moving.len() < MOVING_MAX && self.retry_at.is_none_or(|at| at <= Instant::now())
+        let limit = (MOVING_MIN + self.successes).min(MOVING_MAX);
+        self.moving.len() < limit && self.retry_at.is_none_or(|at| at <= Instant::now())
     }
 
     /// Chooses the next exhausted message. A message whose result is being published is left out,
@@ -74,6 +79,7 @@ impl DeadLetters {
 
     /// Starts the backoff. Moves that fail during it do not prolong it.
     fn back_off(&mut self) {
+        self.successes = 0;
         let now = Instant::now();
         if self.retry_at.is_none_or(|at| at <= now) {
             self.backoff = (self.backoff * 2).clamp(RETRY_MIN, RETRY_MAX);
@@ -83,6 +89,7 @@ impl DeadLetters {
 
     /// Ends the backoff after a successful move.
     fn resume(&mut self) {
+        self.successes += 1;
         (self.retry_at, self.backoff) = (None, Duration::ZERO);
     }
 }

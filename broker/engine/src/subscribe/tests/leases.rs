@@ -139,3 +139,19 @@ fn a_rejection_survives_a_failover_and_becomes_one_dead_letter_with_its_text() {
         );
     });
 }
+
+/// The core would refuse the control record, and with it all acknowledgements.
+#[test]
+fn before_its_feature_level_a_rejection_is_refused_and_the_lease_remains() {
+    run(&Arc::default(), 1, async |rig| {
+        rig.subscribe("s", |_| ()).await;
+        rig.engine.publish_value("x").await;
+        let held = rig.pull().await;
+        let mut older = rig.engine.view.metadata().state().as_ref().clone();
+        older.feature_level = 3;
+        rig.engine.view.set_metadata(Arc::new(older.into()), false, true);
+        let items =
+            [(&held[0], Settlement::Reject { reason: String::new() }), (&held[0], Settlement::Ack)];
+        assert_eq!(rig.settle(&items).await, [Err(ErrorKind::FeatureNotEnabled), Ok(())]);
+    });
+}

@@ -52,8 +52,8 @@ async fn ten_thousand_consumers_at_a_broker_that_does_not_lead() {
     }
     let after = [entry, leader].map(resident_mib);
     println!(
-        "figure: {count} consumers with one message each take {} MiB at their broker (goal: 256 MiB \
-         for 10,000; {} MiB resident) and {} MiB at the leader",
+        "figure: {count} consumers with one message each take {} MiB at their broker (goal: \
+         256 MiB for 10,000; {} MiB resident) and {} MiB at the leader",
         after[0] - before[0],
         after[0],
         after[1] - before[1],

@@ -3,8 +3,8 @@ SHELL := /bin/bash
 # RocksDB's C++ code takes long to compile. It is compiled once for each version in the user's cache; .rocksdb links to it.
 ROCKSDB_VERSION := $(shell sed -n '/^name = "librocksdb-sys"$$/{n;s/version = "\(.*\)"/\1/p}' Cargo.lock)
 ROCKSDB_CACHE := $(HOME)/.cache/weir/rocksdb-$(ROCKSDB_VERSION)-crc
-PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables jq valgrind
-PACKAGES_E2E := containerd runc containernetworking-plugins etcd-server conntrack iptables iproute2 prometheus openssl curl
+PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables jq valgrind curl
+PACKAGES_E2E := containerd runc containernetworking-plugins etcd-server conntrack iptables iproute2 prometheus openssl
 RUNS ?= 1000
 # One profile and one selection of crates for tests, measurements and releases. Cargo unifies features over the selected crates,
 # so another selection would compile many dependencies again.

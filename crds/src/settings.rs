@@ -77,8 +77,8 @@ impl StreamClusterSpec {
         Ok(settings)
     }
 
-    /// Returns `topicDefaults` if an API needs them; older brokers would refuse them. Invalid values
-    /// are reported by [`Self::validate`], and must not delay the renewal of certificates.
+    /// Returns `topicDefaults` if an API needs them; older brokers would refuse them. Invalid
+    /// values are reported by [`Self::validate`], and must not delay the renewal of certificates.
     fn defaults_for_brokers(&self) -> settings::TopicDefaults {
         if self.listeners.iter().flat_map(|l| &l.apis).all(|api| *api == Api::Weir) {
             return settings::TopicDefaults::default();

@@ -6,6 +6,7 @@ mod clients;
 mod cluster;
 mod commands;
 mod faults;
+mod http;
 mod lines;
 mod memory;
 mod names;

@@ -45,9 +45,10 @@ use weir_store::keys::{log, offsets, state};
 pub type Target = fn(&[u8]);
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 11] = [
+pub const TARGETS: [(&str, Target); 12] = [
     ("batch", batch),
     ("record", record),
+    ("http", weir_http::api::decode_all),
     ("entry", entry),
     ("snapshot", snapshot),
     ("rows", rows),

@@ -51,6 +51,7 @@ fn written(target: &str) -> Vec<Vec<u8>> {
     match target {
         "batch" => batches().iter().map(|b| b.to_vec()).collect(),
         "record" => batches().iter().map(|b| [&b[22..23], &[2], &b[61..]].concat()).collect(),
+        "http" => http_requests(),
         "entry" => entries().iter().map(entry).collect(),
         "snapshot" => vec![partition_state(), meta_state()],
         "rows" => rows(),
@@ -95,6 +96,25 @@ fn batches() -> Vec<Bytes> {
     codecs
         .map(|codec| encode(&two, codec, Some(Stamp { id: 7, epoch: 1, sequence: 4 })).unwrap())
         .collect()
+}
+
+fn http_requests() -> Vec<Vec<u8>> {
+    let event =
+        r#"{"specversion":"1.0","type":"t","source":"s","id":"1","n":2,"data":{"a":["\""]}}"#;
+    let list = r#"[{"key":"k","valueBase64":"/w==","headers":[{"name":"a"}]},{"headers":{"a":"b"},
+        "deliverAt":"2027-01-31T08:00:00Z"}]"#;
+    let binary = "ce-specversion:1.0\nce-type:t\nce-source:\"s\"\nce-id:%41\nweir-header-a:b";
+    let batch = format!("[{event}]");
+    let requests = [
+        ("/v1/topics/a%2Fb/messages", "idempotency-key:1", list),
+        ("/v1/topics/t/events", binary, "data"),
+        ("7-0.12", "content-type:application/cloudevents+json", event),
+        ("earliest", "content-type:application/cloudevents-batch+json", &*batch),
+        ("/", "sec-websocket-protocol:a, bearer.b", r#"{"nack":{"ackIds":["AQ"],"delay":"1m"}}"#),
+    ];
+    requests
+        .map(|(target, headers, body)| format!("{target}\n{headers}\n\n{body}").into_bytes())
+        .into()
 }
 
 fn entries() -> Vec<Entry> {
@@ -168,8 +188,8 @@ fn rows() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Changes a few bytes of valid records. The changes are the same in each run, and most of the
-/// results can be decoded in part.
+/// Changes a few bytes of valid records and HTTP requests. The changes are the same in each run,
+/// and most of the results can be decoded in part.
 #[test]
 fn records_with_changed_bytes_reach_every_reader() {
     let mut random = 0x9e37_79b9_7f4a_7c15u64;
@@ -179,7 +199,10 @@ fn records_with_changed_bytes_reach_every_reader() {
         random ^= random << 17;
         (random % below.max(1) as u64) as usize
     };
-    for data in written("record") {
+    let targets = weir_fuzz::TARGETS.iter().filter(|(name, _)| ["record", "http"].contains(name));
+    for (data, target) in
+        targets.flat_map(|(name, t)| written(name).into_iter().map(move |d| (d, t)))
+    {
         for _ in 0..2_000 {
             let mut changed = data.clone();
             for _ in 0..=next(3) {
@@ -187,7 +210,7 @@ fn records_with_changed_bytes_reach_every_reader() {
                 changed[at] = next(256) as u8;
             }
             changed.truncate(changed.len() - next(2) * next(8));
-            weir_fuzz::record(&changed);
+            target(&changed);
         }
     }
 }

@@ -348,7 +348,8 @@ async fn a_listener_gets_its_services_when_all_brokers_serve_it_and_loses_them_w
     let world = World::secured().await;
     let set = world.server.get(SET);
     let exposure = json!({"hosts": ["b{ordinal}.example.org"], "port": 443});
-    let listeners = json!([{"name": "grpc"}, {"name": "out", "port": 8443, "exposure": exposure}]);
+    let listeners = json!([{"name": "grpc", "apis": ["weir", "pubsub"]},
+        {"name": "out", "protocol": "http", "port": 8443, "exposure": exposure}]);
     let offered = || {
         let ports = world.server.get(SERVICE).unwrap()["spec"]["ports"].as_array().unwrap().len();
         (ports, world.server.get(&format!("{SERVICE}-broker-2-out")).is_some())
@@ -362,6 +363,7 @@ async fn a_listener_gets_its_services_when_all_brokers_serve_it_and_loses_them_w
     assert_eq!((offered(), world.server.get(SET)), ((2, true), set));
     let Loaded { settings, serving, .. } = world.first();
     assert_eq!(settings.listeners[1].advertise["default-broker-2"], "b2.example.org:443");
+    assert!(settings.listeners[0].apis.len() == 2 && !settings.listeners[1].is_native());
     serving["out"].check(&["b2.example.org".into()], days_ago_ms(0)).unwrap();
     world.server.change_spec(CLUSTER, "listeners", json!([]));
     world.steps(1).await;

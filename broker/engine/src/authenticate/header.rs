@@ -8,8 +8,8 @@ use base64::prelude::*;
 use std::sync::Arc;
 
 impl Authenticator {
-    /// Returns the session for the value of the header `authorization`, which is empty if a call has
-    /// no such header. Fails as [`Self::authenticate`] does.
+    /// Returns the session for the value of the header `authorization`, which is empty if a call
+    /// has no such header. Fails as [`Self::authenticate`] does.
     pub async fn login(
         &self,
         connection: &Connection,

@@ -11,7 +11,6 @@ use hyper_util::rt::TokioIo;
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use weir_engine::Broker;
-use weir_engine::authenticate::Credential;
 use weir_engine::budget::Connection;
 use weir_engine::error::{Error, ErrorKind};
 use weir_net::{Accepted, Lifetime, Listener};
@@ -92,13 +91,7 @@ async fn scraper(
         return Ok(Session::anonymous(connection.origin.clone()));
     }
     let header = headers.get("authorization").map_or(&[][..], |header| header.as_bytes());
-    let credential = match str::from_utf8(header).ok().and_then(|text| text.strip_prefix("Bearer "))
-    {
-        Some(token) => Credential::Bearer(token),
-        None if header.is_empty() => Credential::None,
-        None => Credential::Malformed,
-    };
-    Ok(broker.authenticator.authenticate(connection, header, credential).await?.session.clone())
+    Ok(broker.authenticator.login(connection, header).await?.session.clone())
 }
 
 impl Listener for HttpServer {

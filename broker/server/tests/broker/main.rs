@@ -26,3 +26,4 @@ mod trio;
 mod upgrade;
 mod users;
 mod verify;
+mod web;

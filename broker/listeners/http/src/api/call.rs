@@ -130,9 +130,10 @@ impl Call {
             let fits = bytes <= bytes_max as u64;
             if fits { Ok(()) } else { Err(Error::new(ErrorKind::TooLarge, text())) }
         };
-        check(body.size_hint().lower())?;
+        let announced = body.size_hint().lower();
         let (mut pieces, mut all, memory) = (body.into_data_stream(), Vec::new(), self.memory());
         let read = self.guard(async {
+            check(announced)?;
             while let Some(piece) = pieces.next().await {
                 let piece = piece.map_err(|_| invalid("the body is incomplete"))?;
                 check((all.len() + piece.len()) as u64)?;
@@ -144,6 +145,11 @@ impl Call {
         let within = self.deadlines.answer_within;
         let text = || format!("the body did not arrive within {within:?}; retry");
         let read = tokio::time::timeout(within, read).await;
+        if let Ok(Err(_)) = read {
+            // many clients read the refusal only after they have sent the whole body
+            let discard = async move { while let Some(Ok(_)) = pieces.next().await {} };
+            tokio::spawn(tokio::time::timeout(within, discard));
+        }
         read.map_err(|_| Error::new(ErrorKind::Overloaded, text()))??;
         Ok((all.into(), memory))
     }

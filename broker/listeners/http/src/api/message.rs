@@ -9,6 +9,7 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
 use weir_engine::error::Error;
+use weir_gateway::message::MESSAGE_ID;
 use weir_gateway::{LogRecord, Outgoing, ReceivedMessage};
 use weir_records::Record;
 
@@ -46,6 +47,14 @@ pub(super) fn id_of(scope: &[u8], name: &[u8]) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(ring::digest::digest(&ring::digest::SHA256, &both))
 }
 
+/// Gives a message the id that its publisher has chosen, which consumers see as a header.
+pub(super) fn with_id(mut outgoing: Outgoing, id: Option<String>) -> Outgoing {
+    if let (Some(id), None) = (&id, outgoing.record.header(MESSAGE_ID)) {
+        outgoing.record.set_header(MESSAGE_ID, id.clone());
+    }
+    Outgoing { id, ..outgoing }
+}
+
 pub(super) fn from_base64(text: &str) -> Result<Bytes, Error> {
     let refusal = |_| invalid("invalid base64; use the standard alphabet with padding");
     BASE64_STANDARD.decode(text).map(Bytes::from).map_err(refusal)
@@ -81,7 +90,7 @@ impl Submitted {
             let refusal = || invalid("invalid deliverAt; use a time such as 2027-01-31T08:00:00Z");
             outgoing.deliver_at_ms = Some(json::time_ms(&text).ok_or_else(refusal)?);
         }
-        Ok(Outgoing { id: self.message_id, ..outgoing })
+        Ok(with_id(outgoing, self.message_id))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Publishing of a body, of a list of messages, or of CloudEvents. The answer follows the commit.
 
 use super::call::{Call, json_response, media_type, query};
-use super::message::{Submitted, id_of};
+use super::message::{Submitted, id_of, with_id};
 use super::problem::{Outcomes, invalid};
 use super::{cloud_events, json};
 use axum::body::Bytes;
@@ -66,7 +66,7 @@ pub(super) fn raw(headers: &HeaderMap, body: Bytes) -> Result<Outgoing, Error> {
         headers: own.collect(),
         timestamp_ms: weir_records::now_ms() as i64,
     })?;
-    Ok(Outgoing { id: idempotency_key(headers)?.map(str::to_owned), ..outgoing })
+    Ok(with_id(outgoing, idempotency_key(headers)?.map(str::to_owned)))
 }
 
 /// Reads a request whose body is a JSON array of messages.

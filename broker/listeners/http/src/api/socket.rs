@@ -111,7 +111,7 @@ fn handshake(request: &mut Request) -> Option<(Response, OnUpgrade)> {
 }
 
 impl Call {
-    /// Attaches a consumer. Returns the response, and the future that serves the connection after it.
+    /// Attaches a consumer. Returns the response, and the future that then serves the socket.
     pub(super) async fn open_socket(
         self,
         mut request: Request,

@@ -103,8 +103,13 @@ impl Call {
                 let _ = write!(piece, "id: {position}\ndata: ");
                 let _ = serde_json::to_writer(&mut piece, &Shown::stored(partition, &record));
                 piece.extend_from_slice(b"\n\n");
-                if piece.len() >= PIECE_BYTES || records.len() == 0 {
+                let is_full = piece.len() >= PIECE_BYTES;
+                if is_full || records.len() == 0 {
                     self.send_piece(to, holding(std::mem::take(&mut piece), held.clone())).await?;
+                    // a reader that catches up must not keep the worker from other sockets
+                    if is_full {
+                        tokio::task::yield_now().await;
+                    }
                 }
             }
         }

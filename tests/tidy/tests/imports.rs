@@ -49,7 +49,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("sim", "checker core store"),
     (
         "fuzz",
-        "core crds engine gateway http proto pubsub records rocketmq rpc security sim store webhook",
+        "core crds engine gateway http proto pubsub records rocketmq rpc security sim \
+         store webhook",
     ),
     ("bench", "broker client core engine proto records security store tls"),
 ];

@@ -168,6 +168,7 @@ impl Port {
         if !is_tls && transport.admits_plain {
             return Some((Box::new(stream), Proof::Plain));
         }
+        seldom(tokio::task::yield_now()).await; // until the runtime has polled the new socket
         let handshake = async {
             // a client that has left while it waited for its turn is not worth a signature
             let state = stream.ready(Interest::READABLE).await;

@@ -108,6 +108,7 @@ async fn a_namespace_gives_one_subject_a_limited_number_of_patterns() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_namespace_leaves_room_for_the_policies_and_users_of_others() {
     let (broker, local) = (Broker::new(testing::start().await), Session::default());
+    broker.metrics().audit.redirect(Box::new(|_| ()));
     let apply = async |name: &str, bytes| {
         let rule = Rule { topics: vec!["t".repeat(bytes)], ..Default::default() };
         broker.apply_policy(&local, Policy::new(name, vec![rule])).await.is_ok()

@@ -2,6 +2,7 @@
 
 mod messages;
 mod protection;
+mod protocols;
 mod settings;
 mod streams;
 

@@ -30,8 +30,8 @@ const TEXTS: [(&str, &str); 14] = [
 
 /// The message for protocols with a list of headers.
 fn as_record() -> Record {
-    let others =
-        [("twice", Some(&b"1"[..])), ("null", None), ("twice", Some(b"2")), ("raw", Some(b"\xff"))];
+    let others: [(&str, Option<&[u8]>); 4] =
+        [("twice", Some(b"1")), ("null", None), ("twice", Some(b"2")), ("raw", Some(b"\xff"))];
     let all = TEXTS.map(|(name, text)| (name, Some(text.as_bytes()))).into_iter().chain(others);
     let headers = all.map(|(name, value)| (name.to_owned(), value.map(Bytes::from))).collect();
     Record { key: Some(KEY.into()), value: Some(BODY), headers, timestamp_ms: 1 }

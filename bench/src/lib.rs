@@ -3,6 +3,7 @@
 
 mod embedded;
 pub mod grants;
+pub mod metadata;
 mod trio;
 
 use bytes::Bytes;
@@ -30,8 +31,8 @@ pub struct Path {
     pub prepare: fn() -> Box<dyn FnMut()>,
 }
 
-/// All paths, in the order in which a message takes them.
-pub const PATHS: [Path; 6] = [
+/// All paths, in the order in which a message takes them, and then a change of the metadata.
+pub const PATHS: [Path; 8] = [
     Path { name: "encode", bytes: RECORDS * VALUE_BYTES, prepare: encode },
     Path { name: "validate", bytes: RECORDS * VALUE_BYTES, prepare: validate },
     Path {
@@ -46,6 +47,8 @@ pub const PATHS: [Path; 6] = [
     },
     Path { name: "core-three-replicas-single", bytes: VALUE_BYTES, prepare: || publish(3, 1) },
     Path { name: "decode", bytes: RECORDS * VALUE_BYTES, prepare: decode },
+    Path { name: "metadata-100-topics", bytes: 0, prepare: || metadata::add_topic(100) },
+    Path { name: "metadata-10000-topics", bytes: 0, prepare: || metadata::add_topic(10_000) },
 ];
 
 fn some_records(count: usize) -> Vec<Record> {

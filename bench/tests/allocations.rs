@@ -1,14 +1,12 @@
 //! A broker allocates memory for each batch, never for each record, and for each change of the
 //! metadata, never for each partition.
 
-use std::sync::Arc;
+use weir_bench::metadata::{change, topic, with_topics};
 use weir_bench::{grants, publish};
 use weir_core::machine::metadata::command::{
-    ApplySubscription, ApplyTopic, CommandKind, Delete, Placement, Reassign, SetIncarnation,
-    Settled,
+    ApplySubscription, CommandKind, Delete, Reassign, SetIncarnation, Settled,
 };
-use weir_core::machine::metadata::index::Metadata;
-use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
+use weir_core::machine::metadata::state::SubscriptionSpec;
 
 /// Allocations of one step, once all buffers have reached their final size.
 fn of(step: &mut dyn FnMut()) -> u64 {
@@ -44,37 +42,17 @@ fn ten_thousand_policies_need_less_than_64_mib_while_their_index_is_replaced() {
     assert!(counted.bytes_max < 64 << 20);
 }
 
-fn topic(number: usize) -> CommandKind {
-    let change = ApplyTopic {
-        name: format!("default/t-{number}"),
-        spec: TopicSpec { partitions: 10, replicas: 1, ..Default::default() },
-        placements: vec![Placement { brokers: vec![1] }; 10],
-        ..Default::default()
-    };
-    CommandKind::ApplyTopic(change)
-}
-
-/// Metadata of topics with ten partitions each, as brokers share it among their threads.
-fn metadata(topics: usize) -> Metadata {
-    let broker = |id| Broker { id, name: format!("b-{id}"), ..Default::default() };
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
-    for number in 0..topics {
-        state.apply(&topic(number).into()).unwrap();
-    }
-    state.into()
-}
-
 #[test]
 fn a_metadata_command_costs_no_more_allocations_with_ten_thousand_partitions() {
     let of = |topics| {
-        let metadata = metadata(topics);
+        let metadata = with_topics(topics, 10);
         let group = *metadata.groups.keys().nth(metadata.groups.len() / 2).unwrap();
         let move_it = Reassign { group, brokers: vec![2], ..Default::default() };
         let name = "default/t-5".to_owned();
         let spec = SubscriptionSpec { topic: name.clone(), ..Default::default() };
         let subscription = ApplySubscription { name: name.clone(), spec, ..Default::default() };
         let commands = [
-            topic(topics),
+            topic(topics, 10),
             CommandKind::ApplySubscription(subscription),
             CommandKind::DeleteTopic(Delete { name, ..Default::default() }),
             CommandKind::AllocateProducers(1),
@@ -83,13 +61,7 @@ fn a_metadata_command_costs_no_more_allocations_with_ten_thousand_partitions() {
             CommandKind::Settled(Settled { group, epoch: 0 }),
         ];
         commands.map(|command| {
-            let command = command.into();
-            let apply = || {
-                let mut next = metadata.state().clone();
-                Arc::make_mut(&mut next).apply(&command).unwrap();
-                drop(metadata.after(next));
-            };
-            allocation_counter::measure(apply).count_total
+            allocation_counter::measure(change(metadata.clone(), command)).count_total
         })
     };
     let (few, many) = (of(10), of(1_000));

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use weir_engine::error::Error;
 use weir_gateway::{Outgoing, Publish, Published, message};
 use weir_records::Record;
+use weir_security::Action;
 
 /// Headers of a request that become headers of its message under the same name.
 const COMMON: [&str; 11] = [
@@ -92,7 +93,8 @@ impl Call {
     /// Authorizes a publish before its body is read, and returns the limit of that body in bytes.
     /// JSON needs room for escapes and base64.
     fn body_bytes_max(&self, is_json: bool) -> Result<usize, Error> {
-        let batch = self.broker().batch_bytes_max(self.session(), &self.name)? as usize;
+        let batch =
+            self.broker().topic_route(self.session(), Action::Publish, &self.name)?.batch_bytes_max;
         Ok(if is_json { 2 * batch } else { batch })
     }
 

@@ -97,10 +97,12 @@ spec:
                           pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
                           type: string
                         subscription:
-                          description: 'A Subscription: `namespace/name`, or a name in the namespace of this resource.'
-                          maxLength: 317
+                          description: |-
+                            A Subscription: `namespace/name`, or a name in the namespace of this resource. Use its
+                            `subscriptionName` if it has one.
+                          maxLength: 319
                           nullable: true
-                          pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                          pattern: ^([a-z0-9-]+/)?[^/*#@]+$
                           type: string
                         user:
                           description: 'A StreamUser: `namespace/name`, or a name in the namespace of this resource.'
@@ -146,6 +148,14 @@ spec:
                 maximum: 99.0
                 minimum: 1.0
                 type: integer
+              declare:
+                description: |-
+                  `all` (the default): clients with the grant Manage may create topics and subscriptions,
+                  within `quotas.declared`. `none`: only resources declare them.
+                enum:
+                - all
+                - none
+                type: string
               deletionPolicy:
                 default: Retain
                 description: |-
@@ -206,6 +216,19 @@ spec:
                       default: false
                       description: Accept tokens and passwords without TLS, because a service mesh encrypts the connections.
                       type: boolean
+                    apis:
+                      description: |-
+                        APIs of a gRPC listener: `weir`, `pubsub` (Google Pub/Sub) and `rocketmq` (RocketMQ 5).
+                        Default: `[weir]`.
+                      items:
+                        description: An API of a gRPC listener.
+                        enum:
+                        - weir
+                        - pubsub
+                        - rocketmq
+                        type: string
+                      maxItems: 3
+                      type: array
                     authentication:
                       default:
                       - serviceAccount
@@ -228,6 +251,19 @@ spec:
                       x-kubernetes-validations:
                       - message: authentication is empty; write [anonymous] to admit callers without a credential
                         rule: size(self) > 0
+                    cors:
+                      description: 'Web pages that may use an HTTP listener. Default: none.'
+                      properties:
+                        origins:
+                          default: []
+                          description: Exact origins, such as `https://shop.example.org`. There are no wildcards.
+                          items:
+                            maxLength: 300
+                            pattern: ^https?://[-_.:a-z0-9\[\]]+$
+                            type: string
+                          maxItems: 64
+                          type: array
+                      type: object
                     exposure:
                       description: A Service for each broker, for clients outside of Kubernetes.
                       nullable: true
@@ -307,9 +343,12 @@ spec:
                         rule: '!(self in [7421, 7422, 9464, 9465])'
                     protocol:
                       default: grpc
-                      description: 'Protocol of its clients: `grpc`.'
+                      description: |-
+                        Protocol of its clients: `grpc`, or `http` for JSON, server-sent events, WebSocket and
+                        gRPC-Web.
                       enum:
                       - grpc
+                      - http
                       type: string
                     tls:
                       default:
@@ -368,11 +407,17 @@ spec:
                     rule: self.tls.mode != 'Off' || self.allowPlaintextCredentials || self.authentication.all(m, m == 'anonymous')
                   - message: certificate needs TLS; remove it from authentication
                     rule: self.tls.mode != 'Off' || !('certificate' in self.authentication)
+                  - message: apis needs the protocol grpc
+                    rule: self.protocol == 'grpc' || !has(self.apis)
+                  - message: cors needs the protocol http
+                    rule: self.protocol == 'http' || !has(self.cors)
                 maxItems: 8
                 type: array
                 x-kubernetes-validations:
                 - message: each listener needs its own name and its own port
                   rule: self.all(a, self.exists_one(b, a.name == b.name || a.port == b.port))
+                - message: the first listener must have the protocol grpc and the API weir, because it is the address of the cluster
+                  rule: size(self) == 0 || self[0].protocol == 'grpc' && (!has(self[0].apis) || 'weir' in self[0].apis)
               logLevel:
                 default: info
                 description: |-
@@ -435,10 +480,12 @@ spec:
                           pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
                           type: string
                         subscription:
-                          description: 'A Subscription: `namespace/name`, or a name in the namespace of this resource.'
-                          maxLength: 317
+                          description: |-
+                            A Subscription: `namespace/name`, or a name in the namespace of this resource. Use its
+                            `subscriptionName` if it has one.
+                          maxLength: 319
                           nullable: true
-                          pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                          pattern: ^([a-z0-9-]+/)?[^/*#@]+$
                           type: string
                         user:
                           description: 'A StreamUser: `namespace/name`, or a name in the namespace of this resource.'
@@ -635,6 +682,28 @@ spec:
                   default: {}
                 description: 'Limits of throughput and connections. Default: none.'
                 properties:
+                  declared:
+                    description: Limits of the objects that clients create in each namespace. Resources do not count.
+                    properties:
+                      partitions:
+                        description: Partitions of these topics together.
+                        maximum: 1000000.0
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                      subscriptions:
+                        description: Number of subscriptions.
+                        maximum: 1000000.0
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                      topics:
+                        description: Number of topics.
+                        maximum: 1000000.0
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                    type: object
                   default:
                     default: {}
                     description: Quota of each principal.
@@ -743,10 +812,12 @@ spec:
                               pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
                               type: string
                             subscription:
-                              description: 'A Subscription: `namespace/name`, or a name in the namespace of this resource.'
-                              maxLength: 317
+                              description: |-
+                                A Subscription: `namespace/name`, or a name in the namespace of this resource. Use its
+                                `subscriptionName` if it has one.
+                              maxLength: 319
                               nullable: true
-                              pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                              pattern: ^([a-z0-9-]+/)?[^/*#@]+$
                               type: string
                             user:
                               description: 'A StreamUser: `namespace/name`, or a name in the namespace of this resource.'
@@ -858,6 +929,60 @@ spec:
                 x-kubernetes-validations:
                 - message: 'className cannot change: volumes cannot move between classes'
                   rule: has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)
+              subscriptionDefaults:
+                description: Limits of Subscriptions that set none of their own. A change applies to existing ones.
+                nullable: true
+                properties:
+                  backlogQuota:
+                    description: Limits of the backlog in each partition.
+                    nullable: true
+                    properties:
+                      bytes:
+                        description: Size of the log from the oldest unacknowledged message on, `1Mi` to `1024Ti`.
+                        maxLength: 64
+                        nullable: true
+                        pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                        type: string
+                        x-kubernetes-validations:
+                        - message: bytes must be 1Mi to 1024Ti
+                          rule: quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1024Ti')) <= 0
+                      messages:
+                        description: Unacknowledged messages, including those that consumers hold.
+                        maximum: 1000000000000.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      whenFull:
+                        default: dropOldest
+                        description: |-
+                          `dropOldest` (the default) moves the oldest messages to the dead-letter topic, or drops
+                          them. `refusePublish` refuses publishes to the partition, also for its other subscriptions.
+                        enum:
+                        - dropOldest
+                        - refusePublish
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: backlogQuota needs messages or bytes
+                      rule: has(self.messages) || has(self.bytes)
+                  expireAfter:
+                    description: |-
+                      Time without a consumer or a seek after which a subscription is deleted, at least `1h`. It
+                      does not apply to Subscriptions with `deletionPolicy: Retain`.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(ms|s|m|h|d|w))*[0-9]*[1-9][0-9]*(ms|s|m|h|d|w)([0-9]+(ms|s|m|h|d|w))*$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: expireAfter must be at least 1h
+                      rule: self.matches('[1-9][0-9]*[hdw]') || (!self.matches('[dw]') && duration(self) >= duration('1h'))
+                  messageTtl:
+                    description: Age at which a message expires, such as `7d`.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(ms|s|m|h|d|w))*[0-9]*[1-9][0-9]*(ms|s|m|h|d|w)([0-9]+(ms|s|m|h|d|w))*$
+                    type: string
+                type: object
               tls:
                 default:
                   rotation:

@@ -50,6 +50,38 @@ spec:
                 nullable: true
                 pattern: ^([0-9]+(ms|s|m|h|d|w))*[0-9]*[1-9][0-9]*(ms|s|m|h|d|w)([0-9]+(ms|s|m|h|d|w))*$
                 type: string
+              backlogQuota:
+                description: 'Limits of the backlog in each partition. Default: `subscriptionDefaults` of the cluster.'
+                nullable: true
+                properties:
+                  bytes:
+                    description: Size of the log from the oldest unacknowledged message on, `1Mi` to `1024Ti`.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: bytes must be 1Mi to 1024Ti
+                      rule: quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1024Ti')) <= 0
+                  messages:
+                    description: Unacknowledged messages, including those that consumers hold.
+                    maximum: 1000000000000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  whenFull:
+                    default: dropOldest
+                    description: |-
+                      `dropOldest` (the default) moves the oldest messages to the dead-letter topic, or drops
+                      them. `refusePublish` refuses publishes to the partition, also for its other subscriptions.
+                    enum:
+                    - dropOldest
+                    - refusePublish
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: backlogQuota needs messages or bytes
+                  rule: has(self.messages) || has(self.bytes)
               clusterRef:
                 description: |-
                   StreamCluster that holds the topic. Default: the one named `default` in the subscription's
@@ -77,9 +109,10 @@ spec:
                   maxDeliveries:
                     description: |-
                       Delivery attempts that may fail: the message was refused or not acknowledged in time, or the
-                      consumer disconnected.
+                      consumer disconnected. Default: no limit.
                     maximum: 1000.0
                     minimum: 1.0
+                    nullable: true
                     type: integer
                   topic:
                     description: |-
@@ -90,8 +123,6 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
-                required:
-                - maxDeliveries
                 type: object
               deletionPolicy:
                 default: Delete
@@ -103,6 +134,17 @@ spec:
                 - Retain
                 - Delete
                 type: string
+              expireAfter:
+                description: |-
+                  Time without a consumer or a seek after which the brokers delete the subscription with its
+                  backlog, at least `1h`. The resource then shows `Expired` until its spec changes.
+                maxLength: 64
+                nullable: true
+                pattern: ^([0-9]+(ms|s|m|h|d|w))*[0-9]*[1-9][0-9]*(ms|s|m|h|d|w)([0-9]+(ms|s|m|h|d|w))*$
+                type: string
+                x-kubernetes-validations:
+                - message: expireAfter must be at least 1h
+                  rule: self.matches('[1-9][0-9]*[hdw]') || (!self.matches('[dw]') && duration(self) >= duration('1h'))
               filter:
                 description: |-
                   Deliver only messages for which this CEL expression is true. Its variables are `key` (a
@@ -126,6 +168,14 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              messageTtl:
+                description: |-
+                  Age at which a message is moved to the dead-letter topic or dropped, such as `7d`. Default:
+                  `subscriptionDefaults` of the cluster, or else no limit.
+                maxLength: 64
+                nullable: true
+                pattern: ^([0-9]+(ms|s|m|h|d|w))*[0-9]*[1-9][0-9]*(ms|s|m|h|d|w)([0-9]+(ms|s|m|h|d|w))*$
+                type: string
               mode:
                 default: exclusive
                 description: |-
@@ -243,6 +293,14 @@ spec:
                   type: string
                 maxItems: 32
                 type: array
+              selector:
+                description: |-
+                  Deliver only messages for which this SQL-92 condition over their headers is true. Example:
+                  `region = 'eu' AND amount > 100`. It cannot be combined with `filter`.
+                maxLength: 8192
+                minLength: 1
+                nullable: true
+                type: string
               start:
                 default: latest
                 description: |-
@@ -259,6 +317,15 @@ spec:
                 maxLength: 64
                 nullable: true
                 pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]+)?Z$
+                type: string
+              subscriptionName:
+                description: |-
+                  Name of the subscription in the brokers, for clients, policies and metrics: any text of up
+                  to 255 bytes, with `/ % * # @` written as `%XX`. Default: `metadata.name`. Cannot change.
+                maxLength: 255
+                minLength: 1
+                nullable: true
+                pattern: ^([^/%*#@]|%[0-9A-F]{2})+$
                 type: string
               topic:
                 description: |-
@@ -279,6 +346,10 @@ spec:
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
             - message: 'priorities require mode shared: the other modes keep the order'
               rule: '!has(self.priorities) || !self.priorities || self.mode == ''shared'''
+            - message: selector cannot be combined with a filter
+              rule: '!has(self.filter) || !has(self.selector)'
+            - message: 'subscriptionName cannot change: create a new subscription'
+              rule: has(self.subscriptionName) == has(oldSelf.subscriptionName) && (!has(self.subscriptionName) || self.subscriptionName == oldSelf.subscriptionName)
           status:
             description: Observed state of a subscription.
             nullable: true
@@ -296,7 +367,9 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: '`Ready`: consumers can connect. `DeadLetterTopicMissing`: that topic does not exist.'
+                description: |-
+                  `Ready`: consumers can connect. `DeadLetterTopicMissing`: that topic does not exist.
+                  `BacklogFull`, `QuotaLowered`, `Expiring` and `Expired` report the effects of limits.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -331,6 +404,11 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              expiredMessages:
+                description: Messages that have expired since the subscription was created.
+                format: int64
+                nullable: true
+                type: integer
               measuredAt:
                 description: |-
                   Time at which the backlog was measured: at most every five minutes, or when another field of
@@ -345,6 +423,11 @@ spec:
                 type: integer
               oldestUnackedSeconds:
                 description: Age of the oldest unacknowledged message, in seconds.
+                format: int64
+                nullable: true
+                type: integer
+              overflowedMessages:
+                description: Messages that a full backlog has lost since the subscription was created.
                 format: int64
                 nullable: true
                 type: integer

@@ -156,10 +156,21 @@ spec:
                     pattern: ^([0-9]+(ms|s|m|h|d|w))*[0-9]*[1-9][0-9]*(ms|s|m|h|d|w)([0-9]+(ms|s|m|h|d|w))*$
                     type: string
                 type: object
+              topicName:
+                description: |-
+                  Name of the topic in the brokers, for clients, policies and metrics: any text of up to 255
+                  bytes, with `/ % * # @` written as `%XX`. Default: `metadata.name`. Cannot change.
+                maxLength: 255
+                minLength: 1
+                nullable: true
+                pattern: ^([^/%*#@]|%[0-9A-F]{2})+$
+                type: string
             type: object
             x-kubernetes-validations:
             - message: 'clusterRef cannot change: create a new topic and move its consumers'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
+            - message: 'topicName cannot change: create a new topic'
+              rule: has(self.topicName) == has(oldSelf.topicName) && (!has(self.topicName) || self.topicName == oldSelf.topicName)
           status:
             description: Observed state of a topic.
             nullable: true

@@ -61,7 +61,7 @@ fn a_metadata_command_costs_no_more_allocations_with_ten_thousand_partitions() {
             CommandKind::Settled(Settled { group, epoch: 0 }),
         ];
         commands.map(|command| {
-            allocation_counter::measure(change(metadata.clone(), command)).count_total
+            allocation_counter::measure(change(with_topics(topics, 10), command)).count_total
         })
     };
     let (few, many) = (of(10), of(1_000));

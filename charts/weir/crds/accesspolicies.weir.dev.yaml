@@ -113,10 +113,12 @@ spec:
                             pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
                             type: string
                           subscription:
-                            description: 'A Subscription: `namespace/name`, or a name in the namespace of this resource.'
-                            maxLength: 317
+                            description: |-
+                              A Subscription: `namespace/name`, or a name in the namespace of this resource. Use its
+                              `subscriptionName` if it has one.
+                            maxLength: 319
                             nullable: true
-                            pattern: ^([a-z0-9-]+/)?[a-z0-9._-]+$
+                            pattern: ^([a-z0-9-]+/)?[^/*#@]+$
                             type: string
                           user:
                             description: 'A StreamUser: `namespace/name`, or a name in the namespace of this resource.'
@@ -131,8 +133,9 @@ spec:
                     subscriptions:
                       description: Names or patterns of subscriptions, as for topics.
                       items:
-                        maxLength: 249
-                        pattern: ^([a-z0-9]+(-+[a-z0-9]+)*|[*#])([.]([a-z0-9]+(-+[a-z0-9]+)*|[*#]))*$
+                        maxLength: 255
+                        minLength: 1
+                        pattern: ^([^./*#@]*|[*#])([.]([^./*#@]*|[*#]))*$
                         type: string
                       maxItems: 64
                       minItems: 1
@@ -142,8 +145,9 @@ spec:
                         Names of topics without a namespace, or patterns: `*` matches one word between dots, and `#`
                         any number of words.
                       items:
-                        maxLength: 249
-                        pattern: ^([-_A-Za-z0-9]+|[*#])([.]([-_A-Za-z0-9]+|[*#]))*$
+                        maxLength: 255
+                        minLength: 1
+                        pattern: ^([^./*#@]*|[*#])([.]([^./*#@]*|[*#]))*$
                         type: string
                       maxItems: 64
                       minItems: 1

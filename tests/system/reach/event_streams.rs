@@ -69,7 +69,7 @@ async fn readers_that_never_read_do_not_delay_the_others() {
     let broker = &brokers[0];
     // more than the buffers of a socket hold, so that the broker cannot write to those readers
     for _ in 0..128 {
-        request(broker, "POST /v1/topics/t/messages", &"x".repeat(64 << 10)).await;
+        drop(request(broker, "POST /v1/topics/t/messages", &"x".repeat(64 << 10)).await);
     }
     let resident_mib = async || {
         let page = cluster.metrics(0).await;

@@ -251,9 +251,12 @@ impl Gateway {
         }
         let Messages { ref topic, topic_id, partition, ref records, .. } = messages;
         let leader = broker.partition_route(topic, partition).and_then(|route| route.leader);
-        // Any broker refuses a batch that is too large, which would interrupt a shared producer.
+        let headers = || records.iter().map(|record| record.headers.len() as u64).sum::<u64>();
+        // Any broker refuses a batch that is too large, which would interrupt a shared producer,
+        // and one with more headers than a reader decodes, which its leader would store.
         if leader.is_some_and(|(leader, _)| leader == broker.id())
             || records::batch_bytes_max(records) > to.batch_bytes_max
+            || headers() > records::HEADERS_MAX
         {
             let data = records::encode(records, Compression::None, None)
                 .map_err(|why| Error::new(ErrorKind::InvalidRecords, why))?;

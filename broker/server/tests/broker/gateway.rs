@@ -238,6 +238,22 @@ async fn keys_reach_their_partitions_and_a_message_that_is_too_large_fails_alone
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_broker_accepts_more_headers_than_a_reader_decodes() {
+    let (trio, clients) = start(1, 1, SubscriptionMode::Shared).await;
+    let message_bytes_max = Some(4 << 20);
+    let spec =
+        v1::TopicSpec { partitions: 1, replicas: 1, message_bytes_max, ..Default::default() };
+    let wide = v1::ApplyTopicRequest { name: "w".into(), spec: Some(spec), ..Default::default() };
+    let mut admin = v1::admin_client::AdminClient::new(trio.operator());
+    crate::trio::available(async || admin.apply_topic(wide.clone()).await).await.unwrap();
+    let headers = vec![(String::new(), None); weir_records::HEADERS_MAX as usize + 1];
+    let record = Record { headers, ..Default::default() };
+    let results = clients[trio.follower("w", 0).await].publish("default/w", [record.into()]).await;
+    assert_eq!(results[0].as_ref().unwrap_err().kind, ErrorKind::InvalidRecords);
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pulls_wait_for_all_partitions_and_each_ack_id_has_its_own_outcome() {
     let (trio, [a, b, c]) = start(3, 1, SubscriptionMode::KeyShared).await;
     assert!(timeout(Duration::from_millis(60), a.pull(5)).await.is_err(), "a cancelled wait");

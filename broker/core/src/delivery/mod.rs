@@ -22,7 +22,7 @@ pub use consumers::{ConsumerId, ExclusiveConflict, Lease, Outstanding};
 pub use policy::{
     EXHAUSTED_MAX, Mode, OLDEST_EVERY, PRIORITY_AHEAD, PRIORITY_MAX, Policy, WAIT_MS_MAX,
 };
-pub use removal::{Bound, Cause};
+pub use removal::{Bound, Cause, SCANNED_MAX};
 pub use window::NEVER;
 
 use crate::machine::partition::cursor::{Cursor, Failed, OffsetRange, Rejected};

@@ -8,7 +8,7 @@ use crate::machine::partition::cursor::{OffsetRange, REASONS_MAX, Rejected};
 use std::sync::Arc;
 
 /// Number of messages up to which the window is filled without credit. They take about 3 MB.
-const SCANNED_MAX: u64 = 20_000;
+pub const SCANNED_MAX: u64 = 20_000;
 
 /// Reason for which a message is not delivered again.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,16 +7,18 @@ use crate::subscribe::dead_letter::{self, EXPIRES};
 use crate::view::PartitionReader;
 use std::time::Duration;
 use tokio::time::Interval;
-use weir_core::delivery::{Bound, Cause, NEVER};
+use weir_core::delivery::{Bound, Cause, NEVER, SCANNED_MAX};
 use weir_core::features::LEVEL_REACH;
 use weir_core::machine::metadata::state::SubscriptionSpec;
-use weir_core::machine::partition::cursor::Losses;
+use weir_core::machine::partition::cursor::{Losses, OffsetRange};
 use weir_core::node::Node;
 use weir_records::Record;
 
 /// Interval at which limits are applied without consumers. Each time costs one control record at
 /// most, however many batches were published.
 const UNATTENDED_TICK: Duration = Duration::from_millis(250);
+/// Number of selected messages that unexamined ones never displace. It leaves room to examine them.
+const SELECTED_KEPT_MIN: u64 = SCANNED_MAX - 1_000;
 
 /// Returns true if the dispatchers of a subscription must run without consumers.
 pub(crate) fn has_limits(spec: &SubscriptionSpec) -> bool {
@@ -114,11 +116,16 @@ impl Dispatcher {
     fn drop_oldest(&mut self, end: u64) -> u64 {
         let Some(quota) = self.spec.backlog_quota.filter(|q| !q.refuse_publish) else { return 0 };
         let is_selective = self.selection.is_selective();
+        let mut messages_max = if quota.messages == 0 { u64::MAX } else { quota.messages };
+        let start = self.delivery.next();
         // Messages that a filter may skip count only if there is no room to find that out.
-        let counts_unread = !is_selective || self.delivery.scan_room() == 0;
+        if is_selective && self.delivery.scan_room() == 0 {
+            let unread = self.delivery.cursor().unacked_in(OffsetRange { start, end });
+            messages_max -= unread.min(messages_max.saturating_sub(SELECTED_KEPT_MIN));
+        }
         let excess = self.delivery.limit(Bound {
-            messages_max: if quota.messages == 0 { u64::MAX } else { quota.messages },
-            end: if counts_unread { end } else { self.delivery.next() },
+            messages_max,
+            end: if is_selective { start } else { end },
             keep_from: self.limits.keep_from,
         });
         if excess.start < excess.end && !is_selective && self.spec.dead_letter_topic.is_empty() {

@@ -243,6 +243,21 @@ fn a_quota_counts_only_selected_messages_but_all_bytes_of_the_log() {
 }
 
 #[test]
+fn messages_that_a_filter_skips_do_not_empty_a_large_backlog() {
+    run(&Arc::default(), 1, async |rig| {
+        rig.subscribe("s", |s| {
+            (s.backlog_quota, s.selector) = (quota(21_000, 0, false), "a IS NULL".into())
+        })
+        .await;
+        rig.publish(20_000, empty).await.unwrap();
+        let skipped = |_| Record { headers: vec![("a".into(), Some("b".into()))], ..empty(0) };
+        rig.publish(21_000, skipped).await.unwrap();
+        sleep(2_000).await;
+        assert_eq!(rig.status().await, (19_000, Losses { expired: 0, overflowed: 1_000 }));
+    });
+}
+
+#[test]
 fn a_full_backlog_refuses_publishes_until_messages_are_acknowledged() {
     for limit in [quota(10, 0, true), quota(0, 1 << 20, true)] {
         let store = Arc::default();

@@ -240,7 +240,8 @@ impl Broker {
         access.authorize_change(session, Action::Seek, Resource::Subscription(&subscription))?;
         if let Some(of) = self.engine.view.metadata().subscriptions.get(&subscription) {
             let topic = &of.spec.dead_letter_topic;
-            let needs = Needs { subscription: &of.name, topic, dead_letter_topic: "" };
+            let needs =
+                Needs { subscription: &of.name, topic, dead_letter_topic: "", blocked_topic: "" };
             needs.each().try_for_each(|(action, on)| access.authorize(session, action, on))?;
             access.authorize_subscription(needs)?;
         }

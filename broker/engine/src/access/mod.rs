@@ -126,24 +126,33 @@ pub(crate) struct Needs<'a> {
     pub(crate) topic: &'a str,
     /// The topic to which it publishes; empty for none.
     pub(crate) dead_letter_topic: &'a str,
+    /// The topic or pattern whose publishers its backlog can stop; empty for none.
+    pub(crate) blocked_topic: &'a str,
 }
 
 impl<'a> Needs<'a> {
     /// Needs of a subscription for all its topics.
     pub(crate) fn declared(subscription: &'a str, spec: &'a SubscriptionSpec) -> Self {
-        Self { subscription, topic: &spec.topic, dead_letter_topic: &spec.dead_letter_topic }
+        let (topic, dead_letter_topic) = (&*spec.topic, &*spec.dead_letter_topic);
+        let blocked_topic = spec.backlog_quota.filter(|q| q.refuse_publish).map_or("", |_| topic);
+        Self { subscription, topic, dead_letter_topic, blocked_topic }
     }
 
     /// Needs of a stored subscription for one topic. Snapshots and redrives act as their base.
     pub(crate) fn of(meta: &'a Metadata, stored: &'a Subscription, topic: &'a str) -> Self {
         let principal = base_of(meta, stored).unwrap_or(stored);
-        Self { topic, ..Self::declared(&principal.name, &stored.spec) }
+        // A backlog that is not delivered would block its topic all the more.
+        Self { topic, blocked_topic: "", ..Self::declared(&principal.name, &stored.spec) }
     }
 
     /// The actions and their objects.
     pub(crate) fn each(self) -> impl Iterator<Item = (Action, Resource<'a>)> {
-        let both = [(Action::Read, self.topic), (Action::Publish, self.dead_letter_topic)];
-        both.into_iter().filter(|need| !need.1.is_empty()).map(|(a, to)| (a, Resource::Topic(to)))
+        let all = [
+            (Action::Read, self.topic),
+            (Action::Publish, self.dead_letter_topic),
+            (Action::Manage, self.blocked_topic),
+        ];
+        all.into_iter().filter(|need| !need.1.is_empty()).map(|(a, to)| (a, Resource::Topic(to)))
     }
 
     /// As [`Self::each`], with the principal, and without the implied grants in its namespace.

@@ -54,6 +54,22 @@ async fn a_subscription_reads_another_namespace_only_while_it_has_a_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_reader_cannot_stop_the_publishers_of_a_topic_with_its_backlog() {
+    let tenants = Tenants::start(&["a/t", "b/t"]).await;
+    let Tenants { operator, x, .. } = &tenants;
+    let backlog_quota =
+        Some(v1::BacklogQuota { messages: Some(1), bytes: None, refuse_publish: true });
+    let refusing = |topic| v1::SubscriptionSpec { backlog_quota, ..reading(topic) };
+    tenants.grant("a", &[(X, Manage, "s"), (X, Read, "t")]).await;
+    denial(x.subscribe("s", refusing("t")).await);
+    tenants.grant("b", &[(S, Read, "t")]).await;
+    denial(operator.subscribe("a/s", refusing("b/t")).await);
+    tenants.grant("b", &[(S, Read, "t"), (S, Manage, "t")]).await;
+    operator.subscribe("a/s", refusing("b/t")).await.unwrap();
+    tenants.broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pattern_delivers_and_reveals_only_allowed_topics() {
     let tenants = Tenants::start(&["b/t.1", "b/t.2", "b/u"]).await;
     let Tenants { operator, x, y, .. } = &tenants;

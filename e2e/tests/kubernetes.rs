@@ -1,5 +1,5 @@
-//! Weir on a real Kubernetes. `make e2e` starts a local cluster for each group of these tests, which
-//! `e2e/run.sh` selects by name. On the cluster of $KUBECONFIG they run in order, one at a time.
+//! Weir on a real Kubernetes. `e2e/run.sh` groups these tests by name, and starts a local cluster
+//! for each group. On the cluster of $KUBECONFIG they run in order, one at a time.
 
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod};

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use weir_client::follow::{PartitionBuffer, PartitionSender, ProducerIds};
 use weir_client::producer::Options;
+use weir_engine::Messages;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::messages::Messages;
 use weir_security::Principal;
 
 /// Limit of the unacknowledged records of one client, in bytes.

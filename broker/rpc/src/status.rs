@@ -14,7 +14,8 @@ pub fn code(kind: ErrorKind) -> Code {
         UnknownTopic | UnknownPartition | UnknownSubscription | UnknownSnapshot | UnknownBroker
         | NotFound | InboxClosed | NotScheduled | NeverScheduled => Code::NotFound,
         LeaderUnreachable | LeadershipLost | NoController | NotReady | Starting | Stopping
-        | InboxUnreachable | NoCursor | UnderWay | NotRead | Busy | Reauthenticate => Code::Unavailable,
+        | InboxUnreachable | NoCursor | UnderWay | NotRead | Busy
+        | Reauthenticate => Code::Unavailable,
         NoAnswer => Code::DeadlineExceeded,
         Restarted | Stale | Replaced => Code::Aborted,
         Overloaded | Throttled | DiskFull | BacklogFull | InboxFull => Code::ResourceExhausted,

@@ -231,7 +231,10 @@ fn the_leaves_of_the_core_import_only_each_other() {
 fn within_the_engine_only_the_requests_of_the_facade_depend_on_it() {
     let graph = modules("broker/engine/src/");
     let above: Vec<_> = graph.keys().filter(|m| reachable(&graph, m).contains("broker")).collect();
-    assert_eq!(above, ["admin", "cluster", "fetch", "grants", "lookup", "messages", "publish"]);
+    assert_eq!(
+        above,
+        ["admin", "cluster", "fetch", "grants", "lookup", "messages", "publish", "routes"]
+    );
 }
 
 /// The compiler keeps these types out of reach of a `Broker`. This test keeps the server from

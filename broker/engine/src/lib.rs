@@ -53,4 +53,4 @@ pub mod vital;
 pub use broker::Broker;
 pub use engine::{BATCH_BYTES_DEFAULT, Engine};
 pub use messages::{Identity, MESSAGE_ID_BYTES_MAX, Messages};
-pub use routes::TopicRoute;
+pub use routes::{PartitionRoute, TopicRoute};

@@ -52,7 +52,7 @@ pub fn topics(names: Names<'_>, wanted: &[String]) -> Result<HashSet<String>, Er
         );
         return Err(Error::new(ErrorKind::TooManyTopics, text));
     }
-    wanted.iter().map(|t| names.any_topic(t)).collect()
+    wanted.iter().map(|t| names.any(t)).collect()
 }
 
 /// Checks the name of a consumer.

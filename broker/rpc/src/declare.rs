@@ -4,7 +4,7 @@
 pub mod security;
 
 use crate::bounds;
-use crate::names::{full_name, topic_name};
+use crate::names::full_name;
 use weir_core::delivery::Mode;
 use weir_core::machine::metadata::command::{ApplyTopic, Command, CommandKind};
 use weir_core::machine::metadata::security::ClusterKey;
@@ -81,7 +81,7 @@ pub fn subscription(spec: Option<v1::SubscriptionSpec>) -> Result<core::Subscrip
         deliveries_max: spec.deliveries_max.unwrap_or(0),
         dead_letter_topic: match spec.dead_letter_topic.as_str() {
             "" => String::new(),
-            topic => topic_name(topic)?,
+            topic => full_name(topic)?,
         },
         filter: spec.filter,
         selector: spec.selector,
@@ -176,13 +176,13 @@ fn set<T: Default + PartialEq>(value: T) -> Option<T> {
 /// Checks the topic of a subscription, which is a name or a pattern within one namespace.
 fn topic_or_pattern(topic: &str) -> Result<String, Error> {
     if !pattern::is_pattern(topic) {
-        return topic_name(topic);
+        return full_name(topic);
     }
     let (namespace, names) =
         topic.split_once('/').unwrap_or((weir_proto::names::NAMESPACE_DEFAULT, topic));
     // replaces wildcards by a word, so that the rest can be checked as a name
     let instance = names.replace(['*', '#'], "x");
-    topic_name(&format!("{namespace}/{instance}"))?;
+    full_name(&format!("{namespace}/{instance}"))?;
     if !pattern::is_well_formed(names) {
         let text = format!("'{topic}' is not a pattern: * and # replace whole words between dots");
         return Err(Error::new(ErrorKind::InvalidPattern, text));
@@ -284,7 +284,7 @@ fn topic_handed_on(change: &ApplyTopic) -> Result<(), Error> {
     let mut declared = change.spec.clone();
     annotation(std::mem::take(&mut declared.annotation))?;
     if declared.schedule_for.is_empty() {
-        topic_name(&change.name)?;
+        full_name(&change.name)?;
     } else {
         declared.message_bytes_max =
             declared.message_bytes_max.saturating_sub(schedule::OVERHEAD_BYTES);

@@ -21,16 +21,6 @@ impl Names<'_> {
         check_not_internal(&name).map(|()| name)
     }
 
-    /// As [`Self::any`].
-    pub fn any_topic(self, name: &str) -> Result<String, Error> {
-        self.any(name)
-    }
-
-    /// As [`Self::full`].
-    pub fn topic(self, name: &str) -> Result<String, Error> {
-        self.full(name)
-    }
-
     /// As [`Self::full`], for a name of another protocol, whose reserved characters it encodes.
     pub fn foreign(self, text: &str) -> Result<String, Error> {
         // a longer text is refused as well, and is not copied
@@ -53,11 +43,6 @@ pub fn full_name(name: &str) -> Result<String, Error> {
     Names(NAMESPACE_DEFAULT).full(name)
 }
 
-/// As [`Names::topic`], in the default namespace.
-pub fn topic_name(name: &str) -> Result<String, Error> {
-    Names(NAMESPACE_DEFAULT).topic(name)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,7 +58,6 @@ mod tests {
     fn internal_names_are_known_by_their_namespace_alone() {
         for internal in ["weir-system/scheduled-7", "weir-system/mine"] {
             assert_eq!(full_name(internal).unwrap_err().kind, ErrorKind::InternalName);
-            assert_eq!(topic_name(internal).unwrap_err().kind, ErrorKind::InternalName);
             assert_eq!(Names("shop").any(internal).unwrap(), internal);
         }
         let longest = "x".repeat(253);

@@ -35,7 +35,7 @@ fn permission(session: &Session, of: v1::Permission) -> Result<(Action, Object),
     let names = Names(&session.namespace);
     let object = match &of.object {
         None => Object::Cluster,
-        Some(v1::permission::Object::Topic(name)) => Object::Topic(names.any_topic(name)?),
+        Some(v1::permission::Object::Topic(name)) => Object::Topic(names.any(name)?),
         Some(v1::permission::Object::Subscription(name)) => Object::Subscription(names.any(name)?),
     };
     Ok((action.ok_or_else(missing)?, object))

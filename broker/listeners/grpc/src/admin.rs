@@ -39,7 +39,7 @@ impl Admin for GrpcContext {
         let session = self.session(&request);
         let request = request.into_inner();
         let change = ApplyTopic {
-            name: Names(&session.namespace).topic(&request.name).or_status()?,
+            name: Names(&session.namespace).full(&request.name).or_status()?,
             spec: declare::topic(request.spec).or_status()?,
             owner_uid: declare::owner_uid(request.owner_uid).or_status()?,
             generation: request.generation,
@@ -53,7 +53,7 @@ impl Admin for GrpcContext {
         request: Request<v1::DeleteRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
         let session = self.session(&request);
-        let change = delete(request.into_inner(), |name| Names(&session.namespace).topic(name))
+        let change = delete(request.into_inner(), |name| Names(&session.namespace).full(name))
             .or_status()?;
         applied(self.broker.delete_topic(&session, change).await)
     }
@@ -166,7 +166,7 @@ impl Admin for GrpcContext {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use weir_rpc::names::topic_name;
+    use weir_rpc::names::full_name;
 
     #[test]
     fn a_deletion_holds_a_name_and_a_uid_of_bounded_length() {
@@ -176,11 +176,11 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(
-            delete(request(limits::OWNER_UID_CHARS_MAX), topic_name).unwrap().name,
+            delete(request(limits::OWNER_UID_CHARS_MAX), full_name).unwrap().name,
             "default/t"
         );
         assert_eq!(
-            delete(request(limits::OWNER_UID_CHARS_MAX + 1), topic_name).unwrap_err().kind,
+            delete(request(limits::OWNER_UID_CHARS_MAX + 1), full_name).unwrap_err().kind,
             ErrorKind::InvalidOwnerUid
         );
     }

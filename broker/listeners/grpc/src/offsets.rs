@@ -44,7 +44,7 @@ pub(crate) fn place(
     let topic = if topic.is_empty() {
         String::new()
     } else {
-        Names(&session.namespace).any_topic(topic)?
+        Names(&session.namespace).any(topic)?
     };
     let subscription = Names(&session.namespace).any(subscription)?;
     let partition = bounds::partition(partition)?;
@@ -105,7 +105,7 @@ impl GrpcContext {
                 return Err(Error::new(ErrorKind::InvalidDelay, text));
             }
             let records = request.messages.into_iter().map(super::publisher::record).collect();
-            let to = Names(&session.namespace).topic(&request.to)?;
+            let to = Names(&session.namespace).full(&request.to)?;
             ToPublish::Result { to, records }
         };
         let place = self.permit(

@@ -78,7 +78,7 @@ impl Publisher for GrpcContext {
             request.into_inner();
         let partition = bounds::partition(partition).or_status()?;
         let (topic, offset) = (
-            Names(&session.namespace).topic(&topic).or_status()?,
+            Names(&session.namespace).full(&topic).or_status()?,
             bounds::offset(offset).or_status()?,
         );
         let at = Position { topic, topic_id, partition, offset };
@@ -100,7 +100,7 @@ impl Publisher for GrpcContext {
 fn batch(session: &Session, batch: v1::PublishBatch) -> Result<Batch, Error> {
     let v1::PublishBatch { id: _, topic, partition, topic_id, batch: data } = batch;
     let partition = bounds::partition(partition)?;
-    Ok(Batch { topic: Names(&session.namespace).any_topic(&topic)?, topic_id, partition, data })
+    Ok(Batch { topic: Names(&session.namespace).any(&topic)?, topic_id, partition, data })
 }
 
 /// Submits the batches of a stream in order.
@@ -125,7 +125,7 @@ fn publication(session: &Session, request: v1::PublishRequest) -> Result<Publish
         return Err(Error::new(ErrorKind::Empty, "messages must not be empty"));
     }
     Ok(Publish {
-        topic: Names(&session.namespace).topic(&topic)?,
+        topic: Names(&session.namespace).full(&topic)?,
         topic_id,
         partition,
         stamp: producer.map(stamp).transpose()?,

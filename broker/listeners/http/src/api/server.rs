@@ -206,10 +206,7 @@ impl Peer {
         let login = gateway.broker().authenticator.login(&connection, &presented).await?;
         gateway.broker().quotas().count_connection(&login.session, &connection)?;
         let (names, open) = (Names(&login.session.namespace), connection.calls.begin());
-        let name = match route {
-            Route::Messages | Route::Events | Route::Stream => names.topic(&name)?,
-            Route::Pull | Route::Settle(_) | Route::Socket => names.full(&name)?,
-        };
+        let name = names.full(&name)?;
         let (deadlines, stop) = (self.server.deadlines, self.stop.clone());
         let call = Call { gateway, connection, login, name, deadlines, stop };
         let response = match route {

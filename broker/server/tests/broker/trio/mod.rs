@@ -135,7 +135,7 @@ impl Trio {
 
     /// Waits until all brokers agree on the leader of a partition, and returns its index.
     pub(crate) async fn leader(&self, topic: &str, partition: u32) -> usize {
-        let topic = weir_rpc::names::topic_name(topic).unwrap();
+        let topic = weir_rpc::names::full_name(topic).unwrap();
         let seen_by = |broker: &Running| {
             let meta = broker.view.metadata();
             let group = RaftGroupId(*meta.topics.get(&topic)?.groups.get(partition as usize)?);

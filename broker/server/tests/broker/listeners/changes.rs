@@ -114,7 +114,10 @@ async fn metadata_and_redirections_name_the_addresses_of_the_listener_that_was_c
     ] {
         let channel = node::connect(at).await;
         until(&expected, async || {
-            let status = publish(&channel, 1).await.unwrap_err();
+            let fetch =
+                v1::FetchRequest { topic: "t".into(), partition: Some(0), ..Default::default() };
+            let status =
+                v1::log_client::LogClient::new(channel.clone()).fetch(fetch).await.unwrap_err();
             status.get_details_error_info().unwrap().metadata.get("leader") == Some(&expected)
                 && status.message().ends_with(&expected)
         })

@@ -36,7 +36,7 @@ async fn call(by: &Client, method: &str, handle: &str) -> Code {
 /// grant.
 async fn start(change: impl FnOnce(&mut Settings)) -> (Trio, [Client; 3]) {
     let mut settings = secured::settings(&[Mechanism::ServiceAccount]);
-    settings.listeners[0].apis = vec![Api::Rocketmq];
+    settings.listeners[0].apis = vec![Api::Weir, Api::Rocketmq];
     change(&mut settings);
     let trio = Trio::start(settings).await;
     let tokens = Tokens::new("kubernetes", v1::IssuerKind::Kubernetes);

@@ -202,7 +202,12 @@ impl Unpacker {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        let _turn = self.turn().await;
+        let turn = self.turn().await;
+        // the work keeps the permit, because it goes on if its caller is cancelled
+        let work = move || {
+            let _turn = turn;
+            work()
+        };
         match run_blocking(work).await {
             Ok(done) => done,
             Err(error) => std::panic::resume_unwind(error.into_panic()),

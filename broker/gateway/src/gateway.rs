@@ -1,5 +1,6 @@
 //! The state of the gateway, and the requests that are one call to each leader.
 
+use crate::allowance::Allowance;
 use crate::links::{Caller, Node, from_peer, once_known};
 use crate::producers::Producers;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -31,7 +32,9 @@ pub struct Gateway {
 impl Gateway {
     /// Creates the gateway of a broker, which reaches the others through `connector`.
     pub fn new(broker: Broker, connector: Connector) -> Self {
-        Self { node: Arc::new(Node { broker, connector }), producers: Producers::start() }
+        let (partitions, undecoded) = (Allowance::of_partitions(), Allowance::of_undecoded_bytes());
+        let node = Arc::new(Node { broker, connector, partitions, undecoded });
+        Self { node, producers: Producers::start() }
     }
 
     /// The facade, for administration and metadata.

@@ -8,6 +8,7 @@
 #![warn(missing_docs)]
 
 mod ack_id;
+mod allowance;
 mod gateway;
 mod links;
 pub mod message;

@@ -1,6 +1,7 @@
 //! The links of a broker for [`weir_client::follow`]. Routes are the broker's own view. The local
 //! link is the facade, and the link to another broker is `weir.v1` at its peer port.
 
+use crate::allowance::{Allowance, Taken};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
@@ -32,6 +33,8 @@ const KNOWN_WITHIN: Duration = Duration::from_millis(100);
 pub(crate) struct Node {
     pub(crate) broker: Broker,
     pub(crate) connector: Connector,
+    pub(crate) partitions: Allowance,
+    pub(crate) undecoded: Allowance,
 }
 
 /// Reaches leaders on behalf of a session.
@@ -99,6 +102,11 @@ impl Caller {
 
     pub(crate) fn is_forwarded(&self) -> bool {
         self.session.via.is_some()
+    }
+
+    /// Takes room for a call that waits at a number of partitions. Fails with `Overloaded`.
+    pub(crate) fn room_for(&self, partitions: usize) -> Result<Taken, Error> {
+        self.node.partitions.take(&self.session.principal.name, partitions.saturating_sub(1))
     }
 
     /// Counts bytes of messages that were sent to another broker or received from it.

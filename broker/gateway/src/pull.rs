@@ -79,6 +79,7 @@ impl Gateway {
             Arc::new(Source { caller: caller.clone(), place, consumer, answers })
         };
         loop {
+            let _room = caller.room_for(places.len())?;
             let sources: Vec<_> = places.into_iter().map(source).collect();
             let wait = until.duration_since(Instant::now()).min(PROBE_WAIT_MAX);
             let received = match &sources[..] {

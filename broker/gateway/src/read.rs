@@ -1,5 +1,6 @@
 //! Reading the logs of a topic by offset, at any broker.
 
+use crate::allowance::Taken;
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::links::{Caller, from_peer, is_passing, once_known};
 use crate::settle::ms;
@@ -113,6 +114,7 @@ pub struct Reader {
     /// number of partitions that are being read
     started: u32,
     fetches: JoinSet<Result<Records, Error>>,
+    _room: Taken,
 }
 
 impl Reader {
@@ -150,7 +152,8 @@ impl Reader {
         self.fetches.spawn(async move {
             loop {
                 match fetch(&caller, &from, WAIT_MAX, &answers).await {
-                    Err(error) if is_passing(&error) || error.kind == ErrorKind::Throttled => {}
+                    Err(error) if is_passing(&error) => {}
+                    Err(Error { kind: ErrorKind::Throttled | ErrorKind::Overloaded, .. }) => {}
                     fetched => return fetched,
                 }
                 tokio::time::sleep(weir_client::follow::BACKOFF_MAX).await;
@@ -170,6 +173,7 @@ impl Gateway {
     ) -> Result<Reader, Error> {
         let route = once_known(|| self.broker().topic_route(session, Action::Read, topic)).await?;
         let caller = self.admit(session).await?;
+        let _room = caller.room_for(route.partitions as usize)?;
         let offsets = if let ReadFrom::Position(ReadPosition { topic_id, offsets }) = from {
             route.check(topic, topic_id, (offsets.len() as u32).checked_sub(1))?;
             offsets
@@ -185,7 +189,7 @@ impl Gateway {
         };
         let position = ReadPosition { topic_id: route.id, offsets };
         let (topic, answers) = (topic.to_owned(), answers.clone());
-        Ok(Reader { caller, answers, topic, position, started: 0, fetches: JoinSet::new() })
+        Ok(Reader { caller, answers, topic, position, started: 0, fetches: JoinSet::new(), _room })
     }
 
     /// Reads about 256 KiB of one partition. Waits for the first record, at most 30 s.
@@ -238,9 +242,12 @@ async fn fetch(
         let own = reserved.is_some().then(|| caller.broker().budget().answers(Default::default()));
         let (batches, high_watermark) =
             batches(caller, from, wait, own.as_ref().unwrap_or(answers)).await?;
+        let fetched = batches.iter().map(|batch| batch.data.len()).sum();
+        let undecoded = caller.node.undecoded.take(&caller.session.principal.name, fetched)?;
         let bytes_max = reserved.as_ref().map_or(DECODED_BYTES, Held::bytes);
         let (records, next_offset, bytes) =
             decode(caller.broker().unpacker(), batches, from.offset, bytes_max).await;
+        drop(undecoded);
         let held = reserved.filter(|held| held.bytes() >= bytes);
         if let Some(held) = held.or_else(|| answers.try_take(bytes)) {
             let partition = from.partition;

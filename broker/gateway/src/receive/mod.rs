@@ -7,6 +7,7 @@ mod shares;
 pub use attachment::Lease;
 pub use shares::Credit;
 
+use crate::allowance::Taken;
 use crate::gateway::Gateway;
 use crate::links::{Caller, is_passing, once_known, unreachable};
 use crate::received::{Received, Source, is_gone};
@@ -113,9 +114,11 @@ impl Gateway {
             is_clean: AtomicBool::new(false),
             out,
         });
+        let places = once_known(|| consumer.partitions()).await?;
+        let room = consumer.caller.room_for(places.len())?;
         // One after the other: of two consumers of an exclusive subscription, one gets everything.
         let mut first = Vec::new();
-        for place in once_known(|| consumer.partitions()).await? {
+        for place in places {
             let source = consumer.source(place);
             match attachment::open(&source, spec.lease).await {
                 Err(error) if !is_passing(&error) && !is_gone(&error) => return Err(error),
@@ -127,7 +130,7 @@ impl Gateway {
             let attached = first.iter().filter(|(_, attached)| attached.is_some());
             attached.for_each(|(source, _)| shares.open(key(&source.place)));
         });
-        let task = tokio::spawn(consumer.clone().run(first));
+        let task = tokio::spawn(consumer.clone().run(first, room));
         Ok(Receiver { received, failure: None, consumer, task })
     }
 }
@@ -166,7 +169,7 @@ impl Consumer {
         });
     }
 
-    async fn run(self: Arc<Self>, first: Vec<(Arc<Source>, Option<Attachment>)>) {
+    async fn run(self: Arc<Self>, first: Vec<(Arc<Source>, Option<Attachment>)>, _room: Taken) {
         let mut open: HashSet<Key> = first.iter().map(|(source, _)| key(&source.place)).collect();
         let mut all: FuturesUnordered<_> =
             first.into_iter().map(|(source, attached)| self.follow(source, attached)).collect();

@@ -5,11 +5,14 @@ use crate::group::Group;
 use crate::refusal::{Refusal, ok};
 use crate::v2::{self, Code, PullMessageResponse as Part, QueryOffsetPolicy};
 use crate::{filter, message, time};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
 use weir_engine::fetch::Position;
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::subscribe::seek::Target;
 use weir_engine::subscribe::selector::Selector;
-use weir_gateway::Records;
+use weir_engine::unpack::Unpacker;
+use weir_gateway::{LogRecord, Records};
 use weir_rpc::answer::EncodedAnswer;
 
 fn partition(queue: &v2::MessageQueue) -> Result<u32, Refusal> {
@@ -18,6 +21,25 @@ fn partition(queue: &v2::MessageQueue) -> Result<u32, Refusal> {
 
 fn offset(offset: i64) -> Result<u64, Refusal> {
     offset.try_into().map_err(|_| Refusal::new(Code::IllegalOffset, "the offset is negative"))
+}
+
+/// Returns the records that pass a selector. Each costly one takes a turn of long work, so a call
+/// that is cancelled causes no further work.
+async fn select(unpacker: &Unpacker, by: Arc<Selector>, records: Vec<LogRecord>) -> Vec<LogRecord> {
+    /// Only one pull waits for a turn, so that pulls do not crowd out other long work.
+    static WAITING: Semaphore = Semaphore::const_new(1);
+    let mut selected = Vec::new();
+    for read in records {
+        let (is_costly, by) = (by.is_costly(&read.record), by.clone());
+        let judge = move || by.selects(&read.record).then_some(read);
+        if is_costly {
+            let _place = WAITING.acquire().await;
+            selected.extend(unpacker.at_length(judge).await);
+        } else {
+            selected.extend(judge());
+        }
+    }
+    selected
 }
 
 impl Call {
@@ -36,20 +58,16 @@ impl Call {
         let count = request.batch_size.clamp(1, BATCH_MAX) as usize;
         let next_offset = records.get(count).map_or(next_offset, |record| record.offset);
         records.truncate(count);
-        let selector = Selector::parse(&selector)?;
-        let answer = move || {
-            records.retain(|read| selector.as_ref().is_none_or(|s| s.selects(&read.record)));
-            let mut parts = vec![Part { status: ok(), ..Default::default() }];
-            parts.extend(records.into_iter().map(|read| Part {
-                message: Some(message::of_record(queue.topic.clone(), partition, read)),
-                ..Default::default()
-            }));
-            parts.push(Part { next_offset: Some(next_offset as i64), ..Default::default() });
-            EncodedAnswer::several(&parts, held)
-        };
-        // A selector can be too costly for the threads that all clients share.
-        let answer = tokio::task::spawn_blocking(answer).await;
-        answer.map_err(|_| Refusal::new(Code::InternalServerError, "the read has ended; retry"))
+        if let Some(selector) = Selector::parse(&selector)? {
+            records = select(self.broker().unpacker(), Arc::new(selector), records).await;
+        }
+        let mut parts = vec![Part { status: ok(), ..Default::default() }];
+        parts.extend(records.into_iter().map(|read| Part {
+            message: Some(message::of_record(queue.topic.clone(), partition, read)),
+            ..Default::default()
+        }));
+        parts.push(Part { next_offset: Some(next_offset as i64), ..Default::default() });
+        Ok(EncodedAnswer::several(&parts, held))
     }
 
     pub(crate) async fn query_offset(
@@ -104,5 +122,36 @@ impl Call {
         let (group, partition) = self.place(request.group, request.message_queue).await?;
         self.gateway.seek(&session, &group.subscription, Some(partition), target).await?;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+
+    #[tokio::test]
+    async fn a_costly_selector_waits_for_long_work_even_if_that_was_cancelled() {
+        let unpacker = Unpacker::default();
+        let mut turns: Vec<_> = (0..64).map_while(|_| unpacker.turn().now_or_never()).collect();
+        turns.pop();
+        let (end, ended) = std::sync::mpsc::channel::<()>();
+        assert!(unpacker.at_length(move || ended.recv()).now_or_never().is_none());
+        assert!(unpacker.turn().now_or_never().is_none());
+
+        let by = Arc::new(Selector::parse("JMSXGroupID LIKE '%a'").unwrap().unwrap());
+        let pull = |bytes| {
+            let records = ["a", "b"].map(|letter| {
+                let key = Some(letter.repeat(bytes).into());
+                let record = weir_records::Record { key, ..Default::default() };
+                LogRecord { offset: 0, append_time_ms: 0, record }
+            });
+            select(&unpacker, by.clone(), records.into())
+        };
+        assert_eq!(pull(1).now_or_never().unwrap().len(), 1);
+        let moment = std::time::Duration::from_millis(50);
+        assert!(tokio::time::timeout(moment, pull(16_000)).await.is_err());
+        drop(end);
+        assert_eq!(pull(16_000).await.len(), 1);
     }
 }

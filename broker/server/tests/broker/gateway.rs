@@ -357,3 +357,20 @@ async fn a_reader_resumes_at_another_broker_and_follows_growth_and_leaders() {
     assert_eq!((keys, reader.position().offsets.len()), ((0..40).collect(), 3));
     trio.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_calls_of_a_principal_wait_at_a_limited_number_of_partitions() {
+    let (trio, [at, ..]) = start(9, 1, SubscriptionMode::Shared).await;
+    let read = |from| at.gateway.read(&at.session, TOPIC, from, &at.answers);
+    let from = ReadFrom::Position(read(ReadFrom::Latest).await.unwrap().position().clone());
+    let mut readers = join_all((0..3_000).map(|_| read(from.clone()))).await;
+    readers.retain(Result::is_ok);
+    assert_eq!(readers.len(), 16_384 / 8);
+    let pull = at.gateway.pull(&at.session, SUBSCRIPTION, PullSpec::default(), &at.answers);
+    for refusal in [pull.await.err(), at.open("a", 1).await.err()] {
+        assert_eq!(refusal.unwrap().kind, ErrorKind::Overloaded);
+    }
+    readers.pop();
+    assert!(at.open("a", 1).await.is_ok());
+    trio.stop().await;
+}

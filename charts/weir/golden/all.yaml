@@ -1794,6 +1794,153 @@ data:
          "legendFormat": "{{topic}}/{{partition}}"
         }
        ]
+      },
+      {
+       "id": 10,
+       "type": "timeseries",
+       "title": "Consumers by subscription",
+       "description": "Consumers in the partition that has most. A backlog without consumers holds back retention.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 32,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (subscription) (weir_subscription_consumers{namespace=~\"$namespace\", topic=~\"$topic\"})",
+         "legendFormat": "{{subscription}}"
+        }
+       ]
+      },
+      {
+       "id": 11,
+       "type": "timeseries",
+       "title": "Dropped messages",
+       "description": "Messages that subscriptions have lost without a dead letter in five minutes, in all topics.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 40,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (subscription, reason) (increase(weir_subscription_dropped_messages_total{namespace=~\"$namespace\"}[5m]))",
+         "legendFormat": "{{subscription}} {{reason}}"
+        }
+       ]
+      },
+      {
+       "id": 12,
+       "type": "timeseries",
+       "title": "Full backlogs",
+       "description": "Partitions in which a backlog has at least 90% of its quota.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 40,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (subscription) (weir_subscription_backlog_full{namespace=~\"$namespace\", topic=~\"$topic\"})",
+         "legendFormat": "{{subscription}}"
+        }
+       ]
       }
      ]
     }
@@ -2111,7 +2258,7 @@ spec:
             httpGet: {path: /readyz, port: metrics}
           resources:
             limits:
-              memory: 128Mi
+              memory: 768Mi
             requests:
               cpu: 50m
               memory: 48Mi
@@ -2311,6 +2458,33 @@ spec:
             summary: "Weir subscription is behind"
             description: "{{ $labels.subscription }} is {{ $value | humanizeDuration }} behind; its topic's records are kept until it acknowledges them."
             runbook_url: https://runbook.example/weir#weirsubscriptionbehind
+        - alert: WeirSubscriptionHasNoConsumers
+          expr: sum by (namespace, subscription) (weir_subscription_backlog_messages) * (sum by (namespace, subscription) (weir_subscription_consumers) == bool 0) > 0
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir subscription has a backlog and no consumers"
+            description: "{{ $labels.subscription }} has had no consumers for 15 minutes. Its topic keeps all records that it has not acknowledged."
+            runbook_url: https://runbook.example/weir#weirsubscriptionhasnoconsumers
+        - alert: WeirSubscriptionBacklogFull
+          expr: max by (namespace, subscription) (weir_subscription_backlog_full) > 0
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir subscription has reached its backlog quota"
+            description: "The backlog of {{ $labels.subscription }} is nearly full. Beyond its quota, publishes are refused or old messages are removed."
+            runbook_url: https://runbook.example/weir#weirsubscriptionbacklogfull
+        - alert: WeirSubscriptionDropsMessages
+          expr: sum by (namespace, subscription) (increase(weir_subscription_dropped_messages_total{reason=~"maxlen|unused"}[1h])) > 0
+          for: 0m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir subscription has lost messages"
+            description: "{{ $labels.subscription }} has lost messages in the last hour, because its backlog was full or it has expired."
+            runbook_url: https://runbook.example/weir#weirsubscriptiondropsmessages
         - alert: WeirClientsThrottled
           expr: max by (namespace, quota) (rate(weir_throttled_seconds_total[5m])) > 0.5
           for: 15m

@@ -208,6 +208,7 @@ fn topic(name: &str, partitions: u32) -> v1::ApplyTopicRequest {
 fn subscription(name: &str, topic: &str) -> v1::ApplySubscriptionRequest {
     let spec = v1::SubscriptionSpec {
         topic: topic.into(),
+        mode: v1::SubscriptionMode::Shared.into(),
         ack_deadline_ms: Some(600_000),
         backoff_min_ms: 1,
         ..Default::default()

@@ -588,7 +588,7 @@ async fn a_topic_with_a_name_of_kafka_is_used_like_any_other() {
     };
     subscribe(&client, "one", reading(topic)).await.unwrap();
     subscribe(&client, "many", reading("_Orders.#")).await.unwrap();
-    assert!(subscribe(&client, "No_Dns", reading(topic)).await.is_err());
+    subscribe(&client, "No_Dns", reading(topic)).await.unwrap();
     publish(&client, topic, &["now"]).await;
     schedule(&client, topic, vec![(record("later"), soon())]).await.unwrap();
     until("the scheduled message is published", async || {

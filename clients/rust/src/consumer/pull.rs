@@ -73,7 +73,7 @@ impl Pull {
         };
         let mut tries = 0;
         loop {
-            match Self::open_as(client, open(), partition, credit).await {
+            match Self::open_as(client, &open, partition, credit).await {
                 Err(Error::Refused { reason, .. })
                     if reason.ends_with("_RECREATED") && tries < RECREATED_TRIES =>
                 {
@@ -89,14 +89,15 @@ impl Pull {
 
     async fn open_as(
         client: &Client,
-        open: v1::PullOpen,
+        open: &(dyn Fn() -> v1::PullOpen + Sync),
         partition: u32,
         credit: u32,
     ) -> Result<Self, Error> {
-        let (name, topic_id) = (open.topic.clone(), open.topic_id);
-        let subscription_id = open.subscription_id;
+        let name = open().topic;
         let call = |address: String| {
-            let (open, topic) = (open.clone(), name.as_str().into());
+            // The topic may have been created while its leader was awaited.
+            let (open, topic) = (open(), name.as_str().into());
+            let (topic_id, subscription_id) = (open.topic_id, open.subscription_id);
             async move {
                 let channel =
                     client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;

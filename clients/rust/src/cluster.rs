@@ -67,8 +67,8 @@ pub(crate) fn with_known_broker(
     address: &str,
 ) -> v1::GetMetadataResponse {
     if answer.brokers.is_empty() && !answer.cluster_id.is_empty() && answer.answered_by == 0 {
-        let client_address = address.to_owned();
-        answer.brokers.push(v1::Broker { client_address, ..Default::default() });
+        let (client_address, phase) = (address.to_owned(), "active".to_owned());
+        answer.brokers.push(v1::Broker { client_address, phase, ..Default::default() });
     }
     answer
 }

@@ -41,11 +41,8 @@ pub(crate) fn place(
     (topic, topic_id): (&str, u64),
     partition: Option<u32>,
 ) -> Result<SubscriptionPartition, Error> {
-    let topic = if topic.is_empty() {
-        String::new()
-    } else {
-        Names(&session.namespace).any(topic)?
-    };
+    let topic =
+        if topic.is_empty() { String::new() } else { Names(&session.namespace).any(topic)? };
     let subscription = Names(&session.namespace).any(subscription)?;
     let partition = bounds::partition(partition)?;
     Ok(SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id })

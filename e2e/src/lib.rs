@@ -308,6 +308,10 @@ impl Kubernetes {
             for turn in 0.. {
                 tokio::time::sleep(every).await;
                 let Ok(list) = pods.list(&selector).await else { continue };
+                // On a busy machine, operators would otherwise never finish their start.
+                if !list.iter().all(|pod| container(pod).is_some_and(|c| c.ready)) {
+                    continue;
+                }
                 if let Some(pod) = list.items.get(turn % list.items.len().max(1)) {
                     let _ = pods.delete(&pod.name_any(), &at_once).await;
                 }

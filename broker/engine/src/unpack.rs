@@ -203,7 +203,7 @@ impl Unpacker {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
         let turn = self.turn().await;
-        // the work keeps the permit, because it goes on if its caller is cancelled
+        // the work keeps the permit, because it continues if its caller is cancelled
         let work = move || {
             let _turn = turn;
             work()

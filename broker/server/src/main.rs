@@ -2,8 +2,11 @@
 
 #![deny(clippy::print_stdout, clippy::print_stderr)] // see `weir_broker::output`
 
+use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
 use tokio::signal::unix::{SignalKind, signal};
 use weir_broker::config::Config;
 use weir_broker::output;
@@ -28,6 +31,9 @@ struct Program {
     command: Option<Tool>,
     #[command(flatten)]
     config: Option<Config>,
+    /// Folder whose files, such as WEIR_PEERS, hold the values of variables that are not set.
+    #[arg(long, value_name = "FOLDER")]
+    variables: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
@@ -52,13 +58,31 @@ fn main() -> ExitCode {
     }
     // parsing again reports which arguments are missing
     let config = program.config.unwrap_or_else(Config::parse);
+    let loaded = program.variables.map_or(Ok(()), |folder| {
+        restart_with_variables(&folder).with_context(|| format!("--variables {}", folder.display()))
+    });
     weir_broker::logging::start();
-    let done = run(config);
+    let done = loaded.and_then(|()| run(config));
     if let Err(error) = &done {
         output::note(verify::Output::Text.error(error));
     }
     output::flush();
     if done.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Replaces this process by one with the variables of a folder, unless it has them all.
+fn restart_with_variables(folder: &Path) -> std::io::Result<()> {
+    let mut again = Command::new(std::env::current_exe()?);
+    for file in std::fs::read_dir(folder)? {
+        let name = file?.file_name().to_string_lossy().into_owned();
+        if name.starts_with("WEIR_") && !name.contains('=') && std::env::var_os(&name).is_none() {
+            again.env(&name, std::fs::read_to_string(folder.join(&name))?.trim_end());
+        }
+    }
+    if again.get_envs().len() == 0 {
+        return Ok(());
+    }
+    Err(again.args(std::env::args_os().skip(1)).exec())
 }
 
 fn run(config: Config) -> anyhow::Result<()> {

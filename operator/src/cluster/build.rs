@@ -14,8 +14,8 @@ use k8s_openapi::api::apps::v1::{
     StatefulSetUpdateStrategy,
 };
 use k8s_openapi::api::core::v1::{
-    Affinity, Capabilities, ConfigMap, ConfigMapKeySelector, Container, ContainerPort, EnvVar,
-    EnvVarSource, HTTPGetAction, ObjectFieldSelector, PersistentVolumeClaim,
+    Affinity, Capabilities, ConfigMap, ConfigMapVolumeSource, Container, ContainerPort, EnvVar,
+    EnvVarSource, HTTPGetAction, KeyToPath, ObjectFieldSelector, PersistentVolumeClaim,
     PersistentVolumeClaimSpec, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
     PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile, SecretVolumeSource,
     SecurityContext, Service, ServiceAccount, TopologySpreadConstraint, Volume, VolumeMount,
@@ -260,7 +260,7 @@ fn pod(cluster: &StreamCluster, names: &Names, settings: &Settings) -> PodSpec {
             ..Default::default()
         }),
         containers: vec![container(cluster, names, settings)],
-        volumes: Some(vec![files(names)]),
+        volumes: Some(vec![files(names), variables(names)]),
         ..Default::default()
     }
 }
@@ -284,19 +284,19 @@ pub fn image<'a>(cluster: &'a StreamCluster, settings: &'a Settings) -> &'a str 
     cluster.spec.image.as_ref().unwrap_or(&settings.image)
 }
 
-fn environment(names: &Names) -> Vec<EnvVar> {
-    let from_config = |name: &str, key: &str| EnvVar {
-        name: name.to_owned(),
-        value_from: Some(EnvVarSource {
-            config_map_key_ref: Some(ConfigMapKeySelector {
-                name: names.config(),
-                key: key.to_owned(),
-                optional: Some(false),
-            }),
-            ..Default::default()
-        }),
-        ..Default::default()
-    };
+const VARIABLES_PATH: &str = "/etc/weir/variables";
+
+/// Variables that change without a roll. They are files, because kubelet cannot restart a container
+/// whose environment refers to a ConfigMap while the API server is down.
+fn variables(names: &Names) -> Volume {
+    let items = [("peers", "WEIR_PEERS"), ("clusterId", "WEIR_CLUSTER_ID"), ("log", "WEIR_LOG")]
+        .map(|(key, path)| KeyToPath { key: key.into(), path: path.into(), mode: None });
+    let (name, items) = (names.config(), Some(items.into()));
+    let config_map = Some(ConfigMapVolumeSource { name, items, ..Default::default() });
+    Volume { name: "variables".to_owned(), config_map, ..Default::default() }
+}
+
+fn environment() -> Vec<EnvVar> {
     let pod_name = EnvVar {
         name: "WEIR_NAME".to_owned(),
         value_from: Some(EnvVarSource {
@@ -310,10 +310,6 @@ fn environment(names: &Names) -> Vec<EnvVar> {
     };
     vec![
         pod_name,
-        from_config("WEIR_PEERS", "peers"),
-        from_config("WEIR_CLUSTER_ID", "clusterId"),
-        from_config("WEIR_LOG", "log"),
-        // a variable, because an older version would refuse an argument
         EnvVar {
             name: "WEIR_SETTINGS".to_owned(),
             value: Some(format!("{FILES_PATH}/{SETTINGS_FILE}")),
@@ -342,6 +338,7 @@ fn container(cluster: &StreamCluster, names: &Names, settings: &Settings) -> Con
     };
     let args = [
         "--data=/data".to_owned(),
+        format!("--variables={VARIABLES_PATH}"),
         format!("--client-listen=0.0.0.0:{CLIENT_PORT}"),
         format!("--peer-listen=0.0.0.0:{PEER_PORT}"),
         format!("--admin-listen=0.0.0.0:{ADMIN_PORT}"),
@@ -356,7 +353,7 @@ fn container(cluster: &StreamCluster, names: &Names, settings: &Settings) -> Con
         ),
         command: Some(vec!["/usr/local/bin/weir-broker".to_owned()]),
         args: Some(args.into()),
-        env: Some(environment(names)),
+        env: Some(environment()),
         ports: Some(PORTS.into_iter().map(port).collect()),
         // a broker with a large log needs time to open it, and does not respond before that
         startup_probe: Some(probe("/livez", 2, 150)),
@@ -377,6 +374,7 @@ fn container(cluster: &StreamCluster, names: &Names, settings: &Settings) -> Con
         volume_mounts: Some(vec![
             mount("data", "/data", None),
             mount(FILES_VOLUME, FILES_PATH, Some(true)),
+            mount("variables", VARIABLES_PATH, Some(true)),
         ]),
         ..Default::default()
     }

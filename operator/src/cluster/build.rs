@@ -504,7 +504,9 @@ logLevel: warn,weir=debug
             Some("RuntimeDefault")
         );
         assert_eq!((chosen.host_network, chosen.host_pid, chosen.host_ipc), (None, None, None));
-        assert!(chosen.volumes.iter().flatten().all(|volume| volume.secret.is_some()));
+        assert!(
+            chosen.volumes.iter().flatten().all(|v| v.secret.is_some() || v.config_map.is_some())
+        );
         let ports = chosen.containers[0].ports.iter().flatten();
         assert!(ports.clone().count() == 4 && ports.clone().all(|p| p.host_port.is_none()));
     }

@@ -103,9 +103,17 @@ public class Adapter {
   static Object publish(Request r) throws Exception {
     var key = Objects.toString(r.key, "");
     var message = PubsubMessage.newBuilder().setData(ByteString.copyFromUtf8(r.value));
-    publisher(r).resumePublish(key);
-    var id = publisher(r).publish(message.setOrderingKey(key).build()).get().split("-");
-    return Map.of("partition", Long.valueOf(id[0]), "offset", Long.valueOf(id[1]));
+    while (true) {
+      publisher(r).resumePublish(key);
+      try {
+        var id = publisher(r).publish(message.setOrderingKey(key).build()).get().split("-");
+        return Map.of("partition", Long.valueOf(id[0]), "offset", Long.valueOf(id[1]));
+      } catch (ExecutionException error) {
+        // The library reports an error before it pauses the key, so resuming can come too early.
+        // It then cancels the next message without sending it.
+        if (!(error.getCause() instanceof CancellationException)) throw error;
+      }
+    }
   }
 
   static Object handle(Request r) throws Exception {

@@ -216,7 +216,9 @@ impl MessagingService for Service {
         &self,
         request: Request<Streaming<TelemetryCommand>>,
     ) -> Answer<Self::TelemetryStream> {
+        // the client for Node.js calls its language HTTP
+        let is_node = request.metadata().get("x-mq-language").is_some_and(|name| name == "HTTP");
         let (call, requests) = self.begin(request)?;
-        Ok(Response::new(call.telemetry(requests).boxed()))
+        Ok(Response::new(call.telemetry(requests, is_node).boxed()))
     }
 }

@@ -45,6 +45,16 @@ fn retry_policy(spec: Option<&SubscriptionSpec>) -> v2::RetryPolicy {
     }
 }
 
+/// The client for Node.js ignores a policy with a customized backoff, and then rejects a message of
+/// a FIFO group after its first failure.
+fn as_exponential(mut policy: v2::RetryPolicy) -> v2::RetryPolicy {
+    if let Some(v2::CustomizedBackoff { next }) = policy.customized_backoff.take() {
+        let (initial, max) = (next.first().copied(), next.last().copied());
+        policy.exponential_backoff = Some(v2::ExponentialBackoff { initial, max, multiplier: 2.0 });
+    }
+    policy
+}
+
 impl Call {
     /// A client has one policy for all its topics, so the subscription that allows most deliveries
     /// decides. Refusals are left to the calls that receive, where clients report them.
@@ -73,11 +83,14 @@ impl Call {
         }
     }
 
-    fn answer_settings(&self, wanted: v2::Settings) -> v2::TelemetryCommand {
+    fn answer_settings(&self, wanted: v2::Settings, is_node: bool) -> v2::TelemetryCommand {
         let mut settings = match &wanted.subscription {
             Some(subscription) => self.of_consumer(subscription),
             None => of_producer(wanted.backoff_policy),
         };
+        if is_node {
+            settings.backoff_policy = settings.backoff_policy.map(as_exponential);
+        }
         settings.metric = Some(v2::Metric {});
         v2::TelemetryCommand { status: ok(), settings: Some(settings) }
     }
@@ -86,11 +99,14 @@ impl Call {
     pub(crate) fn telemetry(
         self,
         requests: Streaming<v2::TelemetryCommand>,
+        is_node: bool,
     ) -> impl Stream<Item = Result<v2::TelemetryCommand, Status>> {
         let attachment = self.clients.attach(self.client(), &self.session);
         requests.try_filter_map(move |command| {
             let _ = &attachment;
-            std::future::ready(Ok(command.settings.map(|wanted| self.answer_settings(wanted))))
+            std::future::ready(Ok(command
+                .settings
+                .map(|wanted| self.answer_settings(wanted, is_node))))
         })
     }
 }

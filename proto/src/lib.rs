@@ -25,6 +25,8 @@ pub mod levels {
     pub const SECURITY: u32 = 3;
     /// Brokers serve further protocols, and know the settings that came with them.
     pub const REACH: u32 = 4;
+    /// Brokers serve Kafka's protocol and coordinate consumer groups.
+    pub const KAFKA: u32 = 5;
 }
 
 /// Metadata of a publish stream whose client accepts acknowledgements without an outcome. They

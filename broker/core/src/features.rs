@@ -30,8 +30,11 @@ pub const LEVEL_SECURITY: FeatureLevel = FeatureLevel(3);
 /// remember message ids.
 pub const LEVEL_REACH: FeatureLevel = FeatureLevel(4);
 
+/// The cluster has coordinators of consumer groups, and the state that Kafka's clients need.
+pub const LEVEL_KAFKA: FeatureLevel = FeatureLevel(5);
+
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = FeatureLevel(4);
+pub const LEVEL_MAX: FeatureLevel = FeatureLevel(5);
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

@@ -3,9 +3,13 @@
 use crate::broker::Broker;
 use crate::engine::{BATCH_BYTES_DEFAULT, Engine, check_topic_id, no_partition};
 use crate::error::{Error, ErrorKind};
-use weir_core::ids::{BrokerId, RaftGroupId};
+use std::time::Duration;
+use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
 use weir_core::machine::metadata::names;
 use weir_security::{Action, Resource, Session};
+
+/// Interval of checking whether the metadata has caught up.
+const CHECK: Duration = Duration::from_millis(10);
 
 /// The properties of a topic by which messages are divided into batches.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +50,33 @@ impl Broker {
     /// Id of this broker.
     pub fn id(&self) -> BrokerId {
         self.engine.view.broker
+    }
+
+    /// Id of the cluster; empty until this broker has metadata.
+    pub fn cluster_id(&self) -> String {
+        self.engine.view.metadata.borrow().cluster_id.clone()
+    }
+
+    /// Returns the cluster's feature level once the metadata has caught up, or after `wait_max`.
+    pub async fn feature_level_within(&self, wait_max: Duration) -> u32 {
+        let deadline = tokio::time::Instant::now() + wait_max;
+        while !self.engine.view.is_metadata_current() && tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(CHECK).await;
+        }
+        self.engine.view.metadata.borrow().feature_level().number()
+    }
+
+    /// Returns the full name of the topic with an id. It is not authorized.
+    pub fn topic_name(&self, id: u64) -> Option<String> {
+        Some(self.engine.view.metadata.borrow().topic(TopicId(id))?.name.clone())
+    }
+
+    /// Returns the address of a broker at one of its further listeners, and its rack. It is not
+    /// authorized.
+    pub fn address(&self, broker: BrokerId, listener: &str) -> Option<(String, String)> {
+        let meta = self.engine.view.metadata.borrow();
+        let broker = meta.broker(broker)?;
+        Some((broker.listeners.get(listener)?.clone(), broker.rack.clone()))
     }
 
     /// Finds a topic on which the session may take an action.

@@ -246,6 +246,8 @@ pub enum Protocol {
     Grpc,
     /// JSON, server-sent events, WebSocket and gRPC-Web.
     Http,
+    /// The protocol of Apache Kafka.
+    Kafka,
 }
 
 /// Whether the clients of a listener use TLS.

@@ -15,6 +15,7 @@ use weir_engine::{Broker, vital};
 use weir_grpc::{ForwardedServices, GrpcContext, GrpcServer, Report};
 use weir_http::HttpServer;
 use weir_http::api::ApiServer;
+use weir_kafka::KafkaServer;
 use weir_net::{Callers, Limits, Listener, Port, Socket, Transport};
 use weir_peer::service::PeerService;
 use weir_proto::inproc::{self, Registration};
@@ -30,6 +31,7 @@ type Later<L> = Arc<SetOnce<Arc<L>>>;
 struct Servers {
     clients: Later<GrpcServer>,
     web: Later<ApiServer>,
+    kafka: Later<KafkaServer>,
     peers: Later<GrpcServer>,
     forwarded: ForwardedServices,
     admins: Later<GrpcServer>,
@@ -147,6 +149,7 @@ impl Ports {
         let _ = self.running.set(Broker::clone(context));
         let web = ApiServer::new(context.gateway().clone(), clients.clone(), config.deadlines);
         let _ = self.servers.web.set(web);
+        let _ = self.servers.kafka.set(KafkaServer::new(Broker::clone(context)));
         let _ = self.servers.clients.set(GrpcServer::new(clients, config.deadlines));
         let _ = self.servers.admins.set(GrpcServer::new(admins, config.deadlines));
         Ok(registration)
@@ -164,6 +167,7 @@ fn opener(servers: Servers, limits: Arc<Limits>, of_scrapers: Arc<Limits>) -> Op
         match listener.protocol {
             Protocol::Grpc => serve(socket, port, &servers.clients),
             Protocol::Http => serve(socket, port, &servers.web),
+            Protocol::Kafka => serve(socket, port, &servers.kafka),
         }
     })
 }

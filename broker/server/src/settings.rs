@@ -195,6 +195,8 @@ impl Loader<'_> {
                 tls.alpn_protocols = vec![b"http/1.1".to_vec()];
             } else if listener.protocol == Protocol::Http {
                 tls.alpn_protocols.push(b"http/1.1".to_vec());
+            } else if listener.protocol == Protocol::Kafka {
+                tls.alpn_protocols.clear();
             }
             transport.tls = Some(Arc::new(tls));
         }

@@ -32,12 +32,13 @@ const IMPORTS: &[(&str, &str)] = &[
     ("grpc", "engine gateway net proto records rpc security"),
     ("http", "engine gateway net records rpc security"),
     ("pubsub", "engine gateway proto records rpc security"),
+    ("kafka", "engine net proto records security"),
     ("webhook", "engine security"),
     ("rocketmq", "engine gateway proto records rpc security"),
     (
         "broker",
-        "core engine gateway grpc http net peer proto pubsub rocketmq rpc security stderr store \
-         tls webhook",
+        "core engine gateway grpc http kafka net peer proto pubsub rocketmq rpc security stderr \
+         store tls webhook",
     ),
     // the operator and clients know brokers only by their wire protocol
     ("crds", "proto security"),

@@ -15,6 +15,7 @@ use std::io::{Error, ErrorKind, Result};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 use weir_engine::budget::Connection;
@@ -35,6 +36,13 @@ pub enum Lifetime {
         /// Size of the beginning that every client sends at once.
         beginning_bytes: usize,
     },
+    /// While a call is open, and for a long time after it, because clients wait in silence.
+    Quiet {
+        /// Size of the beginning that every client sends at once.
+        beginning_bytes: usize,
+        /// Longest time without a call and without bytes.
+        idle_max: Duration,
+    },
 }
 
 /// Meaning of the current deadline of a connection.
@@ -52,6 +60,7 @@ pub struct Guarded {
     stream: Box<dyn Stream>,
     stage: Stage,
     counts_writes: bool,
+    idle_max: Option<Duration>,
     deadline: Pin<Box<Sleep>>,
     connection: Arc<Connection>,
     limits: Arc<Limits>,
@@ -67,13 +76,16 @@ impl Guarded {
         let (stage, within) = match lifetime {
             Lifetime::Brief => (Stage::Brief, limits.deadlines.metrics),
             Lifetime::Lasting { beginning_bytes: missing }
-            | Lifetime::Answering { beginning_bytes: missing } => {
+            | Lifetime::Answering { beginning_bytes: missing }
+            | Lifetime::Quiet { beginning_bytes: missing, .. } => {
                 (Stage::Beginning { missing }, limits.deadlines.beginning)
             }
         };
         let deadline = Box::pin(tokio::time::sleep_until(accepted_at + within));
-        let counts_writes = matches!(lifetime, Lifetime::Answering { .. });
-        Self { stream, stage, counts_writes, deadline, connection, limits }
+        let counts_writes = matches!(lifetime, Lifetime::Answering { .. } | Lifetime::Quiet { .. });
+        let idle_max =
+            if let Lifetime::Quiet { idle_max, .. } = lifetime { Some(idle_max) } else { None };
+        Self { stream, stage, counts_writes, idle_max, deadline, connection, limits }
     }
 
     /// Passes on the result of a read or write; fails if it is pending and the deadline has passed.
@@ -97,7 +109,7 @@ impl Guarded {
         while self.deadline.as_mut().poll(cx).is_ready() {
             // the deadline is extended here and not with each read
             let until = match self.stage {
-                Stage::Begun { read_at } => Some(read_at + self.limits.deadlines.silence()),
+                Stage::Begun { read_at } => Some(self.next_check(read_at)),
                 Stage::Brief | Stage::Beginning { .. } => None,
             };
             match until.filter(|until| *until > Instant::now()) {
@@ -108,6 +120,15 @@ impl Guarded {
             }
         }
         Ok(())
+    }
+
+    /// Returns the next deadline of a connection that was active at `read_at`. A quiet one has no
+    /// pings that wake it, so it checks in their interval whether it is stalled.
+    fn next_check(&self, read_at: Instant) -> Instant {
+        let deadlines = &self.limits.deadlines;
+        let Some(idle_max) = self.idle_max else { return read_at + deadlines.silence() };
+        let soon = Instant::now() + deadlines.ping_after;
+        self.connection.calls.idle_since().map_or(soon, |_| soon.min(read_at + idle_max))
     }
 
     fn on_write(&mut self, polled: Poll<usize>, cx: &mut Context<'_>) -> Poll<Result<usize>> {
@@ -130,7 +151,8 @@ impl Guarded {
             Stage::Beginning { missing } if *missing > bytes => *missing -= bytes,
             Stage::Beginning { .. } => {
                 self.stage = Stage::Begun { read_at: now };
-                self.deadline.as_mut().reset(now + self.limits.deadlines.silence());
+                let until = self.next_check(now);
+                self.deadline.as_mut().reset(until);
             }
             Stage::Begun { read_at } => *read_at = now,
         }
@@ -185,7 +207,6 @@ mod tests {
     use super::*;
     use crate::limits::Deadlines;
     use futures::FutureExt as _;
-    use std::time::Duration;
     use tokio::io::AsyncReadExt as _;
     use weir_engine::budget::{ANSWER_BYTES_MAX, Budget};
 
@@ -212,5 +233,21 @@ mod tests {
         assert_eq!(closed.unwrap_err().kind(), ErrorKind::TimedOut);
         paused.remove(0);
         assert!(budget.answers(Default::default()).try_take(ANSWER_BYTES_MAX).is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_quiet_connection_is_closed_only_after_its_idle_time_and_without_a_call() {
+        use tokio::io::AsyncWriteExt as _;
+        let limits = Limits::new(10, Deadlines::default(), Arc::default());
+        let ((mut client, server), idle_max) = (tokio::io::duplex(64), Duration::from_secs(600));
+        let life = (Instant::now(), Lifetime::Quiet { beginning_bytes: 1, idle_max });
+        let mut quiet = Guarded::new(Box::new(server), life, Arc::default(), limits);
+        client.write_u8(0).await.unwrap();
+        quiet.read_u8().await.unwrap();
+        assert!(tokio::time::timeout(idle_max / 2, quiet.read_u8()).await.is_err());
+        let call = quiet.connection.calls.begin();
+        assert!(tokio::time::timeout(idle_max * 2, quiet.read_u8()).await.is_err());
+        drop(call);
+        assert_eq!(quiet.read_u8().await.unwrap_err().kind(), ErrorKind::TimedOut);
     }
 }

@@ -28,6 +28,12 @@ impl Settings {
                 .and_then(|()| check_credentials(listener))
                 .map_err(|why| format!("listeners[{at}].{why}"))?;
         }
+        let mut of_clients = self.listeners.iter().filter(|l| l.name != METRICS_LISTENER);
+        require(
+            self.listener(DEFAULT_LISTENER).is_some()
+                || of_clients.next().is_some_and(|main| main.protocol != Protocol::Kafka),
+            "listeners: the main listener cannot have the protocol kafka; put another one first",
+        )?;
         for (at, mapping) in self.client_certificates.iter().flat_map(|c| &c.mappings).enumerate() {
             check_mapping(mapping)
                 .map_err(|why| format!("clientCertificates.mappings[{at}].{why}"))?;

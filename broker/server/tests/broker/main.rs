@@ -9,6 +9,7 @@ mod deliveries;
 mod forwarding;
 mod gateway;
 mod issuer_keys;
+mod kafka;
 mod line_protocol;
 mod listeners;
 mod node;

@@ -1,0 +1,122 @@
+//! The table of APIs: key, versions and handler. ApiVersions answers from it, so an API is
+//! advertised exactly if it has a row.
+
+use crate::codec::*;
+use crate::context::{Context, Reply};
+use crate::memory::Reservation;
+use crate::sasl::{self, Access};
+use bytes::Bytes;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+/// Longest wait for current metadata, whose feature level decides what is advertised.
+const CURRENT_WITHIN: Duration = Duration::from_secs(2);
+
+/// What the handlers of all connections share.
+#[derive(Default)]
+pub(crate) struct Shared {}
+
+/// What the handlers of a connection keep between requests. Each new session begins with the
+/// default.
+#[derive(Default)]
+pub(crate) struct State {}
+
+/// Everything that a handler can be given, besides its request.
+pub(crate) struct Call<'a> {
+    pub(crate) cx: &'a mut Context,
+    pub(crate) shared: &'a Shared,
+    pub(crate) state: &'a mut State,
+    pub(crate) access: &'a mut Access,
+}
+
+/// A row of the table.
+pub(crate) struct Api {
+    pub(crate) key: i16,
+    pub(crate) versions: RangeInclusive<i16>,
+    /// Feature level from which it is advertised.
+    level: u32,
+}
+
+macro_rules! apis {
+    (|$call:ident, $name:ident| $($request:ty, $versions:expr, $level:expr => $handler:expr;)+) => {
+        /// All APIs.
+        pub(crate) const APIS: &[Api] =
+            &[$(Api { key: <$request>::KEY, versions: $versions, level: $level }),+];
+
+        /// Decodes a frame, and runs the handler of its key.
+        pub(crate) async fn handle(
+            $call: Call<'_>,
+            key: i16,
+            frame: Bytes,
+            memory: &mut Reservation,
+        ) -> Result<Reply<Frame>, Malformed> {
+            match key {
+                $(<$request>::KEY => {
+                    let (id, $name) = begin::<$request>($call.cx, frame, memory)?;
+                    let version = $call.cx.version;
+                    // boxed, so that a connection does not keep the memory of its largest handler
+                    let reply = Box::pin(async move { Reply::from($handler) }).await;
+                    Ok(encode::<$request>(reply, version, id))
+                })+
+                _ => Err(Malformed("the key is unknown")),
+            }
+        }
+    };
+}
+
+// request, versions, feature level => a response, or a `Reply`
+apis! { |call, request|
+    ApiVersionsRequest, 0..=4, 0 => api_versions(call.cx, &request).await;
+    SaslHandshakeRequest, 0..=1, 0 => sasl::handshake(call.cx, call.access, &request);
+    SaslAuthenticateRequest, 0..=2, 0 => sasl::authenticate(call.cx, call.access, request).await;
+}
+
+/// Decodes a request, and puts its header into the context. Also returns its correlation id.
+fn begin<R: Request>(
+    cx: &mut Context,
+    frame: Bytes,
+    memory: &mut Reservation,
+) -> Result<(i32, R), Malformed> {
+    let Decoded { header, request, allocated_bytes } = decode_request(frame)?;
+    if !memory.try_add(allocated_bytes) {
+        return Err(Malformed("the broker has no memory for the decoded request"));
+    }
+    (cx.version, cx.client_id) = (header.version, header.client_id);
+    Ok((header.correlation_id, request))
+}
+
+fn encode<R: Request>(reply: Reply<R::Response>, version: i16, id: i32) -> Reply<Frame> {
+    reply.map(move |response| encode_response::<R>(version, id, &response))
+}
+
+fn advertise(api: &Api) -> ApiVersion {
+    let (min_version, max_version) = api.versions.clone().into_inner();
+    ApiVersion { api_key: api.key, min_version, max_version }
+}
+
+/// Returns true if a text may be the name or the version of a client's software (KIP-511).
+fn is_software(text: &str) -> bool {
+    let is_letter = |c: char| c.is_ascii_alphanumeric();
+    text.starts_with(is_letter)
+        && text.ends_with(is_letter)
+        && text.chars().all(|c| is_letter(c) || c == '-' || c == '.')
+}
+
+async fn api_versions(cx: &Context, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+    let software = [&request.client_software_name, &request.client_software_version];
+    if cx.version >= 3 && !software.into_iter().all(|text| is_software(text)) {
+        return ApiVersionsResponse { error_code: Code::INVALID_REQUEST, ..Default::default() };
+    }
+    let level = cx.broker.feature_level_within(CURRENT_WITHIN).await;
+    let mut api_keys: Vec<_> = APIS.iter().filter(|a| a.level <= level).map(advertise).collect();
+    api_keys.sort_by_key(|api| api.api_key);
+    ApiVersionsResponse { api_keys, ..Default::default() }
+}
+
+/// Answers ApiVersions of an unknown version, so that the client retries with a known one.
+pub(crate) fn unsupported_api_versions(correlation_id: i32) -> Frame {
+    let own = APIS.iter().filter(|api| api.key == ApiVersionsRequest::KEY);
+    let (error_code, api_keys) = (Code::UNSUPPORTED_VERSION, own.map(advertise).collect());
+    let response = ApiVersionsResponse { error_code, api_keys, ..Default::default() };
+    encode_response::<ApiVersionsRequest>(0, correlation_id, &response)
+}

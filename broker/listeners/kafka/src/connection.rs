@@ -1,0 +1,277 @@
+//! The reading half of a connection. Requests are handled one after the other. A Produce may begin
+//! while earlier ones wait for their commit; any other request waits until all earlier ones are
+//! answered. Whatever the protocol has no answer for closes the connection.
+
+use crate::answers::{self, Answer, Holdings};
+use crate::apis::{self, APIS, Call, Shared, State};
+use crate::codec::{
+    ApiVersionsRequest, Frame, Malformed, ProduceRequest, Request as _, SaslAuthenticateRequest,
+    SaslHandshakeRequest,
+};
+use crate::context::{Context, Reply};
+use crate::memory::{self, Reservation};
+use crate::sasl::{self, Access};
+use bytes::{BufMut as _, Bytes};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, ReadHalf};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use weir_engine::Broker;
+use weir_net::{Accepted, Guarded};
+
+/// Largest frame of Produce, in bytes: the largest batch, with room for the rest of the request.
+const PRODUCE_BYTES_MAX: usize = 34 << 20;
+/// Largest frame of the other APIs, in bytes.
+const FRAME_BYTES_MAX: usize = 8 << 20;
+/// Largest frame of the APIs that need no session, in bytes.
+const STRANGER_BYTES_MAX: usize = 64 << 10;
+/// Bytes of a frame that hold the key, the version and the correlation id.
+const HEAD_BYTES: usize = 8;
+/// Limit of the Produce requests of one connection that are not answered yet.
+const IN_FLIGHT_MAX: u32 = 256;
+/// Answers up to this size in bytes are not charged to a budget.
+const UNCHARGED_BYTES_MAX: usize = 8 << 10;
+/// Time within which a connection must have a session.
+const SESSION_WITHIN: Duration = Duration::from_secs(10);
+/// Time for a request whose client has closed the connection.
+const ABANDONED_WITHIN: Duration = Duration::from_secs(5);
+/// Time for a client to read the last answers, which a reset could overtake.
+const LINGER: Duration = Duration::from_millis(200);
+
+type Input = BufReader<ReadHalf<Guarded>>;
+
+/// The reason why a connection is no longer read.
+enum End {
+    /// The client has left, the broker stops, or the cause is recorded elsewhere.
+    Closed,
+    Refused(&'static str),
+}
+
+impl From<std::io::Error> for End {
+    fn from(_: std::io::Error) -> Self {
+        Self::Closed
+    }
+}
+
+impl From<Malformed> for End {
+    fn from(Malformed(why): Malformed) -> Self {
+        Self::Refused(why)
+    }
+}
+
+struct Requests<'a> {
+    input: &'a mut Input,
+    cx: Context,
+    shared: &'a Shared,
+    state: State,
+    access: Access,
+    /// a Produce takes one, and any other request all
+    turns: Arc<Semaphore>,
+    answers: mpsc::UnboundedSender<Answer>,
+}
+
+/// Serves a connection until it ends.
+pub(crate) async fn serve(broker: &Broker, shared: &Shared, accepted: Accepted) {
+    let (input, mut output) = tokio::io::split(accepted.stream);
+    let (mut input, (answers, queue)) = (BufReader::new(input), mpsc::unbounded_channel());
+    let cx = Context::new(broker.clone(), accepted.connection, accepted.stop);
+    let (state, access) = Default::default();
+    let turns = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
+    let requests = Requests { input: &mut input, cx, shared, state, access, turns, answers };
+    // the writer ends after the reader, once everything that was begun is answered
+    let reading = async {
+        requests.run().await;
+        std::future::pending().await
+    };
+    let written = tokio::select! {
+        biased;
+        written = answers::write_all(broker, &mut output, queue) => written,
+        never = reading => never,
+    };
+    if written.is_ok() {
+        let linger = async {
+            output.shutdown().await?;
+            tokio::io::copy_buf(&mut input, &mut tokio::io::sink()).await
+        };
+        let _ = timeout(LINGER, linger).await;
+    }
+}
+
+impl Requests<'_> {
+    async fn run(mut self) {
+        let deadline = Instant::now() + SESSION_WITHIN;
+        let end = loop {
+            if let Err(end) = self.next(deadline).await {
+                break end;
+            }
+        };
+        if let End::Refused(why) = end {
+            self.cx.count_refusal("KAFKA_FRAME");
+            if let Some(left_out) = self.cx.broker.metrics().seldom.now("kafka", why) {
+                let address = self.cx.connection.origin.peer.map(tracing::field::display);
+                tracing::warn!(address, left_out, "closing a Kafka connection: {why}");
+            }
+        }
+    }
+
+    /// Waits for a request and handles it, within the deadline while there is no session.
+    async fn next(&mut self, deadline: Instant) -> Result<(), End> {
+        let has_session = self.access.has_session();
+        let mut is_late = !has_session && Instant::now() >= deadline;
+        if !is_late {
+            tokio::select! {
+                biased;
+                () = self.cx.stop.cancelled() => return Err(End::Closed),
+                filled = self.input.fill_buf() => _ = filled?,
+                () = tokio::time::sleep_until(deadline), if !has_session => is_late = true,
+            }
+        }
+        if is_late {
+            self.require_session().await
+        } else if has_session {
+            let (length, head) = self.head().await?;
+            self.handle(length, head, None).await
+        } else {
+            let late = End::Refused("the client has not authenticated in time");
+            let (length, head) = timeout_at(deadline, self.head()).await.unwrap_or(Err(late))?;
+            self.handle(length, head, Some(deadline)).await
+        }
+    }
+
+    /// Reads the length of a frame, and its head unless it is a bare token of SASL.
+    async fn head(&mut self) -> Result<(usize, Option<[u8; HEAD_BYTES]>), End> {
+        let (length, mut head) = (self.input.read_u32().await? as usize, [0; HEAD_BYTES]);
+        if self.access.awaits_bare_token() {
+            return Ok((length, None));
+        }
+        if !(HEAD_BYTES..=PRODUCE_BYTES_MAX).contains(&length) {
+            return Err(End::Refused("the length of a frame is invalid; check the client's TLS"));
+        }
+        self.input.read_exact(&mut head).await?;
+        Ok((length, Some(head)))
+    }
+
+    async fn require_session(&mut self) -> Result<(), End> {
+        if self.access.require_session(&mut self.cx).await { Ok(()) } else { Err(End::Closed) }
+    }
+
+    /// Reads the rest of a frame, handles it, and queues its answer.
+    async fn handle(
+        &mut self,
+        length: usize,
+        head: Option<[u8; HEAD_BYTES]>,
+        deadline: Option<Instant>,
+    ) -> Result<(), End> {
+        let key = head.map_or(SaslAuthenticateRequest::KEY, |h| i16::from_be_bytes([h[0], h[1]]));
+        let version = head.map_or(0, |head| i16::from_be_bytes([head[2], head[3]]));
+        let is_known = APIS.iter().any(|api| api.key == key && api.versions.contains(&version));
+        let (needs_session, bytes_max) = match key {
+            ApiVersionsRequest::KEY => (false, STRANGER_BYTES_MAX),
+            _ if !is_known => return Err(End::Refused("the API or its version is not offered")),
+            SaslHandshakeRequest::KEY | SaslAuthenticateRequest::KEY => (false, STRANGER_BYTES_MAX),
+            ProduceRequest::KEY => (true, PRODUCE_BYTES_MAX),
+            _ => (true, FRAME_BYTES_MAX),
+        };
+        if length > bytes_max {
+            return Err(End::Refused("a frame is too large"));
+        }
+        if needs_session {
+            self.require_session().await?;
+        }
+        let is_pipelined = key == ProduceRequest::KEY;
+        let session = needs_session.then_some(&self.cx.session);
+        let mut memory = Reservation::new(&self.cx.broker, session, is_pipelined);
+        let receiving = async {
+            let turns = if is_pipelined { 1 } else { IN_FLIGHT_MAX };
+            let turn = self.turns.clone().acquire_many_owned(turns).await.expect("never closed");
+            memory.add(length).await;
+            self.body(length, head.as_ref().map_or(&[], |head| head)).await.map(|body| (turn, body))
+        };
+        let (_turn, frame) = match deadline.filter(|_| !needs_session) {
+            Some(deadline) => timeout_at(deadline, receiving).await.unwrap_or(Err(End::Closed))?,
+            None => receiving.await?,
+        };
+        let _call = needs_session.then(|| self.cx.connection.calls.begin());
+        let reply = match head {
+            None => sasl::bare_token(&mut self.cx, &mut self.access, &frame).await,
+            Some([.., a, b, c, d]) if !is_known => {
+                apis::unsupported_api_versions(i32::from_be_bytes([a, b, c, d])).into()
+            }
+            Some(_) => self.dispatch(key, needs_session, frame, &mut memory).await?,
+        };
+        if self.access.take_change() {
+            self.state = State::default();
+        }
+        self.charge(&reply).await;
+        let is_last = matches!(reply, Reply::Last(_) | Reply::Close);
+        let _answer = std::mem::take(&mut self.cx.held);
+        let _ = self.answers.send((reply, Holdings { _turn, _call, _request: memory, _answer }));
+        self.cx.client_id = Default::default(); // a slice of the frame
+        let pause = std::mem::take(&mut self.cx.pause);
+        if !pause.is_zero() {
+            self.cx.stop.run_until_cancelled(sleep(pause)).await;
+        }
+        if is_last { Err(End::Closed) } else { Ok(()) }
+    }
+
+    /// Reads a frame into one buffer of exactly its size.
+    async fn body(&mut self, length: usize, head: &[u8]) -> Result<Bytes, End> {
+        let mut frame = Vec::with_capacity(length);
+        frame.extend_from_slice(head);
+        let reading = async {
+            while let missing @ 1.. = length - frame.len() {
+                if self.input.read_buf(&mut (&mut frame).limit(missing)).await? == 0 {
+                    return Err(End::Closed);
+                }
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            read = reading => read?,
+            () = memory::overdue(&self.cx.broker) => {
+                return Err(End::Refused("a request arrives too slowly, and others need memory"));
+            }
+        }
+        Ok(frame.into())
+    }
+
+    /// Runs a handler while its session lasts and its client is connected.
+    async fn dispatch(
+        &mut self,
+        key: i16,
+        needs_session: bool,
+        frame: Bytes,
+        memory: &mut Reservation,
+    ) -> Result<Reply<Frame>, End> {
+        let Self { input, cx, shared, state, access, .. } = self;
+        let revoked = access.revoked();
+        let abandoned = async {
+            // the records of a producer that awaits no acknowledgement must not be dropped
+            if key == ProduceRequest::KEY || input.fill_buf().await.is_ok_and(|b| !b.is_empty()) {
+                std::future::pending::<()>().await;
+            }
+            sleep(ABANDONED_WITHIN).await;
+        };
+        tokio::select! {
+            biased;
+            () = revoked, if needs_session => Err(End::Closed),
+            reply = apis::handle(Call { cx, shared, state, access }, key, frame, memory) => {
+                Ok(reply?)
+            }
+            () = abandoned => Err(End::Closed),
+        }
+    }
+
+    /// Takes the memory of a large answer for which its handler holds nothing.
+    async fn charge(&mut self, reply: &Reply<Frame>) {
+        if let Reply::Now(frame) = reply
+            && frame.own_bytes() > UNCHARGED_BYTES_MAX
+            && self.cx.held.is_empty()
+        {
+            let budget = self.cx.broker.budget().metadata(self.cx.connection.clone());
+            self.cx.held.push(budget.take(frame.own_bytes()).await);
+        }
+    }
+}

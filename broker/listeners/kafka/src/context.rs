@@ -1,0 +1,141 @@
+//! What a handler knows about its caller, and how it replies. Names, ids and addresses are
+//! translated here, because they depend on the caller's namespace and listener.
+
+use crate::codec::{NodeEndpoint, Text, Uuid};
+use futures::future::BoxFuture;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+use weir_engine::Broker;
+use weir_engine::budget::{Connection, Held};
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::model::BrokerId;
+use weir_engine::names::check_not_internal;
+use weir_security::Session;
+
+/// Longest name of a topic in Kafka, in bytes.
+const NAME_BYTES_MAX: usize = 249;
+
+/// A connection and its current request.
+pub(crate) struct Context {
+    pub(crate) broker: Broker,
+    pub(crate) connection: Arc<Connection>,
+    /// The caller. It also names the namespace and the listener.
+    pub(crate) session: Session,
+    /// Version of the request.
+    pub(crate) version: i16,
+    /// Client id in the header of the request.
+    pub(crate) client_id: Text,
+    /// Cancelled when the connection is about to be closed. A request that waits should answer.
+    pub(crate) stop: CancellationToken,
+    /// Memory that is returned once the answer is written. If a handler adds nothing, a large
+    /// answer is charged to the budget for metadata.
+    pub(crate) held: Vec<Held>,
+    /// Time for which the connection is not read after this request (KIP-219).
+    pub(crate) pause: Duration,
+    id_prefix: OnceLock<[u8; 8]>,
+}
+
+/// The result of a handler. A response converts into [`Reply::Now`].
+pub(crate) enum Reply<T> {
+    Now(T),
+    /// The reply follows, in the order of the requests. Meanwhile further Produce requests are
+    /// handled. The future is polled only after all earlier replies are ready.
+    Later(BoxFuture<'static, Reply<T>>),
+    /// The request has no response.
+    Nothing,
+    /// The connection is closed after this response.
+    Last(T),
+    /// The connection is closed without a response.
+    Close,
+}
+
+impl<T> From<T> for Reply<T> {
+    fn from(response: T) -> Self {
+        Self::Now(response)
+    }
+}
+
+impl<T: 'static> Reply<T> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U + Send + 'static) -> Reply<U> {
+        use futures::FutureExt as _;
+        match self {
+            Self::Now(response) => Reply::Now(convert(response)),
+            Self::Later(later) => Reply::Later(Box::pin(later.map(|reply| reply.map(convert)))),
+            Self::Nothing => Reply::Nothing,
+            Self::Last(response) => Reply::Last(convert(response)),
+            Self::Close => Reply::Close,
+        }
+    }
+}
+
+fn is_topic_name(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len())
+        && !matches!(name, "." | "..")
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}
+
+impl Context {
+    /// Creates the context of a caller that has not proved its identity yet.
+    pub(crate) fn new(
+        broker: Broker,
+        connection: Arc<Connection>,
+        stop: CancellationToken,
+    ) -> Self {
+        let session = Session::anonymous(connection.origin.clone());
+        let (version, client_id, held, pause, id_prefix) = Default::default();
+        Self { broker, connection, session, version, client_id, stop, held, pause, id_prefix }
+    }
+
+    /// Returns the full name of a topic. Fails unless Kafka allows the name.
+    pub(crate) fn topic_name(&self, name: &str) -> Result<String, Error> {
+        if !is_topic_name(name) {
+            let rule = "use 1 to 249 ASCII letters, digits, '.', '_' and '-'";
+            return Err(Error::new(ErrorKind::InvalidName, format!("invalid topic name; {rule}")));
+        }
+        let full = [&self.session.namespace, name].join("/");
+        check_not_internal(&full).map(|()| full)
+    }
+
+    /// Returns the name by which the caller knows a topic; `None` if it cannot use the topic.
+    pub(crate) fn short_name<'a>(&self, full: &'a str) -> Option<&'a str> {
+        let name = full.strip_prefix(&*self.session.namespace)?.strip_prefix('/')?;
+        (is_topic_name(name) && !weir_engine::names::is_internal(full)).then_some(name)
+    }
+
+    /// Returns Kafka's id of a topic: 8 bytes of the hash of the cluster's id, then its own id.
+    pub(crate) fn topic_uuid(&self, id: u64) -> Uuid {
+        let prefix = self.id_prefix.get().copied().unwrap_or_else(|| {
+            let cluster = self.broker.cluster_id();
+            let hash = ring::digest::digest(&ring::digest::SHA256, cluster.as_bytes());
+            let prefix = *hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+            if cluster.is_empty() { prefix } else { *self.id_prefix.get_or_init(|| prefix) }
+        });
+        Uuid((u128::from(u64::from_be_bytes(prefix)) << 64 | u128::from(id)).to_be_bytes())
+    }
+
+    /// Returns the full name and the id of a topic in the caller's namespace. That is not
+    /// authorized, so the name must not be shown before a request of the facade has succeeded.
+    pub(crate) fn topic_by_uuid(&self, uuid: Uuid) -> Option<(String, u64)> {
+        let id = u128::from_be_bytes(uuid.0) as u64;
+        let name = self.broker.topic_name(id).filter(|_| self.topic_uuid(id) == uuid)?;
+        self.short_name(&name).is_some().then_some((name, id))
+    }
+
+    /// Returns the address of a broker at the caller's listener, if the broker has that listener.
+    pub(crate) fn endpoint(&self, broker: BrokerId) -> Option<NodeEndpoint> {
+        let (address, rack) = self.broker.address(broker, &self.session.origin.listener)?;
+        let (host, port) = address.rsplit_once(':')?;
+        Some(NodeEndpoint {
+            node_id: broker.0.try_into().ok()?,
+            host: host.trim_matches(['[', ']']).into(),
+            port: port.parse().ok()?,
+            rack: (!rack.is_empty()).then(|| rack.into()),
+        })
+    }
+
+    /// Counts a refusal in `weir_rejected_total`.
+    pub(crate) fn count_refusal(&self, reason: &str) {
+        self.broker.metrics().rejected.with_label_values(&[reason]).inc();
+    }
+}

@@ -1,0 +1,68 @@
+//! The table from the engine's errors to Kafka's codes.
+
+use crate::codec::Code;
+use weir_engine::error::ErrorKind;
+
+/// Returns the code of an error about a topic or a partition. A handler replaces those that its
+/// API names differently, such as a denial for a group.
+#[rustfmt::skip]
+pub(crate) fn code(kind: ErrorKind) -> Code {
+    use ErrorKind::*;
+    match kind {
+        UnknownTopic | UnknownPartition | NotFound => Code::UNKNOWN_TOPIC_OR_PARTITION,
+        TopicRecreated => Code::UNKNOWN_TOPIC_ID,
+        // clients refresh their metadata before they retry
+        NotLeader | LeaderUnreachable | LeadershipLost | Stopping => Code::NOT_LEADER_OR_FOLLOWER,
+        // a broker that is not ready does not claim that something does not exist
+        NotReady | Starting => Code::LEADER_NOT_AVAILABLE,
+        NoAnswer | NoController | Stale | Overloaded | Throttled | InboxUnreachable | NoCursor
+        | UnderWay | Busy | Restarted | InboxFull | Reauthenticate => Code::REQUEST_TIMED_OUT,
+        DiskFull | BacklogFull => Code::NOT_ENOUGH_REPLICAS,
+        NotRead | DamagedData | StoreFailed => Code::KAFKA_STORAGE_ERROR,
+        OffsetOutOfRange | RecordsRemoved => Code::OFFSET_OUT_OF_RANGE,
+        OutOfOrder => Code::OUT_OF_ORDER_SEQUENCE_NUMBER,
+        Fenced => Code::INVALID_PRODUCER_EPOCH,
+        UnknownProducer => Code::UNKNOWN_PRODUCER_ID,
+        TooLarge => Code::MESSAGE_TOO_LARGE,
+        InvalidBatch | InvalidRecords | Empty | InvalidProducer | ReservedProducer
+        => Code::INVALID_RECORD,
+        InvalidName | InternalName => Code::INVALID_TOPIC_EXCEPTION,
+        InvalidPartitions => Code::INVALID_PARTITIONS,
+        InvalidReplicas | TooFewBrokers => Code::INVALID_REPLICATION_FACTOR,
+        InvalidSpec | InvalidRetention | InvalidMessageBytes | InvalidRate => Code::INVALID_CONFIG,
+        NotDeclarable | Conflict => Code::POLICY_VIOLATION,
+        FeatureNotEnabled => Code::UNSUPPORTED_VERSION,
+        Denied => Code::TOPIC_AUTHORIZATION_FAILED,
+        Unauthenticated | Expired | Revoked | OtherPrincipal => Code::SASL_AUTHENTICATION_FAILED,
+        UnsupportedMechanism => Code::UNSUPPORTED_SASL_MECHANISM,
+        UnexpectedReply => Code::UNKNOWN_SERVER_ERROR,
+        // most of these concern only other protocols
+        UnknownSubscription | UnknownSnapshot | UnknownBroker | InboxClosed | NotScheduled
+        | NeverScheduled | Replaced | Exclusive | NotDelivered | AckIdExpired | LeaseTooLong
+        | SubscriptionExpired | NotADeadLetter | Undecodable | SubscriptionRecreated | BrokerPhase
+        | PartitionNotSet | InvalidDeliverAt | InvalidCount | InvalidMessagesMax | InvalidBytesMax
+        | InvalidMessages | WrongTopic | InvalidConsumer | InvalidOpen | InvalidAckId
+        | InvalidOffsets | TooManyRanges | InvalidDelay | InvalidDeadline | InvalidSeek
+        | InvalidAddress | InvalidRequest | InvalidPageToken | TooManyTopics | Invalid | InvalidMode
+        | InvalidAckDeadline | InvalidBackoff | InvalidInFlight | InvalidDeliveries
+        | InvalidDeadLetterTopic | InvalidBacklog | InvalidStart | InvalidPriorities
+        | InvalidPattern | InvalidRoutingKeys | InvalidFilter | InvalidEndpoint | InvalidPush
+        | InvalidOwnerUid | InvalidRack | InvalidHello | NotAPeer | NotAMember | Removed
+        | OtherBroker | NameInUse | InvalidCommand | CommandNotForwarded | InvalidPlan
+        | PlanNotPrepared | ClusterFormed => Code::INVALID_REQUEST,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use weir_engine::error::Retry;
+
+    #[test]
+    fn clients_retry_every_error_that_can_pass() {
+        let retried = [5, 6, 7, 14, 15, 16, 19, 56, 78];
+        for kind in ErrorKind::ALL.iter().filter(|kind| kind.retry() != Retry::Never) {
+            assert!(retried.contains(&code(*kind).0), "{kind:?}");
+        }
+    }
+}

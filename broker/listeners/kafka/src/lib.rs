@@ -1,0 +1,43 @@
+//! The listener for Kafka's protocol. It translates requests into calls of the facade, and stores
+//! and returns record batches as they are. `apis.rs` has the table of everything that it offers.
+
+#![warn(missing_docs)]
+
+mod answers;
+mod apis;
+pub mod codec;
+mod connection;
+mod context;
+mod errors;
+mod memory;
+mod sasl;
+
+use std::sync::Arc;
+use std::time::Duration;
+use weir_engine::Broker;
+use weir_net::{Accepted, Lifetime, Listener};
+
+/// Time after which a connection without requests is closed, as Kafka's `connections.max.idle.ms`.
+const IDLE_MAX: Duration = Duration::from_secs(600);
+
+/// The server of all Kafka listeners of a broker.
+pub struct KafkaServer {
+    broker: Broker,
+    shared: apis::Shared,
+}
+
+impl KafkaServer {
+    /// Creates the server of a running broker.
+    pub fn new(broker: Broker) -> Arc<Self> {
+        Arc::new(Self { broker, shared: apis::Shared::default() })
+    }
+}
+
+impl Listener for KafkaServer {
+    const PROTOCOL: &'static str = "kafka";
+    const LIFETIME: Lifetime = Lifetime::Quiet { beginning_bytes: 4, idle_max: IDLE_MAX };
+
+    async fn connection(&self, accepted: Accepted) {
+        connection::serve(&self.broker, &self.shared, accepted).await;
+    }
+}

@@ -1,0 +1,56 @@
+//! The negotiation of versions, and frames that are not requests.
+
+use super::{Client, single};
+use weir_kafka::codec::*;
+
+fn named(name: &str) -> ApiVersionsRequest {
+    ApiVersionsRequest { client_software_name: name.into(), client_software_version: "1.0".into() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_is_newer_than_the_broker_learns_which_version_to_use() {
+    let broker = single().await;
+    let mut client = Client::of(&broker.running).await;
+    client.send(99, &named("test")).await;
+    let refused = client.receive::<ApiVersionsRequest>(0).await;
+    assert_eq!(refused.error_code, Code::UNSUPPORTED_VERSION);
+    assert_eq!(refused.api_keys, [ApiVersion { api_key: 18, min_version: 0, max_version: 4 }]);
+    assert_eq!(client.call(3, &named("a b")).await.error_code, Code::INVALID_REQUEST);
+    for version in 0..=4 {
+        client.send(version, &named("test")).await;
+    }
+    for version in 0..=4 {
+        let response = client.receive::<ApiVersionsRequest>(version).await;
+        assert_eq!(response.error_code, Code::NONE);
+        assert!(response.api_keys.contains(&refused.api_keys[0]));
+        let of_transactions = |api: &ApiVersion| (24..=28).contains(&api.api_key);
+        assert!(!response.api_keys.iter().any(of_transactions));
+    }
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invalid_frame_closes_its_connection_after_the_earlier_answers() {
+    let broker = single().await;
+    let frames: [&[u8]; 7] = [
+        b"GET / HTTP/1.1\r\n\r\n",
+        b"\xff\xff\xff\xff",
+        b"\0\0\0\0",
+        // an unknown key, and an unknown version
+        b"\0\0\0\x0a\x03\xe7\0\0\0\0\0\x01\0\0",
+        b"\0\0\0\x0a\0\x11\0\x09\0\0\0\x01\0\0",
+        // SaslHandshake with 1 MiB, and with a string that exceeds its frame
+        b"\0\x10\0\0\0\x11\0\x01\0\0\0\x01",
+        b"\0\0\0\x0c\0\x11\0\x01\0\0\0\x01\0\0\x7f\xff",
+    ];
+    for frame in frames {
+        let mut client = Client::of(&broker.running).await;
+        client.send(0, &named("")).await;
+        client.write(frame).await;
+        assert_eq!(client.receive::<ApiVersionsRequest>(0).await.error_code, Code::NONE);
+        assert_eq!(client.frame().await, None, "{frame:?}");
+    }
+    let refused = broker.metric("weir_rejected_total{reason=\"KAFKA_FRAME\"}").await;
+    assert_eq!(refused, frames.len() as f64);
+    broker.running.stop().await;
+}

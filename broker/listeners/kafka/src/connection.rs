@@ -123,7 +123,7 @@ impl Requests<'_> {
             tokio::select! {
                 biased;
                 () = self.cx.stop.cancelled() => return Err(End::Closed),
-                filled = self.input.fill_buf() => _ = filled?,
+                filled = self.input.fill_buf() => is_late = filled.map(|_| false)?,
                 () = tokio::time::sleep_until(deadline), if !has_session => is_late = true,
             }
         }
@@ -203,7 +203,9 @@ impl Requests<'_> {
         if self.access.take_change() {
             self.state = State::default();
         }
-        self.charge(&reply).await;
+        if let Reply::Now(frame) = &reply {
+            self.charge(frame.own_bytes()).await;
+        }
         let is_last = matches!(reply, Reply::Last(_) | Reply::Close);
         let _answer = std::mem::take(&mut self.cx.held);
         let _ = self.answers.send((reply, Holdings { _turn, _call, _request: memory, _answer }));
@@ -265,13 +267,10 @@ impl Requests<'_> {
     }
 
     /// Takes the memory of a large answer for which its handler holds nothing.
-    async fn charge(&mut self, reply: &Reply<Frame>) {
-        if let Reply::Now(frame) = reply
-            && frame.own_bytes() > UNCHARGED_BYTES_MAX
-            && self.cx.held.is_empty()
-        {
+    async fn charge(&mut self, bytes: usize) {
+        if bytes > UNCHARGED_BYTES_MAX && self.cx.held.is_empty() {
             let budget = self.cx.broker.budget().metadata(self.cx.connection.clone());
-            self.cx.held.push(budget.take(frame.own_bytes()).await);
+            self.cx.held.push(budget.take(bytes).await);
         }
     }
 }

@@ -125,6 +125,9 @@ mutate "a message id is written before its feature level" $core/node/requests.rs
 mutate "outdated metadata removes a new member" $core/node/maintenance.rs '|id: &u64| *id <= self.meta.last_id' '|_| true'
 mutate "a restarted broker decides by its former policies" $core/node/replicas.rs 'self.has_caught_up && !self.is_outdated' 'self.takes_part() && !self.is_outdated'
 mutate "a delayed change restores a former policy" $core/machine/metadata/access.rs 'generation < stored' 'false'
+mutate "a re-created partition begins with the first term" $core/node/replicas.rs '|assignment| assignment.first_term' '|_| 0'
+mutate "records that a subscription needs are deleted on request" $core/node/maintenance.rs '.filter(|from| *from < offset)' '.filter(|_| false)'
+mutate "a producer that resumes is not checked for repetitions" $core/replica/partition.rs '|| partition.producers.contains(stamp.id)' ''
 dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
 mutate "a selector that is UNKNOWN selects the message" broker/engine/src/subscribe/selector.rs '== Some(true)' '!= Some(false)'

@@ -80,6 +80,9 @@ pub struct BatchHeader {
     pub max_timestamp_ms: i64,
     /// Producer id, or `None` where the publisher does not ask for idempotence.
     pub producer: Option<ProducerStamp>,
+    /// Whether any sequence is accepted if the partition does not remember the producer. This is
+    /// not stored: the broker sets it if it knows that no earlier batch is outstanding.
+    pub resumes: bool,
 }
 
 /// Who wrote a batch and as which of its writes.
@@ -147,8 +150,9 @@ impl BatchHeader {
         Ok(Self {
             count: count as u32,
             codec,
-            max_timestamp_ms: i64::from_be_bytes(array(bytes, 35)),
+            max_timestamp_ms: max_timestamp_ms(bytes),
             producer: Self::producer(bytes)?,
+            resumes: false,
         })
     }
 
@@ -174,6 +178,11 @@ impl BatchHeader {
         }
         Ok(Some(ProducerStamp { id: id as u64, epoch: epoch as u16, sequence }))
     }
+}
+
+/// Returns the largest record timestamp that a batch declares, or -1 if it has no header.
+pub fn max_timestamp_ms(batch: &[u8]) -> i64 {
+    if batch.len() < HEADER_BYTES { -1 } else { i64::from_be_bytes(array(batch, 35)) }
 }
 
 /// Writes the base offset and leader epoch into a batch's first bytes, for a reader that wants

@@ -178,6 +178,12 @@ pub enum Refusal {
          retry once its consumers have caught up, or raise its backlog quota"
     )]
     BacklogFull,
+    /// A subscription still needs records that were to be deleted.
+    #[error(
+        "a subscription has not acknowledged the records from offset {offset} on; \
+         seek or delete it first"
+    )]
+    Unacknowledged { offset: u64 },
     /// No such group here.
     #[error("this broker holds no replica of the partition")]
     UnknownGroup,

@@ -1,7 +1,7 @@
 //! Storage interface of the core, which `weir-store` implements over RocksDB and over memory.
 //! Writes are grouped into rounds: one atomic batch over all groups, and at most one sync after it.
 
-use crate::entry::EntryContext;
+use crate::entry::{EntryContext, EntryKind};
 use crate::features::Unsupported;
 use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId};
 use bytes::Bytes;
@@ -168,6 +168,24 @@ pub struct StoredGroup {
     pub last_index: u64,
 }
 
+/// The end of a batch and its largest record timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchTime {
+    /// One past its last offset.
+    pub end_offset: u64,
+    /// Largest record timestamp that the batch declares, ms since the epoch.
+    pub max_timestamp_ms: i64,
+}
+
+impl BatchTime {
+    /// The end and the timestamp of an entry's batch; `None` for any other kind of entry.
+    pub fn of(entry: &Entry) -> Option<Self> {
+        let context = EntryContext::of(entry).filter(|c| c.kind == EntryKind::Batch)?;
+        let max_timestamp_ms = crate::batch::max_timestamp_ms(&entry.data);
+        Some(Self { end_offset: context.end_offset(), max_timestamp_ms })
+    }
+}
+
 /// Durable storage of many groups.
 pub trait Store: Send + Sync + 'static {
     /// Returns all groups.
@@ -194,6 +212,14 @@ pub trait Store: Send + Sync + 'static {
         let entry = self.entries(group, index, index + 1, 0)?;
         Ok(entry.first().and_then(EntryContext::of).map(|c| c.base_offset))
     }
+    /// Returns up to `count` batches in order, from the one that contains `offset`, without reading
+    /// their records.
+    fn batch_times(
+        &self,
+        group: RaftGroupId,
+        offset: u64,
+        count: usize,
+    ) -> Result<Vec<BatchTime>, StoreError>;
     /// Returns a checkpoint by index.
     fn checkpoint(&self, group: RaftGroupId, index: u64) -> Result<Option<Checkpoint>, StoreError>;
     /// Applies a round atomically. It can be read immediately, and is durable after [`Self::sync`].

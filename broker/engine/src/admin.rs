@@ -10,13 +10,19 @@ use crate::audit::Act;
 use crate::broker::Broker;
 use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
+use std::sync::atomic::Ordering;
+use weir_core::features::LEVEL_KAFKA;
 use weir_core::machine::metadata::command::{
     ApplySubscription, ApplyTopic, Command, CommandKind, Delete, OpenRedrive, RaiseFeatureLevel,
     SetPhase, TakeSnapshot,
 };
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{self, MetadataState, Phase};
+use weir_security::settings::Protocol;
 use weir_security::{Action, Resource, Session};
+
+/// Elections of a partition that a broker may have missed when it deletes the topic.
+const TERMS_UNSEEN_MAX: u64 = 16;
 
 fn no_broker(id: u64) -> Error {
     Error::new(ErrorKind::UnknownBroker, format!("broker {id} does not exist"))
@@ -125,7 +131,25 @@ impl Broker {
     pub async fn delete_topic(&self, session: &Session, change: Delete) -> Result<u64, Error> {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         let act = self.deletion(session, "Topic", &change);
-        act.end(self.change(CommandKind::DeleteTopic(change)).await)
+        let deleted = async {
+            self.raise_first_term(&change).await?;
+            self.change(CommandKind::DeleteTopic(change)).await
+        };
+        act.end(deleted.await)
+    }
+
+    /// Lets a later topic of the same name begin with higher leader epochs than this one had. Only
+    /// Kafka's clients compare them.
+    async fn raise_first_term(&self, change: &Delete) -> Result<(), Error> {
+        let (view, meta) = (&self.engine.view, self.engine.view.metadata());
+        let has_kafka =
+            self.settings().borrow().listeners.iter().any(|l| l.protocol == Protocol::Http);
+        let deletes = !change.release && meta.topics.contains_key(&change.name);
+        if has_kafka && deletes && meta.feature_level() >= LEVEL_KAFKA {
+            let term = view.term_max.load(Ordering::Relaxed).saturating_add(TERMS_UNSEEN_MAX);
+            self.engine.propose(CommandKind::RaiseFirstTerm(term)).await?;
+        }
+        Ok(())
     }
 
     /// Creates or changes a subscription. It receives everything that is published after the

@@ -47,6 +47,8 @@ pub type Ack = (u64, Result<u64, Error>, Held);
 pub enum AckTo {
     /// One waiting call.
     Call(oneshot::Sender<Result<u64, Error>>),
+    /// One batch of a request, with its memory, which is held until it is answered.
+    Request(oneshot::Sender<Result<u64, Error>>, OwnedSemaphorePermit),
     /// A publish stream.
     Stream {
         /// Queue of the outcomes of the stream.
@@ -64,7 +66,7 @@ impl AckTo {
     fn send(self, outcome: Result<u64, Error>) {
         match self {
             // the caller may have stopped waiting
-            Self::Call(to) => drop(to.send(outcome)),
+            Self::Call(to) | Self::Request(to, _) => drop(to.send(outcome)),
             Self::Stream { to, id, budget, unread } => {
                 drop(budget);
                 drop(to.send((id, outcome, unread)));
@@ -113,6 +115,7 @@ enum Event {
     LostContact(BrokerId),
     Append(Append),
     Control(Leadership, Control, AnswerTo<()>),
+    DeleteRecords(RaftGroupId, u64, AnswerTo<()>),
     Command(Box<Command>, AnswerTo<Applied>),
     /// All rounds up to this one are written.
     Written(u64),
@@ -171,6 +174,11 @@ impl Driver {
     /// Proposes a control record, which is refused in another term. Returns once it is committed.
     pub fn control(&self, at: Leadership, record: Control) -> Promise<()> {
         self.request(|to| Event::Control(at, record, to))
+    }
+
+    /// Moves the start of a partition's log; see [`Node::delete_records`].
+    pub fn delete_records(&self, group: RaftGroupId, offset: u64) -> Promise<()> {
+        self.request(|to| Event::DeleteRecords(group, offset, to))
     }
 
     /// Proposes a metadata command. Returns once it is applied here; this broker must lead the

@@ -57,6 +57,17 @@ pub struct Engine {
     pub(crate) access: Arc<Access>,
     /// Consumers of the partitions led here.
     pub(crate) attendance: Arc<Attendance>,
+    /// Producer ids for callers that need one each.
+    pub(crate) producer_block: Arc<tokio::sync::Mutex<Block>>,
+}
+
+/// The unused rest of a block of producer ids.
+#[derive(Default)]
+pub(crate) struct Block {
+    pub(crate) numbers: std::ops::Range<u64>,
+    /// Whether the cluster had its key before the block. A broker that knows an id of the block can
+    /// check its owner only then.
+    pub(crate) follows_key: bool,
 }
 
 /// Position of a published batch.
@@ -179,6 +190,7 @@ impl Engine {
             settings,
             access,
             attendance: Arc::default(),
+            producer_block: Arc::default(),
             budget: Budget::default(),
             unpacker: Unpacker::default(),
         }

@@ -372,6 +372,7 @@ impl From<Refusal> for Error {
             Refusal::LeadershipLost => ErrorKind::LeadershipLost,
             Refusal::Overloaded => ErrorKind::Overloaded,
             Refusal::BacklogFull => ErrorKind::BacklogFull,
+            Refusal::Unacknowledged { .. } => ErrorKind::Conflict,
             Refusal::DiskFull => ErrorKind::DiskFull,
             Refusal::Sequence(SequenceError::OutOfOrder { .. }) => ErrorKind::OutOfOrder,
             Refusal::Sequence(SequenceError::Fenced { .. }) => ErrorKind::Fenced,

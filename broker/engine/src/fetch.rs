@@ -61,7 +61,7 @@ impl Fetched {
 }
 
 impl Broker {
-    async fn open(
+    pub(crate) async fn open(
         &self,
         session: &Session,
         at: &Position,

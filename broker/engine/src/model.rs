@@ -1,6 +1,7 @@
 //! The types of the core that occur in requests and answers of a [`Broker`](crate::Broker). They
 //! are plain data, and all that listeners know of the core.
 
+pub use weir_core::batch::{BatchError, BatchHeader};
 pub use weir_core::delivery::{Lease, Outstanding, Return};
 pub use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId};
 pub use weir_core::machine::metadata::command::{

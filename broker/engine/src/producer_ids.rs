@@ -2,7 +2,7 @@
 //! client could make that producer's next batch count as a duplicate. Therefore an id belongs to
 //! the principal that allocated it; see [`weir_security::producer`].
 
-use crate::engine::{APPLIED_WITHIN, Engine};
+use crate::engine::{APPLIED_WITHIN, Block, Engine};
 use crate::error::{Error, ErrorKind};
 use weir_core::features::{FeatureLevel, LEVEL_SECURITY};
 use weir_core::machine::metadata::command::CommandKind;
@@ -12,7 +12,22 @@ use weir_security::producer::{NUMBERS, tag};
 use weir_security::settings::AuthorizationMode;
 use weir_security::{Action, PrincipalKind, Resource, Session};
 
+/// Ids that a broker allocates at once for callers that need one each.
+const BLOCK_IDS: u32 = 1_000;
+
 impl Engine {
+    /// Returns one new id, from a block of this broker.
+    pub(crate) async fn next_producer_id(&self, session: &Session) -> Result<u64, Error> {
+        let owner = self.admit_allocation(session, 1).await?;
+        let mut block = self.producer_block.lock().await;
+        if block.numbers.is_empty() || owner != 0 && !block.follows_key {
+            let first = self.allocate_numbers(BLOCK_IDS).await?;
+            *block =
+                Block { numbers: first..first + u64::from(BLOCK_IDS), follows_key: owner != 0 };
+        }
+        Ok(block.numbers.next().expect("the block is not empty") + owner)
+    }
+
     /// Allocates consecutive ids and returns the first. Those of an anonymous caller have no owner,
     /// so that its producers continue when it gets a credential.
     pub(crate) async fn allocate_producer_ids(
@@ -20,17 +35,25 @@ impl Engine {
         session: &Session,
         count: u32,
     ) -> Result<u64, Error> {
+        // before the allocation, so that a broker that knows the id also has the key
+        let owner = self.admit_allocation(session, count).await?;
+        Ok(self.allocate_numbers(count).await? + owner)
+    }
+
+    /// Authorizes an allocation. Returns the tag of the ids.
+    async fn admit_allocation(&self, session: &Session, count: u32) -> Result<u64, Error> {
         self.authorize(session, Action::Publish, Resource::Cluster)?;
         self.quotas.admit_producer_ids(&session.principal, count)?;
         let has_owner = self.has_owner(session, LEVEL_SECURITY);
-        // before the allocation, so that a broker that knows the id also has the key
-        let owner =
-            if has_owner { tag(&self.cluster_key().await?.secret, &session.principal) } else { 0 };
+        Ok(if has_owner { tag(&self.cluster_key().await?.secret, &session.principal) } else { 0 })
+    }
+
+    async fn allocate_numbers(&self, count: u32) -> Result<u64, Error> {
         let first = self.propose(CommandKind::AllocateProducers(count)).await?;
         if first + u64::from(count) > NUMBERS {
             return Err(Error::new(ErrorKind::Invalid, "all producer ids are allocated"));
         }
-        Ok(first + owner)
+        Ok(first)
     }
 
     /// Returns true if an object that a session creates belongs to its principal. Objects of its

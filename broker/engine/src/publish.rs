@@ -1,5 +1,9 @@
 //! Publishing by clients: single batches, and streams of them.
 
+mod request;
+
+pub use request::{Appender, Submitted};
+
 use crate::access::LastTopic;
 use crate::broker::Broker;
 use crate::budget::{Answers, Connection, Held};
@@ -104,6 +108,11 @@ impl Broker {
     /// Allocates `count` consecutive ids for idempotent producers. Returns the first one.
     pub async fn allocate_producer_ids(&self, session: &Session, count: u32) -> Result<u64, Error> {
         self.engine.allocate_producer_ids(session, count).await
+    }
+
+    /// Returns a new id for one idempotent producer. Most calls need no replication.
+    pub async fn next_producer_id(&self, session: &Session) -> Result<u64, Error> {
+        self.engine.next_producer_id(session).await
     }
 }
 

@@ -39,9 +39,21 @@ pub struct PartitionReader {
     pub tail: Arc<Tail>,
     /// Changes with the high watermark and with leadership.
     pub progress: watch::Receiver<Progress>,
-    store: Arc<dyn Store>,
+    /// Summaries of the record timestamps, which `search.rs` adds on demand.
+    pub(crate) spans: Spans,
+    pub(crate) store: Arc<dyn Store>,
     report_damage: ReportDamage,
 }
+
+/// Consecutive committed batches, and their largest record timestamp.
+#[derive(Clone, Debug)]
+pub(crate) struct Span {
+    pub(crate) offsets: std::ops::Range<u64>,
+    pub(crate) max_timestamp_ms: i64,
+}
+
+/// Adjacent spans of a partition, in order.
+pub(crate) type Spans = Arc<tokio::sync::Mutex<Vec<Span>>>;
 
 impl PartitionReader {
     /// The term in which this broker serves the partition; `None` if it does not.
@@ -79,6 +91,7 @@ impl PartitionReader {
 struct Slot {
     tail: Arc<Tail>,
     progress: watch::Sender<Progress>,
+    spans: Spans,
 }
 
 /// Current state of this broker, as its core has applied it.
@@ -110,6 +123,8 @@ pub struct BrokerView {
     /// without them.
     pub not_opened: HashSet<RaftGroupId>,
     leaders: RwLock<HashMap<RaftGroupId, (u64, BrokerId)>>,
+    /// Highest term of any leader since this broker's start.
+    pub(crate) term_max: AtomicU64,
     partitions: RwLock<HashMap<RaftGroupId, Slot>>,
     store: Arc<dyn Store>,
     report_damage: ReportDamage,
@@ -143,6 +158,7 @@ impl BrokerView {
             is_current: AtomicBool::new(false),
             not_opened,
             leaders: RwLock::default(),
+            term_max: AtomicU64::new(0),
             partitions: RwLock::default(),
             store,
             report_damage,
@@ -259,9 +275,16 @@ impl BrokerView {
             group,
             tail,
             progress,
+            spans: slot.spans.clone(),
             store: self.store.clone(),
             report_damage: self.report_damage.clone(),
         })
+    }
+
+    /// Start of the log of a partition; 0 if it has no replica here.
+    pub(crate) fn start_offset(&self, group: RaftGroupId) -> u64 {
+        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        partitions.get(&group).map_or(0, |slot| slot.tail.start_offset())
     }
 
     /// Leader of a Raft group, if it is known.
@@ -313,6 +336,7 @@ impl BrokerView {
             None => leaders.remove(&group),
         };
         drop(leaders);
+        self.term_max.fetch_max(leader.map_or(0, |(term, _)| term), Ordering::Relaxed);
         self.progressed(group, |progress| progress.serving = serving);
     }
 
@@ -324,7 +348,7 @@ impl BrokerView {
                     high_watermark: tail.high_watermark(),
                     serving: None,
                 });
-                partitions.insert(group, Slot { tail, progress })
+                partitions.insert(group, Slot { tail, progress, spans: Spans::default() })
             }
             None => partitions.remove(&group),
         };

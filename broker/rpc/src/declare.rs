@@ -252,6 +252,7 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
         Some(CommandKind::OpenRedrive(change)) => full_name(&change.subscription).map(drop),
         Some(CommandKind::RecordUse(c)) => c.names.iter().try_for_each(|n| full_name(n).map(drop)),
         Some(CommandKind::SetPhase(_) | CommandKind::RaiseFeatureLevel(_)) => Ok(()),
+        Some(CommandKind::RaiseFirstTerm(_)) => Ok(()),
         Some(CommandKind::ApplyPolicy(p)) => {
             spec_of(&p.name, security::policy(security::policy_declared(p))? == *p)
         }

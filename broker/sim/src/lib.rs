@@ -141,12 +141,23 @@ fn first_state(
     topic: TopicSpec,
     level: FeatureLevel,
 ) -> MetadataState {
+    first_state_from(0, brokers, replicas, topic, level)
+}
+
+fn first_state_from(
+    first_term: u64,
+    brokers: u64,
+    replicas: u32,
+    topic: TopicSpec,
+    level: FeatureLevel,
+) -> MetadataState {
     let feature_level_max = level.stored();
     let list: Vec<Broker> = (1..=brokers)
         .map(|id| Broker { id, name: format!("b-{id}"), feature_level_max, ..Default::default() })
         .collect();
     let mut meta = MetadataState::form("sim", &list);
     meta.feature_level = level.stored();
+    meta.first_term = first_term;
     let placed = placement::place(placement::candidates(&meta), PARTITIONS, replicas)
         .expect("enough brokers");
     let placements =
@@ -187,6 +198,15 @@ impl World {
         let topic = TopicSpec { retention_bytes: 4_000, ..Default::default() };
         let limits = Limits { checkpoint_entries: 2, ..small_limits() };
         Self::of(seed, first_state(brokers, replicas, topic, level), limits)
+    }
+
+    /// Creates a cluster of five brokers whose partitions begin with a Raft term.
+    pub fn from_term(seed: u64, term: u64) -> Self {
+        Self::of(
+            seed,
+            first_state_from(term, 5, 3, TopicSpec::default(), LEVEL_MAX),
+            small_limits(),
+        )
     }
 
     /// Creates a cluster with the given topic, replicated to all brokers, and the given limits.

@@ -109,6 +109,67 @@ fn a_backlog_quota_counts_batches_that_are_not_committed_yet() {
     assert_eq!(node.group(group).unwrap().machine().partition().unwrap().next_offset, 5);
 }
 
+/// The term is far above the limit of jumps, which must not exclude a replica that is added later.
+#[test]
+fn a_partition_with_a_first_term_has_only_leaders_above_it_and_can_move() {
+    let first_term = 1 << 25;
+    let mut world = World::from_term(1, first_term);
+    world.run(3_000, Faults::None);
+    let (term, leader) = world.claims()[0];
+    assert!(term > first_term, "term {term}");
+    world.drain(leader);
+    world.run(3_000, Faults::None);
+    world.settle();
+    world.check();
+    assert!(world.claims().iter().all(|claim| claim.0 > term && claim.1 != leader));
+}
+
+#[test]
+fn a_producer_resumes_at_any_sequence_only_if_it_is_not_remembered() {
+    let (mut node, store, group) = alone(false);
+    let mut send = |sequence, resumes| {
+        let stamp = weir_core::batch::ProducerStamp { id: 1, epoch: 0, sequence };
+        let data = synthetic(1, Some(stamp), b"value");
+        let header = BatchHeader { resumes, ..BatchHeader::validate(&data).unwrap() };
+        node.publish(Ticket(1), group, data.into(), &header);
+        match settle(&mut node, &store)[..] {
+            [(_, Reply::Published { base_offset, .. })] => Some(base_offset),
+            _ => None,
+        }
+    };
+    let sent = [send(9, false), send(9, true), send(9, true), send(11, true), send(10, false)];
+    assert_eq!(sent, [None, Some(0), Some(0), None, Some(1)]);
+}
+
+#[test]
+fn deleted_records_free_their_space_unless_a_subscription_needs_them() {
+    let mut meta = formed(1, TopicSpec::default());
+    let spec = SubscriptionSpec { topic: "default/t".into(), ..Default::default() };
+    let change = ApplySubscription { name: "default/s".into(), spec, ..Default::default() };
+    meta.apply(&CommandKind::ApplySubscription(change).into()).unwrap();
+    let (mut node, store, group) =
+        start(1, &meta, Limits { checkpoint_bytes: 1, ..Default::default() });
+    pass_time(&mut node, &store, 50, 1_000);
+    for _ in 0..3 {
+        publish(&mut node, 1, group, 10, &vec![0; 1 << 20]);
+        settle(&mut node, &store);
+    }
+    let subscription = meta.subscriptions["default/s"].id;
+    let cursors = vec![CursorUpdate { subscription, seek: Some(25), ..Default::default() }];
+    node.control(Ticket(1), group, &Control { cursors, ..Default::default() });
+    settle(&mut node, &store);
+    let refused = Reply::Refused(Refusal::Unacknowledged { offset: 25 });
+    for (offset, reply) in [(26, refused), (25, Reply::Done), (3, Reply::Done)] {
+        node.delete_records(Ticket(2), group, offset);
+        assert_eq!(settle(&mut node, &store), [(Ticket(2), reply)]);
+    }
+    pass_time(&mut node, &store, 1_050, 11_000);
+    let mut node = open_again(1, &store);
+    settle(&mut node, &store);
+    let log = node.group(group).unwrap().log();
+    assert_eq!((log.tail().start_offset(), log.oldest().unwrap().next_offset), (25, 20));
+}
+
 #[test]
 fn an_ack_waits_for_the_sync_unless_the_topic_gives_it_up() {
     for quorum_memory in [false, true] {

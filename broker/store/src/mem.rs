@@ -7,7 +7,9 @@ use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId};
 use weir_core::node::incarnation::Incarnation;
-use weir_core::storage::{Checkpoint, HardState, Store, StoreError, StoredGroup, WriteOp};
+use weir_core::storage::{
+    BatchTime, Checkpoint, HardState, Store, StoreError, StoredGroup, WriteOp,
+};
 
 #[derive(Clone, Debug, Default)]
 struct MemGroup {
@@ -232,6 +234,18 @@ impl Store for MemStore {
         let held = inner.written.get(&group);
         let found = held.and_then(|h| h.batches().find(|(_, c)| c.append_time_ms >= time_ms));
         Ok(found.map(|(index, _)| index))
+    }
+
+    fn batch_times(
+        &self,
+        group: RaftGroupId,
+        offset: u64,
+        count: usize,
+    ) -> Result<Vec<BatchTime>, StoreError> {
+        let inner = self.inner();
+        let entries = inner.written.get(&group).into_iter().flat_map(|held| held.entries.values());
+        let times = entries.filter_map(BatchTime::of).filter(|time| time.end_offset > offset);
+        Ok(times.take(count).collect())
     }
 
     fn checkpoint(&self, group: RaftGroupId, index: u64) -> Result<Option<Checkpoint>, StoreError> {

@@ -18,6 +18,7 @@ mod ends;
 mod load;
 mod options;
 mod rows;
+mod times;
 
 use crate::direct;
 use crate::keys::offsets::OffsetRow;
@@ -40,7 +41,7 @@ use weir_core::entry::entry_bytes;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::incarnation::Incarnation;
-use weir_core::storage::{Checkpoint, Store, StoreError, StoredGroup, WriteOp};
+use weir_core::storage::{BatchTime, Checkpoint, Store, StoreError, StoredGroup, WriteOp};
 
 const LOG: &str = "log";
 const OFFSETS: &str = "offsets";
@@ -441,6 +442,15 @@ impl Store for RocksStore {
             }
         }
         Ok(self.offset_row(group, low)?.map(|(_, index, _)| index))
+    }
+
+    fn batch_times(
+        &self,
+        group: RaftGroupId,
+        offset: u64,
+        count: usize,
+    ) -> Result<Vec<BatchTime>, StoreError> {
+        self.read_batch_times(group, offset, count)
     }
 
     fn checkpoint(&self, group: RaftGroupId, index: u64) -> Result<Option<Checkpoint>, StoreError> {

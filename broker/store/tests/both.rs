@@ -242,6 +242,8 @@ fn picture_of(
     let last = contexts.last().map_or((0, 0), |c| (c.end_offset(), c.append_time_ms));
     for offset in contexts.iter().map(|c| c.base_offset).chain([0, last.0, last.0 + 1]) {
         seen.found.push(store.locate_offset(group, offset)?);
+        let times = store.batch_times(group, offset, 3)?.into_iter();
+        seen.found.extend(times.map(|t| Some(t.end_offset ^ t.max_timestamp_ms.cast_unsigned())));
     }
     for time in contexts.iter().map(|c| c.append_time_ms).chain([0, last.1 + 1]) {
         seen.found.push(store.locate_time(group, time)?);

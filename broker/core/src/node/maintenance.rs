@@ -1,10 +1,12 @@
 //! Work that a node does on its own as time passes. [`Node::run_maintenance`] lists it with its
 //! intervals; it concerns the replicas that lead their groups, and what all brokers must know.
 
-use crate::effects::{DamagedReplica, LeaderAnnouncement, PeerMessage, Pulse};
+use crate::effects::{DamagedReplica, LeaderAnnouncement, PeerMessage, Pulse, Refusal, Reply};
 use crate::entry::{Control, Cut};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId, Ticket, TopicId};
+use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::state::{Assignment, MetadataState, Start, Subscription, Topic};
+use crate::machine::partition::PartitionState;
 use crate::machine::partition::cursor::CursorUpdate;
 use crate::node::Node;
 use crate::node::catch_up::Lag;
@@ -366,14 +368,12 @@ impl Node {
         let decides = |g: &&mut Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
         let Some(group) = self.groups.get_mut(&id).filter(decides) else { return };
         let Some(state) = group.machine().partition() else { return };
-        let readers = self.meta.subscriptions_of(TopicId(topic.id)).map(|s| s.0);
-        let declared = readers.map(|id| (id, state.cursors.get(id).map_or(0, |c| c.position())));
-        // The metadata here may be outdated, so the cursors in the log count, too.
-        let positions = declared.chain(state.cursors.iter().map(|(id, c)| (id, c.position())));
-        let keep =
-            positions.filter(|(id, _)| !redrives.contains(id)).map(|(_, position)| position).min();
+        let keep = needed_from(&self.meta, TopicId(topic.id), state, redrives);
         let points = group.log().checkpoints();
         let found = retention::cut(points.iter(), &topic.spec, group.total_bytes(), now_ms, keep);
+        // Records before the start of the log were deleted on request, and still take space.
+        let deleted = points.iter().rfind(|c| c.next_offset <= state.cut.offset);
+        let found = found.max(deleted.filter(|_| state.cut.offset > 0).map(|c| c.index));
         let Some(point) = points.iter().find(|c| Some(c.index) == found).copied() else { return };
         let freed = point.log_bytes.saturating_sub(group.log().oldest().map_or(0, |c| c.log_bytes));
         // Without a minimum, the record of each cut would be a reason for the next one.
@@ -382,6 +382,26 @@ impl Node {
             group.propose_cut(Cut { index: point.index, offset: point.next_offset }, stamp_ms);
             self.dirty.insert(id);
         }
+    }
+
+    /// Moves the start of a partition's log to `offset`, unless a subscription needs a record
+    /// before it. Retention frees the space later.
+    pub fn delete_records(&mut self, ticket: Ticket, id: RaftGroupId, offset: u64) {
+        let decides = |g: &&Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
+        let state = self.groups.get(&id).filter(decides).and_then(|g| g.machine().partition());
+        let needed = state.zip(self.meta.topic_of(id)).map(|(state, topic)| {
+            let from = needed_from(&self.meta, TopicId(topic.id), state, &redrives(&self.meta));
+            from.map(|from| from.max(state.cut.offset)).filter(|from| *from < offset)
+        });
+        let refusal = match needed {
+            None => Refusal::NotLeader,
+            Some(Some(offset)) => Refusal::Unacknowledged { offset },
+            Some(None) => {
+                let control = Control { cut: Some(Cut { index: 0, offset }), ..Default::default() };
+                return self.control(ticket, id, &control);
+            }
+        };
+        self.out.replies.push((ticket, Reply::Refused(refusal)));
     }
 
     fn truncate_logs_without_readers(&mut self) {
@@ -396,6 +416,20 @@ impl Node {
             self.found_damage(id, error);
         }
     }
+}
+
+/// The smallest position of a subscription in a partition; no record from there on is removed.
+fn needed_from(
+    meta: &Metadata,
+    topic: TopicId,
+    state: &PartitionState,
+    redrives: &BTreeSet<u64>,
+) -> Option<u64> {
+    let readers = meta.subscriptions_of(topic).map(|s| s.0);
+    let declared = readers.map(|id| (id, state.cursors.get(id).map_or(0, |c| c.position())));
+    // The metadata here may be outdated, so the cursors in the log count, too.
+    let positions = declared.chain(state.cursors.iter().map(|(id, c)| (id, c.position())));
+    positions.filter(|(id, _)| !redrives.contains(id)).map(|(_, position)| position).min()
 }
 
 /// Subscriptions that redrive dead letters. They do not hold back retention.

@@ -6,7 +6,7 @@ use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, TopicId};
 use crate::machine::metadata::state::{Assignment, MetadataState};
 use crate::node::Node;
 use crate::replica::Replica;
-use crate::storage::{Checkpoint, StoreError, StoredGroup, WriteOp};
+use crate::storage::{Checkpoint, HardState, StoreError, StoredGroup, WriteOp};
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -31,6 +31,11 @@ impl Node {
         checkpoint: Option<Checkpoint>,
     ) {
         self.ops.push(WriteOp::Create { group, replica, checkpoint: checkpoint.clone() });
+        let term = self.meta.assignment(group).map_or(0, |assignment| assignment.first_term);
+        let hard = HardState { term, ..Default::default() };
+        if term > 0 {
+            self.ops.push(WriteOp::SetHardState { group, hard });
+        }
         let last_index = checkpoint.as_ref().map_or(0, |c| c.index);
         let checkpoints = checkpoint.into_iter().collect();
         let stored = StoredGroup {
@@ -38,7 +43,7 @@ impl Node {
             replica,
             quarantined: false,
             destroyed: false,
-            hard: Default::default(),
+            hard,
             checkpoints,
             last_index,
         };

@@ -57,6 +57,7 @@ impl Replica {
         let lead = self.current_lead().ok_or(Refusal::NotLeader)?;
         let partition = lead.partition.as_ref().ok_or(Refusal::UnknownGroup)?;
         if let Some(stamp) = &header.producer
+            && (!header.resumes || partition.producers.contains(stamp.id))
             && let Verdict::Duplicate { base_offset } =
                 partition.producers.check(stamp, header.count).map_err(Refusal::Sequence)?
         {

@@ -3,7 +3,7 @@
 
 use crate::entry::{EntryContext, EntryKind, entry_bytes};
 use crate::ids::RaftGroupId;
-use crate::storage::{Store, StoreError};
+use crate::storage::{BatchTime, Store, StoreError};
 use bytes::Bytes;
 use raft::eraftpb::Entry;
 use std::collections::VecDeque;
@@ -210,6 +210,34 @@ impl Tail {
         Ok(recent.into_iter().chain(stored).min())
     }
 
+    /// Up to `count` committed batches from the one that contains `offset`. Reads both memory and
+    /// the store.
+    pub fn batch_times(
+        &self,
+        store: &dyn Store,
+        group: RaftGroupId,
+        offset: u64,
+        count: usize,
+    ) -> Result<Vec<BatchTime>, StoreError> {
+        let limit = self.high_watermark();
+        let inner = self.read();
+        let held_from = inner.held.front().map_or(inner.end_offset, |h| h.base_offset);
+        let at = inner.held.partition_point(|h| h.end_offset <= offset);
+        let committed = inner.held.range(at..).take_while(|h| h.end_offset <= limit);
+        let recent: Vec<_> =
+            committed.filter_map(|h| BatchTime::of(&h.entry)).take(count).collect();
+        drop(inner);
+        let mut times = Vec::new();
+        if offset < held_from {
+            times = store.batch_times(group, offset, count)?;
+            // For entries that are held, the store may still have those that they replaced.
+            times.retain(|time| time.end_offset <= held_from);
+        }
+        times.extend(recent);
+        times.truncate(count);
+        Ok(times)
+    }
+
     fn recent_at(&self, time_ms: u64) -> Option<u64> {
         let inner = self.read();
         let batches = inner.held.iter().filter_map(|h| LogBatch::of(&h.entry));
@@ -240,6 +268,21 @@ impl Tail {
             }
         }
         Some(out)
+    }
+
+    /// Bytes of the committed batches from the one that contains `offset`, but at most `bytes_max`.
+    /// Batches before the entries held count as `bytes_max`.
+    pub fn bytes_from(&self, offset: u64, bytes_max: usize) -> usize {
+        let (limit, inner) = (self.high_watermark(), self.read());
+        if inner.held.front().map_or(inner.end_offset, |h| h.base_offset) > offset {
+            return bytes_max;
+        }
+        let at = inner.held.partition_point(|h| h.end_offset <= offset);
+        let committed = inner.held.range(at..).take_while(|h| h.end_offset <= limit);
+        let mut batches = committed.filter(|h| h.base_offset < h.end_offset);
+        let add =
+            |sum, h: &TailEntry| Some(sum + h.entry.data.len()).filter(|sum| *sum < bytes_max);
+        batches.try_fold(0, add).unwrap_or(bytes_max)
     }
 
     /// Committed batches as [`Self::batches`], but read from the store, for an `offset` that memory

@@ -187,6 +187,10 @@ impl CoreLoop {
                 self.waiting.insert(ticket, Waiting::Control(at.group, to));
                 node.control(ticket, at.group, &record);
             }
+            Event::DeleteRecords(group, offset, to) => {
+                self.waiting.insert(ticket, Waiting::Control(group, to));
+                node.delete_records(ticket, group, offset);
+            }
             Event::Command(command, to) => {
                 self.waiting.insert(ticket, Waiting::Command(to));
                 node.command(ticket, &command);

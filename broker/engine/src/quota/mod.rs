@@ -196,6 +196,14 @@ impl Quotas {
         }
     }
 
+    /// Returns how long a further request of this kind would wait, in ms.
+    pub(crate) fn pause_ms(&self, charge: Charge<'_>) -> u64 {
+        let Some(claims) = self.claims(charge) else { return 0 };
+        let (now_ms, mut ledger) = (self.now_ms(), self.ledger());
+        let waits = claims.iter().flatten().map(|c| ledger.division.wait_ms_min(c.rate, now_ms));
+        waits.max().unwrap_or(0)
+    }
+
     /// Limit of an answer in bytes, so that a reader with a low quota has short pauses.
     pub(crate) fn answer_bytes_max(&self, principal: &Principal) -> usize {
         let claims = self.claims(Charge::bytes(principal, Usage::Read(0)));

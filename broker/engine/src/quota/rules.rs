@@ -106,6 +106,11 @@ impl<'a> Charge<'a> {
         Self { principal, usage, is_call: false, is_request: false }
     }
 
+    /// A request of a connection that is slowed instead of refused. It may wait without a limit.
+    pub(crate) fn request(principal: &'a Principal, usage: Usage<'a>) -> Self {
+        Self { principal, usage, is_call: false, is_request: true }
+    }
+
     /// Returns its claims. `topic` is a topic with a limit, and that limit.
     pub(super) fn claims(&self, quotas: &Quotas, topic: Option<(&'a str, u64)>) -> Claims<'a> {
         let bytes = match self.usage {

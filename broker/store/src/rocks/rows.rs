@@ -5,6 +5,7 @@ use crate::keys::state::ReplicaCondition;
 use crate::keys::{incarnations, log, offsets, state};
 use rocksdb::{WriteBatch, WriteOptions};
 use std::collections::BTreeMap;
+use weir_core::batch::max_timestamp_ms;
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{RaftGroupId, ReplicaId};
@@ -158,7 +159,7 @@ impl RocksStore {
             batch.put_cf(
                 self.family(OFFSETS),
                 key,
-                offsets::value(entry.index, context.append_time_ms),
+                offsets::value(entry.index, context.append_time_ms, max_timestamp_ms(&entry.data)),
             );
         }
     }

@@ -184,7 +184,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
-                25, 26, 27, 28"
+                25, 26, 27, 28, 35"
     )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
@@ -282,6 +282,9 @@ pub enum CommandKind {
     /// See [`ExpireSubscription`].
     #[prost(message, tag = "28")]
     ExpireSubscription(ExpireSubscription),
+    /// Raises [`MetadataState::first_term`].
+    #[prost(uint64, tag = "35")]
+    RaiseFirstTerm(u64),
 }
 
 impl Command {
@@ -418,6 +421,7 @@ impl MetadataState {
             CommandKind::TakeSnapshot(c) => self.take_snapshot(c),
             CommandKind::SetIncarnation(c) => self.set_incarnation(c),
             CommandKind::OpenRedrive(c) => self.open_redrive(c),
+            CommandKind::RaiseFirstTerm(term) => Ok(self.raise_first_term(*term)),
             CommandKind::Reassign(c) => self.reassign(c),
             CommandKind::Settled(c) => self.settle(c),
             CommandKind::AllocateProducers(count) => self.allocate_producers(*count),

@@ -33,6 +33,8 @@ struct Stored {
     security: Option<StoredSecurity>,
     #[prost(btree_map = "string, message", tag = "12")]
     expired: BTreeMap<String, Expired>,
+    #[prost(uint64, tag = "20")]
+    first_term: u64,
 }
 
 impl MetadataState {
@@ -53,6 +55,7 @@ impl MetadataState {
             subscriptions: stored.subscriptions.into(),
             deleted_groups: stored.deleted_groups.into(),
             expired: stored.expired.into(),
+            first_term: stored.first_term,
             feature_level: stored.feature_level,
             security: stored.security.unwrap_or_default().into(),
         })
@@ -74,6 +77,7 @@ impl MetadataState {
             subscriptions: entries(&self.subscriptions),
             deleted_groups: entries(&self.deleted_groups),
             expired: entries(&self.expired),
+            first_term: self.first_term,
             feature_level: self.feature_level,
             security: (self.security != Security::default()).then(|| (&self.security).into()),
         };

@@ -349,6 +349,10 @@ pub struct MetadataState {
     pub security: Security,
     /// Subscriptions that have expired, by full name; feature level 4.
     pub expired: OrdMap<String, Expired>,
+    /// Raft term with which new partitions begin; feature level 5. It is raised before a topic is
+    /// deleted, because Kafka's clients ignore a leader whose epoch is lower than an earlier one
+    /// for the same name.
+    pub first_term: u64,
 }
 
 impl MetadataState {

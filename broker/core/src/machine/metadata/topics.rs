@@ -13,7 +13,15 @@ use crate::features::LEVEL_ASSIGNMENTS;
 use crate::machine::MachineKind;
 use std::collections::BTreeMap;
 
+/// Limit of the first term of a partition. The rest of Kafka's 31 bits remains for its elections.
+const FIRST_TERM_MAX: u64 = 1 << 30;
+
 impl MetadataState {
+    pub(super) fn raise_first_term(&mut self, term: u64) -> Answer {
+        self.first_term = self.first_term.max(term.min(FIRST_TERM_MAX));
+        Answer::Done
+    }
+
     pub(super) fn apply_topic(&mut self, change: &ApplyTopic) -> Result<Answer, MetadataError> {
         if change.spec.schedule_for.is_empty() {
             check_not_internal(&change.name)?;
@@ -83,6 +91,7 @@ impl MetadataState {
         if self.feature_level() >= LEVEL_ASSIGNMENTS {
             assignment.kind = MachineKind::Partition.stored();
         }
+        assignment.first_term = self.first_term;
         self.groups.insert(group, assignment);
         topic.groups.push(group);
     }

@@ -199,6 +199,11 @@ impl ProducerTable {
         table
     }
 
+    /// Returns true if the table remembers a producer.
+    pub fn contains(&self, id: u64) -> bool {
+        self.producers.contains_key(&id)
+    }
+
     /// Number of producers.
     pub fn len(&self) -> usize {
         self.producers.len()

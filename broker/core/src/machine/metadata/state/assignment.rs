@@ -49,6 +49,9 @@ pub struct Assignment {
     /// Replicas of epoch 0, from the first reassignment until one has settled; feature level 2.
     #[prost(message, repeated, tag = "8")]
     pub founders: Vec<ReplicaRecord>,
+    /// Raft term with which each replica begins; feature level 5.
+    #[prost(uint64, tag = "20")]
+    pub first_term: u64,
 }
 
 impl Assignment {

@@ -199,3 +199,17 @@ fn wide_names_need_feature_level_4() {
         }
     }
 }
+
+#[test]
+fn new_partitions_begin_with_the_first_term_which_only_grows_and_is_bounded() {
+    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let raise = |term| Command::from(CommandKind::RaiseFirstTerm(term));
+    assert!(!raise(1).is_enabled(crate::features::LEVEL_REACH));
+    for (partitions, term) in [(1, 0), (2, 50), (3, 7), (4, u64::MAX)] {
+        state.apply(&raise(term)).unwrap();
+        topic(&mut state, partitions, "").unwrap();
+    }
+    let terms = state.topics["default/t"].groups.iter().map(|id| state.groups[id].first_term);
+    assert_eq!(terms.collect::<Vec<_>>(), [0, 50, 50, 1 << 30]);
+    assert_eq!(MetadataState::decode(&state.encode_to_vec()[..]).unwrap(), state);
+}

@@ -88,12 +88,11 @@ impl Broker {
 }
 
 impl Appender {
-    /// Submits the batches of a request. Waits for quotas and memory, but not for replication. An
-    /// error in the place of a batch is its outcome.
+    /// Submits the batches of a request. Waits for quotas and memory, but not for replication.
     pub async fn submit(
         &mut self,
         session: &Session,
-        request: Vec<Result<Batch, Error>>,
+        request: Vec<Batch>,
     ) -> Submitted {
         let (engine, principal) = (self.engine.clone(), &session.principal);
         let _ = engine.quotas.admit(Charge::request(principal, Usage::Request)).await;
@@ -133,9 +132,9 @@ impl Appender {
     async fn accept(
         &mut self,
         session: &Session,
-        batch: Result<Batch, Error>,
+        batch: Batch,
     ) -> Result<Accepted, Error> {
-        let (engine, batch) = (&self.engine, batch?);
+        let engine = &self.engine;
         check_not_internal(&batch.topic)?;
         engine.access.authorize_batch(session, &batch.topic, &mut self.last_topic)?;
         let accepted = engine.accept(session, batch, &mut self.last_producer).await?;

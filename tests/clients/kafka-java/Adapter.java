@@ -1,0 +1,66 @@
+// Drives Apache Kafka's Java client. See "The Kafka adapters" in ../README.md.
+
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
+
+public class Adapter {
+  static final BufferedReader INPUT = new BufferedReader(new InputStreamReader(System.in));
+
+  public static void main(String[] args) {
+    System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "error");
+    Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", args[1]));
+    if (args[0].equals("produce")) {
+      config.put("compression.type", args[3]);
+      produce(config, args[2]);
+    } else {
+      config.put("auto.offset.reset", "earliest");
+      if (args.length > 3) {
+        config.putAll(Map.of("group.id", args[3], "group.protocol", args[4]));
+      }
+      consume(config, args[2]);
+    }
+  }
+
+  static void produce(Map<String, Object> config, String topic) {
+    try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
+      INPUT.lines().map(line -> line.split(" ")).forEach(parts -> {
+        var record = new ProducerRecord<>(topic, parts[0], parts[1]);
+        record.headers().add("key", parts[0].getBytes());
+        producer.send(record, (metadata, error) -> {
+          if (error != null) {
+            error.printStackTrace();
+            Runtime.getRuntime().halt(1);
+          }
+        });
+      });
+    }
+  }
+
+  static void consume(Map<String, Object> config, String topic) {
+    var end = CompletableFuture.runAsync(() -> INPUT.lines().forEach(line -> {}));
+    try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+      if (config.containsKey("group.id")) {
+        consumer.subscribe(List.of(topic));
+      } else {
+        var partitions = consumer.partitionsFor(topic).stream();
+        consumer.assign(partitions.map(p -> new TopicPartition(topic, p.partition())).toList());
+      }
+      while (!end.isDone()) {
+        for (var r : consumer.poll(Duration.ofMillis(100))) {
+          System.out.println(r.partition() + " " + r.offset() + " " + r.key() + " " + r.value());
+        }
+      }
+    }
+  }
+}

@@ -1,0 +1,56 @@
+"""Drives confluent-kafka (librdkafka). See "The Kafka adapters" in ../README.md."""
+
+import sys
+import threading
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+
+
+def produce(servers, topic, codec):
+    failures = []
+
+    def delivered(error, _):
+        if error:
+            failures.append(error)
+
+    producer = Producer({
+        "bootstrap.servers": servers,
+        "enable.idempotence": True,
+        "compression.type": codec,
+        "partitioner": "murmur2_random",
+    })
+    for line in sys.stdin:
+        key, value = line.split()
+        producer.produce(topic, value, key, headers={"key": key}, on_delivery=delivered)
+        producer.poll(0)
+    producer.flush()
+    if failures:
+        sys.exit(f"{len(failures)} records failed: {failures[0]}")
+
+
+def consume(servers, topic, group=None, protocol="classic"):
+    consumer = Consumer({
+        "bootstrap.servers": servers,
+        "group.id": group or "unused",
+        "group.protocol": protocol,
+        "enable.auto.commit": group is not None,
+        "auto.offset.reset": "earliest",
+        "check.crcs": True,
+    })
+    if group:
+        consumer.subscribe([topic])
+    else:
+        partitions = consumer.list_topics(topic).topics[topic].partitions
+        consumer.assign([TopicPartition(topic, p, OFFSET_BEGINNING) for p in partitions])
+    waiting = threading.Thread(target=sys.stdin.read, daemon=True)
+    waiting.start()
+    while waiting.is_alive():
+        record = consumer.poll(0.1)
+        if record is not None and record.error():
+            print(record.error(), file=sys.stderr)
+        elif record is not None:
+            print(record.partition(), record.offset(), record.key().decode(), record.value().decode())
+    consumer.close()
+
+
+{"produce": produce, "consume": consume}[sys.argv[1]](*sys.argv[2:])

@@ -143,7 +143,7 @@ impl Broker {
     async fn raise_first_term(&self, change: &Delete) -> Result<(), Error> {
         let (view, meta) = (&self.engine.view, self.engine.view.metadata());
         let has_kafka =
-            self.settings().borrow().listeners.iter().any(|l| l.protocol == Protocol::Http);
+            self.settings().borrow().listeners.iter().any(|l| l.protocol == Protocol::Kafka);
         let deletes = !change.release && meta.topics.contains_key(&change.name);
         if has_kafka && deletes && meta.feature_level() >= LEVEL_KAFKA {
             let term = view.term_max.load(Ordering::Relaxed).saturating_add(TERMS_UNSEEN_MAX);

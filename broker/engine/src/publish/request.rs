@@ -89,30 +89,31 @@ impl Broker {
 
 impl Appender {
     /// Submits the batches of a request. Waits for quotas and memory, but not for replication.
-    pub async fn submit(
-        &mut self,
-        session: &Session,
-        request: Vec<Batch>,
-    ) -> Submitted {
+    pub async fn submit(&mut self, session: &Session, request: Vec<Batch>) -> Submitted {
         let (engine, principal) = (self.engine.clone(), &session.principal);
         let _ = engine.quotas.admit(Charge::request(principal, Usage::Request)).await;
-        let (mut batches, mut appends) = (Vec::with_capacity(request.len()), Vec::new());
-        let (since, mut pause_ms) = (Instant::now(), 0);
+        // Batches wait for quotas before any of them holds memory that other publishers need.
+        let (mut all, mut pause_ms) = (Vec::with_capacity(request.len()), 0);
         for batch in request {
-            let accepted = match self.accept(session, batch).await {
+            let accepted = self.accept(session, batch).await.map_err(Error::shortened);
+            let charge = accepted.as_ref().map(|batch| Charge::request(principal, batch.usage()));
+            pause_ms = pause_ms.max(charge.map_or(0, |charge| engine.quotas.pause_ms(charge)));
+            all.push(accepted);
+        }
+        let (mut batches, mut appends) = (Vec::with_capacity(all.len()), Vec::new());
+        let since = Instant::now();
+        for accepted in all {
+            let accepted = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    batches.push(Err(error.shortened()));
+                    batches.push(Err(error));
                     continue;
                 }
             };
-            let charge = Charge::request(principal, accepted.usage());
-            pause_ms = pause_ms.max(engine.quotas.pause_ms(charge));
             let Accepted { topic, group, data, mut header, .. } = accepted;
             header.resumes =
                 header.producer.is_some_and(|stamp| lock(&self.refused).is_repeated(group, stamp));
             let bytes = data.len();
-            engine.view.keep_pace(group, bytes).await;
             let budget = match engine.budget.publishes.try_take(bytes) {
                 Some(budget) => budget,
                 None => {
@@ -129,16 +130,13 @@ impl Appender {
         Submitted { pause_ms, engine, since, batches, refused: self.refused.clone() }
     }
 
-    async fn accept(
-        &mut self,
-        session: &Session,
-        batch: Batch,
-    ) -> Result<Accepted, Error> {
+    async fn accept(&mut self, session: &Session, batch: Batch) -> Result<Accepted, Error> {
         let engine = &self.engine;
         check_not_internal(&batch.topic)?;
         engine.access.authorize_batch(session, &batch.topic, &mut self.last_topic)?;
         let accepted = engine.accept(session, batch, &mut self.last_producer).await?;
         engine.quotas.admit(Charge::bytes(&session.principal, accepted.usage())).await?;
+        engine.view.keep_pace(accepted.group, accepted.data.len()).await;
         // the grant may have ended meanwhile
         engine.access.authorize_batch(session, &accepted.topic, &mut self.last_topic)?;
         Ok(accepted)

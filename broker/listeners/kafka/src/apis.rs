@@ -3,23 +3,31 @@
 
 use crate::codec::*;
 use crate::context::{Context, Reply};
+use crate::fetch_session::{FetchSession, Sessions};
 use crate::memory::Reservation;
 use crate::sasl::{self, Access};
+use crate::{fetch, offsets, produce};
 use bytes::Bytes;
 use std::ops::RangeInclusive;
 use std::time::Duration;
+use weir_engine::publish::Appender;
 
 /// Longest wait for current metadata, whose feature level decides what is advertised.
 const CURRENT_WITHIN: Duration = Duration::from_secs(2);
 
 /// What the handlers of all connections share.
 #[derive(Default)]
-pub(crate) struct Shared {}
+pub(crate) struct Shared {
+    fetches: Sessions,
+}
 
 /// What the handlers of a connection keep between requests. Each new session begins with the
 /// default.
 #[derive(Default)]
-pub(crate) struct State {}
+pub(crate) struct State {
+    appender: Option<Appender>,
+    fetch: Option<FetchSession>,
+}
 
 /// Everything that a handler can be given, besides its request.
 pub(crate) struct Call<'a> {
@@ -67,6 +75,14 @@ macro_rules! apis {
 // request, versions, feature level => a response, or a `Reply`
 apis! { |call, request|
     ApiVersionsRequest, 0..=4, 0 => api_versions(call.cx, &request).await;
+    ProduceRequest, 0..=13, 0 => produce::produce(call.cx, &mut call.state.appender, request).await;
+    InitProducerIdRequest, 0..=5, 0 => produce::init_producer_id(call.cx, request).await;
+    FetchRequest, 4..=17, 0 =>
+        fetch::fetch(call.cx, &call.shared.fetches, &mut call.state.fetch, request).await;
+    ListOffsetsRequest, 1..=10, 0 => offsets::list_offsets(call.cx, request).await;
+    OffsetForLeaderEpochRequest, 2..=4, 0 =>
+        offsets::offset_for_leader_epoch(call.cx, request).await;
+    DeleteRecordsRequest, 0..=2, 0 => offsets::delete_records(call.cx, request).await;
     SaslHandshakeRequest, 0..=1, 0 => sasl::handshake(call.cx, call.access, &request);
     SaslAuthenticateRequest, 0..=2, 0 => sasl::authenticate(call.cx, call.access, request).await;
 }
@@ -77,6 +93,7 @@ fn begin<R: Request>(
     frame: Bytes,
     memory: &mut Reservation,
 ) -> Result<(i32, R), Malformed> {
+    cx.frame_bytes = frame.len();
     let Decoded { header, request, allocated_bytes } = decode_request(frame)?;
     if !memory.try_add(allocated_bytes) {
         return Err(Malformed("the broker has no memory for the decoded request"));

@@ -210,10 +210,6 @@ impl Requests<'_> {
         let _answer = std::mem::take(&mut self.cx.held);
         let _ = self.answers.send((reply, Holdings { _turn, _call, _request: memory, _answer }));
         self.cx.client_id = Default::default(); // a slice of the frame
-        let pause = std::mem::take(&mut self.cx.pause);
-        if !pause.is_zero() {
-            self.cx.stop.run_until_cancelled(sleep(pause)).await;
-        }
         if is_last { Err(End::Closed) } else { Ok(()) }
     }
 

@@ -4,7 +4,6 @@
 use crate::codec::{NodeEndpoint, Text, Uuid};
 use futures::future::BoxFuture;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use weir_engine::Broker;
 use weir_engine::budget::{Connection, Held};
@@ -24,6 +23,8 @@ pub(crate) struct Context {
     pub(crate) session: Session,
     /// Version of the request.
     pub(crate) version: i16,
+    /// Size of the request's frame.
+    pub(crate) frame_bytes: usize,
     /// Client id in the header of the request.
     pub(crate) client_id: Text,
     /// Cancelled when the connection is about to be closed. A request that waits should answer.
@@ -31,8 +32,6 @@ pub(crate) struct Context {
     /// Memory that is returned once the answer is written. If a handler adds nothing, a large
     /// answer is charged to the budget for metadata.
     pub(crate) held: Vec<Held>,
-    /// Time for which the connection is not read after this request (KIP-219).
-    pub(crate) pause: Duration,
     id_prefix: OnceLock<[u8; 8]>,
 }
 
@@ -83,8 +82,23 @@ impl Context {
         stop: CancellationToken,
     ) -> Self {
         let session = Session::anonymous(connection.origin.clone());
-        let (version, client_id, held, pause, id_prefix) = Default::default();
-        Self { broker, connection, session, version, client_id, stop, held, pause, id_prefix }
+        Self::of(broker, connection, session, stop)
+    }
+
+    fn of(
+        broker: Broker,
+        connection: Arc<Connection>,
+        session: Session,
+        stop: CancellationToken,
+    ) -> Self {
+        let (version, frame_bytes, client_id, held, id_prefix) = Default::default();
+        Self { broker, connection, session, version, frame_bytes, client_id, stop, held, id_prefix }
+    }
+
+    /// Returns a context with the same caller, for a reply that follows later.
+    pub(crate) fn detached(&self) -> Self {
+        let Self { broker, connection, session, stop, .. } = self;
+        Self::of(broker.clone(), connection.clone(), session.clone(), stop.clone())
     }
 
     /// Returns the full name of a topic. Fails unless Kafka allows the name.

@@ -9,7 +9,12 @@ pub mod codec;
 mod connection;
 mod context;
 mod errors;
+mod fetch;
+mod fetch_session;
 mod memory;
+mod offsets;
+mod partition;
+mod produce;
 mod sasl;
 
 use std::sync::Arc;

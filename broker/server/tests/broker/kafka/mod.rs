@@ -1,6 +1,9 @@
 //! The listener for Kafka's protocol, tested with a client that sends single requests.
 
+mod fetch;
 mod frames;
+mod logs;
+mod produce;
 
 use crate::process::PATIENCE;
 use crate::secured::Secured;

@@ -1,0 +1,261 @@
+//! Fetch. A request first waits without holding memory, and then reads once. Stored batches are
+//! sent as they are, behind 16 new bytes with their offset and leader epoch.
+
+use crate::codec::*;
+use crate::context::{Context, Reply};
+use crate::fetch_session::{FetchSession, Key, Sessions};
+use crate::partition::{self, code, epoch, leader_hint, throttle_time};
+use bytes::{BufMut as _, BytesMut};
+use futures::future::join_all;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+use weir_engine::budget::Held;
+use weir_engine::log::OpenLog;
+use weir_engine::model::LogBatch;
+
+/// First version that names topics by their ids.
+const TOPIC_IDS_FROM: i16 = 13;
+/// Limit of the batches in one answer, in bytes, unless its only batch is larger.
+const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// Memory of a partition in an answer beside its batches, in bytes.
+const PARTITION_BYTES: usize = 256;
+/// Longest wait for records.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// Partitions that are opened at the same time. Each may wait briefly for a new leader.
+const OPENED_MAX: usize = 1_024;
+/// Bytes of a batch before its magic: base offset, length and leader epoch.
+const HEAD_BYTES: usize = 16;
+
+/// The reason why a partition is not read.
+enum Refusal {
+    Error(Code),
+    /// The client has records that this log does not have.
+    Diverging(DivergingEpoch),
+}
+
+/// A partition that a request has examined.
+struct Examined<'a> {
+    key: Key,
+    offset: u64,
+    bytes_max: usize,
+    log: Result<OpenLog<'a>, Refusal>,
+    batches: Vec<LogBatch>,
+}
+
+impl Examined<'_> {
+    /// The log, if it has records for the client.
+    fn unread(&self) -> Option<&OpenLog<'_>> {
+        self.log.as_ref().ok().filter(|log| self.offset < log.high_watermark())
+    }
+}
+
+/// Examined partitions, in the order of reading.
+type Partitions<'a> = BTreeMap<u64, Examined<'a>>;
+
+fn size(bytes: i32) -> usize {
+    bytes.try_into().unwrap_or(0)
+}
+
+pub(crate) async fn fetch(
+    cx: &mut Context,
+    sessions: &Sessions,
+    kept: &mut Option<FetchSession>,
+    request: FetchRequest,
+) -> Reply<FetchResponse> {
+    if partition::is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
+        return Reply::Close;
+    }
+    let wait = Duration::from_millis(size(request.max_wait_ms) as u64).min(WAIT_MAX);
+    let deadline = Instant::now() + wait;
+    let quota_bytes_max = cx.broker.admit_reads(&cx.session).await;
+    let mut session = match sessions.resume(kept, &request, cx.version >= TOPIC_IDS_FROM) {
+        Ok(session) => session,
+        Err(error_code) => return FetchResponse { error_code, ..Default::default() }.into(),
+    };
+    let bytes_max = size(request.max_bytes).min(ANSWER_BYTES_MAX).min(quota_bytes_max);
+    let bytes_min = size(request.min_bytes).min(bytes_max.max(1));
+    let mut partitions = wait_for(cx, &mut session, bytes_min, deadline).await;
+    let held = read(cx, &mut partitions, bytes_max).await;
+    let response = respond(cx, &mut session, partitions);
+    cx.held.extend(held);
+    if session.id != 0 {
+        *kept = Some(session);
+    }
+    response.into()
+}
+
+/// Examines partitions as they change, until there is enough to answer or the time is over.
+async fn wait_for<'a>(
+    cx: &'a Context,
+    session: &mut FetchSession,
+    bytes_min: usize,
+    deadline: Instant,
+) -> Partitions<'a> {
+    let mut partitions = Partitions::new();
+    loop {
+        for some in session.take_dirty().chunks(OPENED_MAX) {
+            let logs = join_all(some.iter().map(|(_, key, wanted)| open(cx, key, wanted))).await;
+            for ((rank, key, wanted), log) in some.iter().cloned().zip(logs) {
+                log.iter().for_each(|log| session.watch(&key, log.changed()));
+                let (offset, bytes_max) =
+                    (wanted.fetch_offset as u64, size(wanted.partition_max_bytes));
+                partitions
+                    .insert(rank, Examined { key, offset, bytes_max, log, batches: Vec::new() });
+            }
+        }
+        if session.is_empty() || has_enough(&partitions, bytes_min) {
+            return partitions;
+        }
+        tokio::select! {
+            biased;
+            () = sleep_until(deadline) => return partitions,
+            () = cx.stop.cancelled() => return partitions,
+            () = session.changed() => {}
+        }
+    }
+}
+
+fn id_of(cx: &Context, key: &Key) -> Option<Uuid> {
+    (cx.version >= TOPIC_IDS_FROM).then_some(key.topic_id)
+}
+
+async fn open<'a>(
+    cx: &'a Context,
+    key: &Key,
+    wanted: &FetchPartition,
+) -> Result<OpenLog<'a>, Refusal> {
+    let at =
+        partition::find(cx, &key.topic, id_of(cx, key), key.partition).map_err(Refusal::Error)?;
+    let log =
+        partition::open(cx, &at, wanted.current_leader_epoch).await.map_err(Refusal::Error)?;
+    let out_of_range = || Refusal::Error(Code::OFFSET_OUT_OF_RANGE);
+    let offset = u64::try_from(wanted.fetch_offset).map_err(|_| out_of_range())?;
+    if let Ok(term) = u64::try_from(wanted.last_fetched_epoch)
+        && term != log.term
+    {
+        if term > log.term {
+            return Err(out_of_range());
+        }
+        let end = log.end_of_term(term).await.map_err(|error| Refusal::Error(code(&error)))?;
+        if end < offset {
+            let diverging = DivergingEpoch { epoch: epoch(term), end_offset: end as i64 };
+            return Err(Refusal::Diverging(diverging));
+        }
+    }
+    log.check_offset(offset).await.map_err(|error| Refusal::Error(code(&error)))?;
+    Ok(log)
+}
+
+/// Returns true if there are `bytes_min`, or if a partition is refused or has all that it may send.
+fn has_enough(partitions: &Partitions<'_>, bytes_min: usize) -> bool {
+    let mut bytes = 0;
+    let mut ends_wait = |partition: &Examined<'_>| {
+        let Some(log) = partition.unread() else { return partition.log.is_err() };
+        let available = log.bytes_from(partition.offset, bytes_min);
+        bytes += available;
+        bytes >= bytes_min || available >= partition.bytes_max
+    };
+    bytes_min == 0 || partitions.values().any(&mut ends_wait)
+}
+
+/// Reads batches within memory that it reserves, and returns that memory.
+async fn read(cx: &Context, partitions: &mut Partitions<'_>, bytes_max: usize) -> Option<Held> {
+    partitions.values().find_map(Examined::unread)?;
+    let answers = cx.broker.budget().answers(cx.connection.clone());
+    let bytes_max = bytes_max.min(answers.answer_bytes_max());
+    let (envelope, mut reserved) = (partitions.len() * PARTITION_BYTES, bytes_max);
+    loop {
+        let mut held = answers.take(envelope + reserved).await;
+        let bytes = read_within(partitions, bytes_max).await;
+        if bytes <= reserved {
+            held.shrink_to(envelope + bytes);
+            return Some(held);
+        }
+        // The first batch is larger. No memory is held while waiting for more.
+        partitions.values_mut().for_each(|partition| partition.batches.clear());
+        reserved = bytes;
+    }
+}
+
+/// Reads whole batches within the limits. The first one may exceed them, so that the client makes
+/// progress (KIP-74). Returns their bytes.
+async fn read_within(partitions: &mut Partitions<'_>, bytes_max: usize) -> usize {
+    let mut total = 0;
+    for partition in partitions.values_mut() {
+        let Some(log) = partition.unread() else { continue };
+        let room = bytes_max.saturating_sub(total);
+        let limit = partition.bytes_max.min(room);
+        match log.read(partition.offset, limit).await {
+            Ok(batches) => {
+                let bytes: usize = batches.iter().map(|batch| batch.data.len()).sum();
+                if total == 0 || bytes <= limit {
+                    (partition.batches, total) = (batches, total + bytes);
+                }
+                if bytes >= room && total > 0 {
+                    break;
+                }
+            }
+            Err(error) => partition.log = Err(Refusal::Error(code(&error))),
+        }
+    }
+    total
+}
+
+fn records(batches: Vec<LogBatch>) -> Records {
+    let mut heads = BytesMut::with_capacity(batches.len() * HEAD_BYTES);
+    let parts = batches.into_iter().flat_map(|LogBatch { base_offset, term, mut data, .. }| {
+        heads.put_u64(base_offset);
+        heads.put_slice(&data[8..12]);
+        heads.put_i32(epoch(term));
+        [heads.split().freeze(), data.split_off(HEAD_BYTES)]
+    });
+    Records(parts.collect())
+}
+
+/// Answers for the partitions about which the client learns something.
+fn respond(cx: &Context, session: &mut FetchSession, partitions: Partitions<'_>) -> FetchResponse {
+    let mut response = FetchResponse { session_id: session.id, ..Default::default() };
+    for Examined { key, log, batches, .. } in partitions.into_values() {
+        let bounds = |log: &OpenLog<'_>| (log.start_offset() as i64, log.high_watermark() as i64);
+        let bounds = log.as_ref().ok().map(bounds);
+        if !session.report(&key, bounds, !batches.is_empty()) {
+            continue;
+        }
+        let (log_start_offset, high_watermark) = bounds.unwrap_or((-1, -1));
+        let mut data = PartitionData {
+            partition_index: key.partition,
+            high_watermark,
+            last_stable_offset: high_watermark, // there are no transactions
+            log_start_offset,
+            ..Default::default()
+        };
+        match log {
+            Ok(_) if batches.is_empty() => {}
+            Ok(log) => {
+                log.count_delivered(&batches);
+                data.records = records(batches);
+            }
+            Err(Refusal::Diverging(diverging)) => data.diverging_epoch = diverging,
+            Err(Refusal::Error(code)) => {
+                data.error_code = code;
+                if let Ok(at) = partition::find(cx, &key.topic, id_of(cx, &key), key.partition) {
+                    data.current_leader = leader_hint(cx, code, &at, &mut response.node_endpoints);
+                }
+            }
+        }
+        let Key { topic, topic_id, .. } = key;
+        match response.responses.last_mut() {
+            Some(last) if (&last.topic, last.topic_id) == (&topic, topic_id) => {
+                last.partitions.push(data)
+            }
+            _ => response.responses.push(FetchableTopicResponse {
+                topic,
+                topic_id,
+                partitions: vec![data],
+            }),
+        }
+    }
+    response.throttle_time_ms = throttle_time(cx.broker.read_pause_ms(&cx.session));
+    response
+}

@@ -1,0 +1,249 @@
+//! The partitions that a client fetches, and which of them may have something to report (KIP-227).
+//! An idle partition costs nothing: it is examined again only after its log or its leader changed.
+//!
+//! A session belongs to its connection, so no client can use or displace that of another. After a
+//! reconnection it is not found, and the client begins a new one. A fetch without a session uses
+//! the same structure for one request.
+
+use crate::codec::{Code, FetchPartition, FetchRequest, Text, Uuid};
+use crate::partition::PARTITIONS_MAX;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Limit of the partitions in all sessions of a broker. Each takes about 600 bytes. Further clients
+/// fetch without a session.
+const ALL_PARTITIONS_MAX: usize = 200_000;
+/// Longest name of a topic that a session keeps, in bytes.
+const NAME_BYTES_MAX: usize = 249;
+/// Epoch of a request that begins a session.
+const INITIAL: i32 = 0;
+/// Epoch of a request without a session. It also ends the session that it names.
+const FINAL: i32 = -1;
+
+/// What the sessions of all connections share.
+pub(crate) struct Sessions {
+    room: Arc<Semaphore>,
+    last_id: AtomicU32,
+}
+
+impl Default for Sessions {
+    fn default() -> Self {
+        Self { room: Arc::new(Semaphore::new(ALL_PARTITIONS_MAX)), last_id: AtomicU32::new(0) }
+    }
+}
+
+/// A partition as the client names it. A version has either the name or the id of the topic.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Key {
+    pub(crate) topic: Text,
+    pub(crate) topic_id: Uuid,
+    pub(crate) partition: i32,
+}
+
+struct Partition {
+    wanted: FetchPartition,
+    /// place in the order of reading
+    rank: u64,
+    /// start of the log and high watermark in the last answer
+    reported: Option<(i64, i64)>,
+    is_watched: bool,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct FetchSession {
+    /// 0 if it lasts for one request only.
+    pub(crate) id: i32,
+    /// epoch of the next request
+    epoch: i32,
+    has_topic_ids: bool,
+    partitions: HashMap<Key, Partition>,
+    dirty: HashSet<Key>,
+    changes: FuturesUnordered<BoxFuture<'static, Key>>,
+    last_rank: u64,
+    room: Option<OwnedSemaphorePermit>,
+}
+
+impl Sessions {
+    /// Returns the session of a request, with its changes applied. `kept` is the session of the
+    /// connection, to which the caller returns the result if that has an id.
+    pub(crate) fn resume(
+        &self,
+        kept: &mut Option<FetchSession>,
+        request: &FetchRequest,
+        has_topic_ids: bool,
+    ) -> Result<FetchSession, Code> {
+        if let epoch @ (INITIAL | FINAL) = request.session_epoch {
+            kept.take_if(|kept| epoch == INITIAL || kept.id == request.session_id);
+            let mut session = FetchSession { has_topic_ids, epoch: 1, ..Default::default() };
+            session.apply(request);
+            if epoch == INITIAL && self.make_room(&mut session, request) {
+                let number = self.last_id.fetch_add(1, Ordering::Relaxed) % i32::MAX as u32;
+                session.id = number as i32 + 1;
+            }
+            return Ok(session);
+        }
+        let named = kept.as_ref().filter(|kept| kept.id == request.session_id);
+        let named = named.ok_or(Code::FETCH_SESSION_ID_NOT_FOUND)?;
+        if named.epoch != request.session_epoch {
+            return Err(Code::INVALID_FETCH_SESSION_EPOCH);
+        } else if named.has_topic_ids != has_topic_ids {
+            return Err(Code::FETCH_SESSION_TOPIC_ID_ERROR);
+        }
+        let mut session = kept.take().expect("it was found");
+        session.epoch = session.epoch.checked_add(1).unwrap_or(1);
+        session.apply(request);
+        let has_room = self.make_room(&mut session, request);
+        has_room.then_some(session).ok_or(Code::FETCH_SESSION_ID_NOT_FOUND)
+    }
+
+    fn make_room(&self, session: &mut FetchSession, request: &FetchRequest) -> bool {
+        // The maps keep their memory when partitions are removed, so the room never shrinks.
+        let count = session.partitions.len();
+        if session.room.as_ref().is_none_or(|room| room.num_permits() < count) {
+            session.room = None;
+            session.room = self.room.clone().try_acquire_many_owned(count as u32).ok();
+        }
+        let has_short_names = request.topics.iter().all(|t| t.topic.len() <= NAME_BYTES_MAX);
+        session.room.is_some() && count <= PARTITIONS_MAX && has_short_names
+    }
+}
+
+impl FetchSession {
+    fn apply(&mut self, request: &FetchRequest) {
+        for forgotten in &request.forgotten_topics_data {
+            for &partition in &forgotten.partitions {
+                let (topic, topic_id) = (forgotten.topic.clone(), forgotten.topic_id);
+                let key = Key { topic, topic_id, partition };
+                self.partitions.remove(&key);
+                self.dirty.remove(&key);
+            }
+        }
+        for topic in &request.topics {
+            let name = Text::from(&*topic.topic); // a slice would keep the frame in memory
+            for wanted in topic.partitions.iter().cloned() {
+                let (partition, rank) = (wanted.partition, self.next_rank());
+                let key = Key { topic: name.clone(), topic_id: topic.topic_id, partition };
+                if let Some(known) = self.partitions.get_mut(&key) {
+                    known.wanted = wanted;
+                } else {
+                    let new = Partition { wanted, rank, reported: None, is_watched: false };
+                    self.partitions.insert(key.clone(), new);
+                }
+                self.dirty.insert(key);
+            }
+        }
+        // Removed partitions remain watched until they change, which they may never do.
+        if self.changes.len() > 2 * self.partitions.len() {
+            self.changes.clear();
+            self.partitions.values_mut().for_each(|partition| partition.is_watched = false);
+            self.dirty.extend(self.partitions.keys().cloned());
+        }
+    }
+
+    fn next_rank(&mut self) -> u64 {
+        self.last_rank += 1;
+        self.last_rank
+    }
+
+    /// Returns true if the client fetches no partition.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// Returns the partitions to examine, each with its rank and with what the client wants of it.
+    pub(crate) fn take_dirty(&mut self) -> Vec<(u64, Key, FetchPartition)> {
+        while let Some(Some(key)) = self.changes.next().now_or_never() {
+            self.on_change(key);
+        }
+        let known = |key| {
+            let partition = self.partitions.get(&key)?;
+            Some((partition.rank, key, partition.wanted.clone()))
+        };
+        self.dirty.drain().filter_map(known).collect()
+    }
+
+    /// Marks a partition as dirty once `change` completes, unless it is watched already.
+    pub(crate) fn watch(&mut self, key: &Key, change: impl Future<Output = ()> + Send + 'static) {
+        if let Some(partition) = self.partitions.get_mut(key).filter(|p| !p.is_watched) {
+            partition.is_watched = true;
+            let key = key.clone();
+            self.changes.push(Box::pin(change.map(|()| key)));
+        }
+    }
+
+    /// Waits until a watched partition changes.
+    pub(crate) async fn changed(&mut self) {
+        match self.changes.next().await {
+            Some(key) => self.on_change(key),
+            None => std::future::pending().await,
+        }
+    }
+
+    fn on_change(&mut self, key: Key) {
+        if let Some(partition) = self.partitions.get_mut(&key) {
+            partition.is_watched = false;
+            self.dirty.insert(key);
+        }
+    }
+
+    /// Records the answer for a partition: the bounds of its log, or `None` after an error. Returns
+    /// true if the client does not know it yet. A partition with records is read last next time.
+    pub(crate) fn report(&mut self, key: &Key, log: Option<(i64, i64)>, has_records: bool) -> bool {
+        let rank = self.next_rank();
+        let Some(partition) = self.partitions.get_mut(key) else { return false };
+        if has_records {
+            partition.rank = rank;
+        }
+        if log.is_none_or(|(_, end)| partition.wanted.fetch_offset < end) {
+            self.dirty.insert(key.clone());
+        }
+        std::mem::replace(&mut partition.reported, log) != log || log.is_none() || has_records
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::{FetchTopic, ForgottenTopic};
+
+    fn request(session: (i32, i32), partitions: std::ops::Range<i32>) -> FetchRequest {
+        let wanted = |partition| FetchPartition { partition, ..Default::default() };
+        let topic =
+            FetchTopic { partitions: partitions.map(wanted).collect(), ..Default::default() };
+        let (session_id, session_epoch) = session;
+        FetchRequest { session_id, session_epoch, topics: vec![topic], ..Default::default() }
+    }
+
+    #[test]
+    fn a_broker_without_room_answers_without_a_session_until_another_one_ends() {
+        let sessions = Sessions { room: Arc::new(Semaphore::new(5)), ..Default::default() };
+        let begin = || sessions.resume(&mut None, &request((0, 0), 0..3), true).unwrap();
+        let first = begin();
+        assert_eq!((first.id, begin().id), (1, 0));
+        let grown = sessions.resume(&mut Some(first), &request((1, 1), 3..6), true);
+        assert_eq!(grown.err(), Some(Code::FETCH_SESSION_ID_NOT_FOUND));
+        assert_eq!(begin().id, 2);
+    }
+
+    #[test]
+    fn forgotten_partitions_that_never_change_do_not_accumulate() {
+        let (sessions, mut kept) = (Sessions::default(), None);
+        for epoch in 0..100 {
+            let mut next = request((1, epoch), epoch..epoch + 1);
+            let forgotten = ForgottenTopic { partitions: vec![epoch - 1], ..Default::default() };
+            next.forgotten_topics_data.push(forgotten);
+            let mut session = sessions.resume(&mut kept, &next, true).unwrap();
+            for (_, key, _) in session.take_dirty() {
+                session.watch(&key, std::future::pending());
+            }
+            assert!((1..=3).contains(&session.changes.len()));
+            kept = Some(session);
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! ListOffsets, OffsetForLeaderEpoch and DeleteRecords: the positions in a partition's log.
+
+use crate::codec::*;
+use crate::context::{Context, Reply};
+use crate::partition::{self, code, epoch, is_excessive, throttle_time};
+use futures::future::join_all;
+
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+/// Partitions of a topic whose records are deleted at the same time, so that they share a sync.
+const DELETIONS_MAX: usize = 256;
+
+pub(crate) async fn list_offsets(
+    cx: &Context,
+    request: ListOffsetsRequest,
+) -> Reply<ListOffsetsResponse> {
+    if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
+        return Reply::Close;
+    }
+    cx.broker.admit_reads(&cx.session).await;
+    let mut topics = Vec::new();
+    for ListOffsetsTopic { name, partitions: wanted } in request.topics {
+        let mut partitions = Vec::with_capacity(wanted.len());
+        for wanted in &wanted {
+            let refused =
+                |error_code| ListOffsetsPartitionResponse { error_code, ..Default::default() };
+            let found = list_offset(cx, &name, wanted).await.unwrap_or_else(refused);
+            let partition_index = wanted.partition_index;
+            partitions.push(ListOffsetsPartitionResponse { partition_index, ..found });
+        }
+        topics.push(ListOffsetsTopicResponse { name, partitions });
+    }
+    let throttle_time_ms = throttle_time(cx.broker.read_pause_ms(&cx.session));
+    ListOffsetsResponse { throttle_time_ms, topics }.into()
+}
+
+async fn list_offset(
+    cx: &Context,
+    topic: &str,
+    wanted: &ListOffsetsPartition,
+) -> Result<ListOffsetsPartitionResponse, Code> {
+    let at = partition::find(cx, topic, None, wanted.partition_index)?;
+    let log = partition::open(cx, &at, wanted.current_leader_epoch).await?;
+    let found = match wanted.timestamp {
+        // Without transactions, the last stable offset is the high watermark.
+        LATEST => Some((log.high_watermark(), -1, log.term)),
+        EARLIEST | EARLIEST_LOCAL => {
+            let start = log.start_offset();
+            Some((start, -1, log.term_at(start).await.map_err(|error| code(&error))?))
+        }
+        LATEST_TIERED => None,
+        MAX_TIMESTAMP | 0.. => {
+            let found = log.find_timestamp(Some(wanted.timestamp).filter(|ms| *ms >= 0)).await;
+            found.map_err(|error| code(&error))?.map(|f| (f.offset, f.timestamp_ms, f.term))
+        }
+        _ => return Err(Code::UNSUPPORTED_VERSION),
+    };
+    Ok(found.map_or_else(Default::default, |(offset, timestamp, term)| {
+        let (offset, leader_epoch) = (offset as i64, epoch(term));
+        ListOffsetsPartitionResponse { offset, timestamp, leader_epoch, ..Default::default() }
+    }))
+}
+
+pub(crate) async fn offset_for_leader_epoch(
+    cx: &Context,
+    request: OffsetForLeaderEpochRequest,
+) -> Reply<OffsetForLeaderEpochResponse> {
+    if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
+        return Reply::Close;
+    }
+    cx.broker.admit_reads(&cx.session).await;
+    let mut topics = Vec::new();
+    for OffsetForLeaderTopic { topic, partitions: wanted } in request.topics {
+        let mut partitions = Vec::with_capacity(wanted.len());
+        for wanted in &wanted {
+            let refused = |error_code| EpochEndOffset { error_code, ..Default::default() };
+            let found = end_of_epoch(cx, &topic, wanted).await.unwrap_or_else(refused);
+            partitions.push(EpochEndOffset { partition: wanted.partition, ..found });
+        }
+        topics.push(OffsetForLeaderTopicResult { topic, partitions });
+    }
+    OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics }.into()
+}
+
+/// Every term up to the current one counts as an epoch, which may have no records.
+async fn end_of_epoch(
+    cx: &Context,
+    topic: &str,
+    wanted: &OffsetForLeaderPartition,
+) -> Result<EpochEndOffset, Code> {
+    let at = partition::find(cx, topic, None, wanted.partition)?;
+    let log = partition::open(cx, &at, wanted.current_leader_epoch).await?;
+    let Some(term) = u64::try_from(wanted.leader_epoch).ok().filter(|term| *term <= log.term)
+    else {
+        return Ok(EpochEndOffset::default());
+    };
+    let end_offset = log.end_of_term(term).await.map_err(|error| code(&error))? as i64;
+    Ok(EpochEndOffset { leader_epoch: wanted.leader_epoch, end_offset, ..Default::default() })
+}
+
+pub(crate) async fn delete_records(
+    cx: &Context,
+    request: DeleteRecordsRequest,
+) -> Reply<DeleteRecordsResponse> {
+    if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
+        return Reply::Close;
+    }
+    let mut topics = Vec::new();
+    for DeleteRecordsTopic { name, partitions: wanted } in request.topics {
+        let mut partitions = Vec::with_capacity(wanted.len());
+        for some in wanted.chunks(DELETIONS_MAX) {
+            partitions.extend(join_all(some.iter().map(|wanted| delete(cx, &name, wanted))).await);
+        }
+        topics.push(DeleteRecordsTopicResult { name, partitions });
+    }
+    DeleteRecordsResponse { throttle_time_ms: 0, topics }.into()
+}
+
+async fn delete(
+    cx: &Context,
+    topic: &str,
+    &DeleteRecordsPartition { partition_index, offset }: &DeleteRecordsPartition,
+) -> DeleteRecordsPartitionResult {
+    let deleted = async {
+        let at = partition::find(cx, topic, None, partition_index)?;
+        let before = (offset != LATEST).then(|| u64::try_from(offset)).transpose();
+        let before = before.map_err(|_| Code::OFFSET_OUT_OF_RANGE)?;
+        cx.broker.delete_records(&cx.session, &at, before).await.map_err(|error| code(&error))
+    };
+    let (low_watermark, error_code) =
+        deleted.await.map_or_else(|code| (-1, code), |start| (start as i64, Code::NONE));
+    DeleteRecordsPartitionResult { partition_index, low_watermark, error_code }
+}

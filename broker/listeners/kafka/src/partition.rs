@@ -1,0 +1,91 @@
+//! What the APIs about partitions share: finding a partition, comparing leader epochs, and naming
+//! the leader in a refusal (KIP-951). A leader epoch is a Raft term. Nothing is forwarded.
+
+use crate::codec::{Code, LeaderIdAndEpoch, NodeEndpoint, Uuid};
+use crate::context::Context;
+use crate::errors;
+use std::cmp::Ordering;
+use weir_engine::error::Error;
+use weir_engine::fetch::Position;
+use weir_engine::log::OpenLog;
+
+/// Limit of the partitions in one request, and in one fetch session.
+pub(crate) const PARTITIONS_MAX: usize = 20_000;
+
+/// A term as a leader epoch, or -1 for "unknown" if it does not fit.
+pub(crate) fn epoch(term: u64) -> i32 {
+    term.try_into().unwrap_or(-1)
+}
+
+/// A pause for a quota as `throttle_time_ms`. It is short enough for clients to keep their sessions.
+pub(crate) fn throttle_time(pause_ms: u64) -> i32 {
+    pause_ms.min(5_000) as i32
+}
+
+/// Returns the code of an error about a partition.
+pub(crate) fn code(error: &Error) -> Code {
+    match errors::code(error.kind) {
+        // Java's consumer fails at this code.
+        Code::LEADER_NOT_AVAILABLE => Code::NOT_LEADER_OR_FOLLOWER,
+        code => code,
+    }
+}
+
+/// Returns true, and counts a refusal, if a request has too many partitions.
+pub(crate) fn is_excessive(cx: &Context, partitions: impl Iterator<Item = usize>) -> bool {
+    let is_excessive = partitions.sum::<usize>() > PARTITIONS_MAX;
+    if is_excessive {
+        cx.count_refusal("KAFKA_FRAME");
+    }
+    is_excessive
+}
+
+/// Finds a partition by the id of its topic if the version has one, and otherwise by its name.
+pub(crate) fn find(
+    cx: &Context,
+    name: &str,
+    id: Option<Uuid>,
+    partition: i32,
+) -> Result<Position, Code> {
+    let (topic, topic_id) = match id {
+        Some(id) => cx.topic_by_uuid(id).ok_or(Code::UNKNOWN_TOPIC_ID)?,
+        None => (cx.topic_name(name).map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION)?, 0),
+    };
+    let partition = partition.try_into().map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION)?;
+    Ok(Position { topic, topic_id, partition, offset: 0 })
+}
+
+/// Opens a partition that is led here in the epoch that the client expects; -1 accepts any.
+pub(crate) async fn open<'a>(
+    cx: &'a Context,
+    at: &Position,
+    expected_epoch: i32,
+) -> Result<OpenLog<'a>, Code> {
+    let log = cx.broker.open_log(&cx.session, at).await.map_err(|error| code(&error))?;
+    match u64::try_from(expected_epoch).map_or(Ordering::Equal, |epoch| epoch.cmp(&log.term)) {
+        Ordering::Less => Err(Code::FENCED_LEADER_EPOCH),
+        Ordering::Equal => Ok(log),
+        Ordering::Greater => Err(Code::UNKNOWN_LEADER_EPOCH),
+    }
+}
+
+/// Returns the leader that a refusal names, and adds its address to `endpoints`.
+pub(crate) fn leader_hint(
+    cx: &Context,
+    refusal: Code,
+    at: &Position,
+    endpoints: &mut Vec<NodeEndpoint>,
+) -> LeaderIdAndEpoch {
+    let mut hint = || {
+        matches!(refusal, Code::NOT_LEADER_OR_FOLLOWER | Code::FENCED_LEADER_EPOCH).then_some(())?;
+        cx.broker.topic_route(&cx.session, weir_security::Action::Describe, &at.topic).ok()?;
+        let (leader, term) = cx.broker.partition_route(&at.topic, at.partition)?.leader?;
+        let endpoint = cx.endpoint(leader)?;
+        let hint = LeaderIdAndEpoch { leader_id: endpoint.node_id, leader_epoch: epoch(term) };
+        if !endpoints.contains(&endpoint) {
+            endpoints.push(endpoint);
+        }
+        Some(hint)
+    };
+    hint().unwrap_or_default()
+}

@@ -1,0 +1,159 @@
+//! Produce and InitProducerId. Batches are stored as they arrive. `acks=1` is served as `acks=all`.
+
+use crate::codec::*;
+use crate::context::{Context, Reply};
+use crate::partition::{self, leader_hint, throttle_time};
+use bytes::Bytes;
+use std::time::Duration;
+use tokio::time::timeout;
+use weir_engine::error::{Error, ErrorKind, Retry};
+use weir_engine::fetch::Position;
+use weir_engine::model::{BatchError, BatchHeader};
+use weir_engine::publish::{Appender, Batch};
+
+/// Earlier versions have the old message formats. They are advertised nevertheless, because old
+/// versions of librdkafka would not compress otherwise.
+const VERSION_MIN: i16 = 3;
+/// First version that names topics by their ids.
+const TOPIC_IDS_FROM: i16 = 13;
+/// Memory of a partition's outcome until it is written, in bytes.
+const OUTCOME_BYTES: usize = 1_024;
+/// Longest wait for quotas and memory. By then the client has repeated the request elsewhere.
+const SUBMITTED_WITHIN: Duration = Duration::from_secs(60);
+/// Position of the magic byte in all message formats.
+const MAGIC_AT: usize = 16;
+
+/// A submitted batch with its partition, or the reason why it was not submitted.
+type Sent = Result<(Position, Bytes), Code>;
+
+/// Submits the batches of a request. The reply follows once all of them are committed or refused.
+pub(crate) async fn produce(
+    cx: &mut Context,
+    appender: &mut Option<Appender>,
+    request: ProduceRequest,
+) -> Reply<ProduceResponse> {
+    if partition::is_excessive(cx, request.topic_data.iter().map(|t| t.partition_data.len())) {
+        return Reply::Close;
+    }
+    let refusal = match request.acks {
+        _ if cx.version < VERSION_MIN => Some(Code::UNSUPPORTED_VERSION),
+        -1..=1 => None,
+        _ => Some(Code::INVALID_REQUIRED_ACKS),
+    };
+    let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
+    let outcomes = cx.broker.budget().outcomes(cx.connection.clone());
+    cx.held.push(outcomes.take(count * OUTCOME_BYTES).await);
+    let mut sent: Vec<Sent> = Vec::with_capacity(count);
+    for topic in &request.topic_data {
+        let id = (cx.version >= TOPIC_IDS_FROM).then_some(topic.topic_id);
+        sent.extend(topic.partition_data.iter().map(|data| {
+            let at =
+                refusal.map_or_else(|| partition::find(cx, &topic.name, id, data.index), Err)?;
+            Ok((at, data.records.clone().unwrap_or_default()))
+        }));
+    }
+    let batches = sent.iter().flatten().map(|(at, data)| batch(at, data, cx.frame_bytes)).collect();
+    let appender = appender.get_or_insert_with(|| cx.broker.appender());
+    let Ok(submitted) = timeout(SUBMITTED_WITHIN, appender.submit(&cx.session, batches)).await
+    else {
+        cx.count_refusal(ErrorKind::Throttled.reason());
+        return Reply::Close;
+    };
+    let cx = cx.detached();
+    Reply::Later(Box::pin(async move {
+        let (throttle_time_ms, acks) = (throttle_time(submitted.pause_ms), request.acks);
+        let response = respond(&cx, request, sent, submitted.outcomes().await);
+        let mut partitions = response.responses.iter().flat_map(|t| &t.partition_responses);
+        match acks {
+            // Only the end of its connection makes such a client refresh its metadata.
+            0 if partitions.any(|partition| partition.error_code != Code::NONE) => Reply::Close,
+            0 => Reply::Nothing,
+            _ => Reply::Now(ProduceResponse { throttle_time_ms, ..response }),
+        }
+    }))
+}
+
+/// A slice keeps its whole frame in memory for as long as the log does, so a small one is copied.
+fn batch(at: &Position, data: &Bytes, frame_bytes: usize) -> Batch {
+    let is_small = data.len() < frame_bytes / 2;
+    let data = if is_small { Bytes::copy_from_slice(data) } else { data.clone() };
+    Batch { topic: at.topic.clone(), topic_id: at.topic_id, partition: at.partition, data }
+}
+
+fn respond(
+    cx: &Context,
+    request: ProduceRequest,
+    sent: Vec<Sent>,
+    outcomes: Vec<Result<(u64, u64), Error>>,
+) -> ProduceResponse {
+    let (mut sent, mut outcomes) = (sent.into_iter(), outcomes.into_iter());
+    let mut node_endpoints = Vec::new();
+    let mut of_partition = |index| {
+        let mut answer = PartitionProduceResponse { index, base_offset: -1, ..Default::default() };
+        match sent.next().expect("one for each partition") {
+            Err(code) => answer.error_code = code,
+            Ok((at, data)) => match outcomes.next().expect("one for each submitted batch") {
+                Ok((base_offset, start)) => {
+                    (answer.base_offset, answer.log_start_offset) =
+                        (base_offset as i64, start as i64);
+                }
+                Err(error) => {
+                    answer.error_code = code(&error, &data);
+                    answer.error_message = Some(error.message.into());
+                    answer.current_leader =
+                        leader_hint(cx, answer.error_code, &at, &mut node_endpoints);
+                }
+            },
+        }
+        answer
+    };
+    let responses = request.topic_data.into_iter().map(|topic| TopicProduceResponse {
+        partition_responses: topic.partition_data.iter().map(|p| of_partition(p.index)).collect(),
+        name: topic.name,
+        topic_id: topic.topic_id,
+    });
+    ProduceResponse { responses: responses.collect(), node_endpoints, throttle_time_ms: 0 }
+}
+
+fn code(error: &Error, batch: &[u8]) -> Code {
+    match error.kind {
+        // The batch must be repeated as it is. Clients do that after this code; after
+        // UNKNOWN_PRODUCER_ID, librdkafka can fail permanently.
+        ErrorKind::UnknownProducer => Code::NOT_ENOUGH_REPLICAS,
+        ErrorKind::InvalidBatch if matches!(batch.get(MAGIC_AT), Some(0 | 1)) => {
+            Code::UNSUPPORTED_FOR_MESSAGE_FORMAT
+        }
+        ErrorKind::InvalidBatch => match BatchHeader::validate(batch) {
+            Err(BatchError::Checksum { .. }) => Code::CORRUPT_MESSAGE,
+            Err(BatchError::Length { declared, found }) if i64::from(declared) > found as i64 => {
+                Code::CORRUPT_MESSAGE
+            }
+            Err(BatchError::Codec(_)) => Code::UNSUPPORTED_COMPRESSION_TYPE,
+            _ => Code::INVALID_RECORD,
+        },
+        _ => partition::code(error),
+    }
+}
+
+/// Gives an idempotent producer a new id, also if it names its previous one, as Kafka does.
+pub(crate) async fn init_producer_id(
+    cx: &Context,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
+    let refused = |error_code| InitProducerIdResponse {
+        error_code,
+        producer_epoch: -1,
+        ..Default::default()
+    };
+    if request.transactional_id.is_some() {
+        return refused(Code::UNSUPPORTED_VERSION);
+    }
+    match cx.broker.next_producer_id(&cx.session).await {
+        Ok(id) => InitProducerIdResponse { producer_id: id as i64, ..Default::default() },
+        Err(error) if error.kind == ErrorKind::Denied => {
+            refused(Code::CLUSTER_AUTHORIZATION_FAILED)
+        }
+        Err(error) if error.kind.retry() == Retry::Never => refused(Code::UNKNOWN_SERVER_ERROR),
+        Err(_) => refused(Code::COORDINATOR_LOAD_IN_PROGRESS),
+    }
+}

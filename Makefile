@@ -17,7 +17,7 @@ CRATE_TESTS = $(filter-out system,$(sort $(shell cargo metadata --no-deps --form
 # Folder in which scripts find the programs.
 export WEIR_BIN_DIR ?= $(abspath $(or $(CARGO_TARGET_DIR),target))/release
 
-.PHONY: help run test fast unit system examples clients stubs e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-reach bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
+.PHONY: help run test fast unit system examples clients kafka-clients stubs e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-reach bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
 
 help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
@@ -59,6 +59,10 @@ examples: build ## run five examples of typical uses of a message queue against 
 
 clients: build ## test clients in Python, Go, Node and Java; ADAPTERS=a,b and SCENARIOS=c,d select by parts of names
 	$(TEST) --test system -- --ignored --nocapture --test-threads 1 clients::$(if $(SCENARIOS),table) --skip reach::
+
+kafka-clients: PACKAGES += kcat
+kafka-clients: build ## test Kafka's clients: kcat, librdkafka, franz-go and Java; ADAPTERS=a,b selects, KILLS (20) leaders are killed
+	$(TEST) --test system -- --ignored --nocapture --test-threads 1 kafka::
 
 stubs: ## generate the Python and Go packages of weir.v1 into OUT (target/stubs); needs Python, and no protoc
 	@./clients/stubs/build.sh python

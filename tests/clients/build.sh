@@ -46,8 +46,12 @@ case $name in
   if_changed Adapter.java javac -proc:none -cp "$(cat classpath)" -d classes Adapter.java
   start="java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '$out/classes:$(cat classpath)' Adapter"
   ;;
+*-kcat)
+  need kcat
+  start="bash '$out/adapter.sh'"
+  ;;
 *)
-  echo "$name: the name must end in -python, -go, -node or -java" >&2
+  echo "$name: the name must end in -python, -go, -node, -java or -kcat" >&2
   exit 2
   ;;
 esac

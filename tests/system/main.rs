@@ -7,6 +7,7 @@ mod cluster;
 mod commands;
 mod faults;
 mod http;
+mod kafka;
 mod lines;
 mod memory;
 mod names;

@@ -49,7 +49,8 @@ impl Brokers {
         let cluster = down.start(|serve| _ = serve.arg(kafka));
         let client = Client::new(&cluster.servers).unwrap();
         cluster::make_topic(&client, "t", PARTITIONS, 3).await;
-        let addresses = [0, 1, 2].map(|at| cluster.printed["brokers"][at]["kafka"].as_str().unwrap());
+        let addresses =
+            [0, 1, 2].map(|at| cluster.printed["brokers"][at]["kafka"].as_str().unwrap());
         Self { bootstrap: addresses.join(","), cluster, client }
     }
 
@@ -81,17 +82,23 @@ impl Brokers {
         let all = Mutex::new(Log::new());
         let of_partition = async |partition| {
             while all.lock().unwrap().len() < count {
-                let Ok(mut pull) = Pull::open(&self.client, "s", "t", partition, "c", 1_000).await else {
+                let Ok(mut pull) = Pull::open(&self.client, "s", "t", partition, "c", 1_000).await
+                else {
                     let _ = self.client.refresh().await;
                     continue;
                 };
-                while let Ok(Ok(Some(messages))) = timeout(Duration::from_secs(1), pull.next()).await {
+                while let Ok(Ok(Some(messages))) =
+                    timeout(Duration::from_secs(1), pull.next()).await
+                {
                     all.lock().unwrap().extend(messages.iter().map(place_and_value));
-                    let _ = pull.ack_all(&messages.iter().map(|m| m.offset).collect::<Vec<_>>()).await;
+                    let _ =
+                        pull.ack_all(&messages).await;
                 }
             }
         };
-        timeout(PATIENCE, futures::future::join_all((0..PARTITIONS).map(of_partition))).await.unwrap();
+        timeout(PATIENCE, futures::future::join_all((0..PARTITIONS).map(of_partition)))
+            .await
+            .unwrap();
         all.into_inner().unwrap()
     }
 
@@ -111,7 +118,8 @@ impl Brokers {
 }
 
 fn place_and_value(message: &Message) -> ((u32, u64), u64) {
-    let (key, value) = (message.record.key.as_ref().unwrap(), message.record.value.as_ref().unwrap());
+    let (key, value) =
+        (message.record.key.as_ref().unwrap(), message.record.value.as_ref().unwrap());
     assert_eq!(message.partition, weir_records::partition_of(key, PARTITIONS));
     assert!(message.record.header("key").is_none_or(|header| header == key));
     ((message.partition, message.offset), str::from_utf8(value).unwrap().parse().unwrap())
@@ -133,7 +141,10 @@ impl Program {
 async fn have_read(consumers: &[Program], log: &Log) {
     until("the consumers have read the log", async || {
         let read: Log = consumers.iter().flat_map(|c| c.printed.lock().unwrap().clone()).collect();
-        assert!(read.iter().all(|(at, value)| log.get(at) == Some(value)), "a record is unexpected");
+        assert!(
+            read.iter().all(|(at, value)| log.get(at) == Some(value)),
+            "a record is unexpected"
+        );
         if read.len() == log.len() { Ok(()) } else { Err((read.len(), log.len())) }
     })
     .await;
@@ -141,7 +152,10 @@ async fn have_read(consumers: &[Program], log: &Log) {
 
 /// Checks that a log has each value below `count` once, in order within each partition.
 fn assert_complete(log: &Log, count: u64) {
-    assert_eq!((log.len(), log.values().collect::<BTreeSet<_>>().len()), (count as usize, count as usize));
+    assert_eq!(
+        (log.len(), log.values().collect::<BTreeSet<_>>().len()),
+        (count as usize, count as usize)
+    );
     assert!(log.iter().map(|((partition, _), value)| (partition, value)).is_sorted(), "reordered");
 }
 
@@ -201,7 +215,8 @@ async fn a_running_producer_continues_in_a_topic_that_is_created_again() {
                 cluster::make_topic(&brokers.client, "t", PARTITIONS, 3).await;
             }
             producer.send(first..first + 100).await;
-            cluster::until_is("the records are stored", 100, async || brokers.log().await.len()).await;
+            cluster::until_is("the records are stored", 100, async || brokers.log().await.len())
+                .await;
         }
         producer.finish().await;
     }

@@ -144,7 +144,7 @@ async fn batches_that_are_repeated_after_a_failover_are_stored_once_and_reach_a_
     let mut clients = futures::future::join_all(trio.brokers.iter().map(Client::of)).await;
     let id = producer_id(&mut clients[0]).await;
     for sequence in 0..5 {
-        assert_eq!(deliver(&mut clients, &numbered(id, 0, sequence)).await, sequence.into());
+        assert_eq!(deliver(&mut clients, &numbered(id, 0, sequence)).await, i64::from(sequence));
     }
     until("a follower names the leader", async || {
         let leader = trio.leader("t", 0).await;
@@ -161,7 +161,7 @@ async fn batches_that_are_repeated_after_a_failover_are_stored_once_and_reach_a_
                 .node_endpoints
                 .iter()
                 .map(|e| e.port)
-                .eq([super::address(leader).port().into()])
+                .eq([i32::from(super::address(leader).port())])
     })
     .await;
 
@@ -170,7 +170,7 @@ async fn batches_that_are_repeated_after_a_failover_are_stored_once_and_reach_a_
     clients.remove(leader).send(12, &producing([(0, numbered(id, 0, 5))])).await;
     trio.stop_broker(leader).await;
     for sequence in 2..8 {
-        assert_eq!(deliver(&mut clients, &numbered(id, 0, sequence)).await, sequence.into());
+        assert_eq!(deliver(&mut clients, &numbered(id, 0, sequence)).await, i64::from(sequence));
     }
     until("the epochs end where their batches do", async || {
         let client = &mut clients[trio.leader("t", 0).await];
@@ -191,7 +191,9 @@ async fn batches_that_are_repeated_after_a_failover_are_stored_once_and_reach_a_
     let mut values = std::collections::BTreeSet::new();
     let stubs = Stubs(trio.channel(0).await);
     while values.len() < 8 {
-        values.extend(stubs.pull(1).await.into_iter().map(|m| (m.offset, m.value.unwrap())));
+        values.extend(
+            stubs.pull(1).await.into_iter().map(|m| (m.offset, m.message.unwrap().value.unwrap())),
+        );
     }
     assert!(values.into_iter().eq((0..8).map(|number| (number, number.to_string().into()))));
     trio.stop().await;

@@ -91,8 +91,7 @@ impl Brokers {
                     timeout(Duration::from_secs(1), pull.next()).await
                 {
                     all.lock().unwrap().extend(messages.iter().map(place_and_value));
-                    let _ =
-                        pull.ack_all(&messages).await;
+                    let _ = pull.ack_all(&messages).await;
                 }
             }
         };
@@ -110,7 +109,10 @@ impl Brokers {
                 let log = v1::log_client::LogClient::connect(format!("http://{server}")).await;
                 if let Ok(fetched) = log.unwrap().fetch(request.clone()).await {
                     let batches = fetched.into_inner().batches;
-                    return batches.iter().filter_map(|b| Compression::of_batch(&b.data)).collect();
+                    return batches
+                        .iter()
+                        .filter_map(|b| Compression::of_batch(&b.batch))
+                        .collect();
                 }
             }
         }

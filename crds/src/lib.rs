@@ -8,6 +8,7 @@
 
 pub mod access;
 pub mod backlog;
+pub mod cleanup;
 pub mod cluster;
 pub mod duration;
 #[cfg(feature = "wire")]
@@ -156,6 +157,7 @@ pub struct ClusterRef {
     "has(self.topicName) == has(oldSelf.topicName) && \
      (!has(self.topicName) || self.topicName == oldSelf.topicName)"
 ).message("topicName cannot change: create a new topic"))]
+#[x_kube(validation = Rule::new(cleanup::RETENTION_RULE).message(cleanup::RETENTION_MESSAGE))]
 pub struct TopicSpec {
     /// Name of the topic in the brokers, for clients, policies and metrics: any text of up to 255
     /// bytes, with `/ % * # @` written as `%XX`. Default: `metadata.name`. Cannot change.
@@ -187,6 +189,9 @@ pub struct TopicSpec {
     #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
     #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity('32Mi')) <= 0 && quantity(self).compareTo(quantity('64')) >= 0").message("maxMessageBytes must be 64 to 32Mi"))]
     pub max_message_bytes: Option<String>,
+    /// Whether retention removes records, or compaction by key, or both. Default: retention.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cleanup: Option<cleanup::Cleanup>,
     /// Limits of the topic's throughput, in addition to the quotas of its clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<TopicLimits>,

@@ -2,6 +2,7 @@
 //! that the command line applies.
 
 use crate::backlog::{SubscriptionDefaults, WhenFull};
+use crate::cleanup::{Cleanup, CleanupPolicy, RETENTION_MESSAGE};
 use crate::cluster::{StreamClusterSpec, TopicDefaults};
 use crate::{
     DeletionPolicy, Durability, Mode, Push, StartPosition, Subscription, Topic, duration, quantity,
@@ -183,11 +184,31 @@ impl SubscriptionDefaults {
     }
 }
 
+impl Cleanup {
+    fn to_wire(&self) -> Result<v1::Cleanup, Invalid> {
+        let policy = match self.policy {
+            CleanupPolicy::Delete => v1::CleanupPolicy::Delete,
+            CleanupPolicy::Compact => v1::CleanupPolicy::Compact,
+            CleanupPolicy::CompactAndDelete => v1::CleanupPolicy::CompactAndDelete,
+        };
+        Ok(v1::Cleanup {
+            policy: policy.into(),
+            min_lag_ms: millis(limits::MIN_LAG, &self.min_lag)?,
+            max_lag_ms: millis(limits::MAX_LAG, &self.max_lag)?,
+            delete_retention_ms: millis(limits::DELETE_RETENTION, &self.delete_retention)?,
+            dirty_percent: self.dirty_percent,
+        })
+    }
+}
+
 impl Topic {
     /// Validates every field and converts the spec for the brokers.
     pub fn validate(&self) -> Result<ValidatedTopic, Invalid> {
         let replicas = self.spec.replicas.unwrap_or(REPLICAS_DEFAULT);
         check_replicas(limits::REPLICAS.path, replicas)?;
+        if self.spec.retention.is_some() && !self.spec.has_retention() {
+            return Err(invalid("spec.retention", RETENTION_MESSAGE));
+        }
         let retention = self.spec.retention.clone().unwrap_or_default();
         let largest = bytes(limits::BATCH_BYTES, &self.spec.max_message_bytes)?;
         let rate = self.spec.limits.clone().unwrap_or_default().publish_bytes_per_second;
@@ -199,6 +220,7 @@ impl Topic {
             message_bytes_max: largest.map(|bytes| bytes as u32), // the limit fits into 32 bits
             quorum_memory: self.spec.durability == Durability::QuorumMemory,
             publish_bytes_per_second: bytes(limits::PUBLISH_RATE, &rate)?,
+            cleanup: self.spec.cleanup.as_ref().map(Cleanup::to_wire).transpose()?,
         };
         limits::check_topic(&spec)?;
         Ok(ValidatedTopic {

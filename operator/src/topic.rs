@@ -41,7 +41,8 @@ impl Declared for Topic {
         let TopicDefaults { replicas, retention } = cluster.spec.topic_defaults.clone();
         let used = TopicDefaults {
             replicas: replicas.filter(|_| self.spec.replicas.is_none()),
-            retention: retention.filter(|_| self.spec.retention.is_none()),
+            retention: retention
+                .filter(|_| self.spec.retention.is_none() && self.spec.has_retention()),
         };
         used.validate().map_err(|e| invalid(format!("the StreamCluster's {e}")))?;
         let mut complete = self.clone();
@@ -166,6 +167,8 @@ mod tests {
         let default = format!("the StreamCluster's spec.topicDefaults.{bounds} 40000d");
         assert_eq!(refusal("{partitions: 1}"), Some(default));
         assert_eq!(refusal("{retention: {time: 7d}}"), None);
+        assert_eq!(refusal("{cleanup: {policy: compact}}"), None, "it takes no default");
+        assert!(refusal("{cleanup: {policy: compact}, retention: {time: 7d}}").is_some());
         assert_eq!(refusal("{retention: {time: 50000d}}"), Some(format!("spec.{bounds} 50000d")));
     }
 }

@@ -72,6 +72,15 @@ limits! {
         "retention_ms", "spec.retention.time", "RETENTION", SECOND_MS, 36_500 * DAY_MS, Millis;
     /// Size up to which the records of a partition are retained.
     RETENTION_BYTES = "retention_bytes", "spec.retention.bytes", "RETENTION", 1, 1_024 * TIB, Bytes;
+    /// Age below which a record is not compacted.
+    MIN_LAG = "cleanup.min_lag_ms", "spec.cleanup.minLag", "RETENTION", 0, 36_500 * DAY_MS, Millis;
+    /// Age of a record at which compaction begins.
+    MAX_LAG = "cleanup.max_lag_ms", "spec.cleanup.maxLag", "RETENTION", 1, 36_500 * DAY_MS, Millis;
+    /// Time for which tombstones are kept.
+    DELETE_RETENTION = "cleanup.delete_retention_ms", "spec.cleanup.deleteRetention", "RETENTION",
+        0, 36_500 * DAY_MS, Millis;
+    /// Share of new bytes at which compaction begins.
+    DIRTY = "cleanup.dirty_percent", "spec.cleanup.dirtyPercent", "RETENTION", 0, 100, Count;
     /// Largest batch that a topic accepts. The maximum fits into every message between clients and
     /// brokers; the minimum is slightly more than a batch's header of 61 bytes.
     BATCH_BYTES = "message_bytes_max", "spec.maxMessageBytes", "MESSAGE_BYTES", 64, 32 << 20, Bytes;
@@ -217,7 +226,22 @@ pub fn check_topic(spec: &v1::TopicSpec) -> Result<(), OutOfBounds> {
     RETENTION.check_set(spec.retention_ms)?;
     RETENTION_BYTES.check_set(spec.retention_bytes)?;
     PUBLISH_RATE.check_set(spec.publish_bytes_per_second)?;
+    spec.cleanup.as_ref().map_or(Ok(()), check_cleanup)?;
     BATCH_BYTES.check_set(spec.message_bytes_max)
+}
+
+fn check_cleanup(cleanup: &v1::Cleanup) -> Result<(), OutOfBounds> {
+    if v1::CleanupPolicy::try_from(cleanup.policy).is_err() {
+        let policy = Limit { wire: "cleanup.policy", path: "spec.cleanup.policy", ..MIN_LAG };
+        return Err(policy.refuse("must be delete, compact or compactAndDelete"));
+    }
+    MIN_LAG.check_set(cleanup.min_lag_ms)?;
+    MAX_LAG.check_set(cleanup.max_lag_ms)?;
+    if cleanup.max_lag_ms.is_some_and(|max| max < cleanup.min_lag_ms()) {
+        return Err(MAX_LAG.refuse("must not be below the minimum lag"));
+    }
+    DELETE_RETENTION.check_set(cleanup.delete_retention_ms)?;
+    DIRTY.check_set(cleanup.dirty_percent)
 }
 
 /// Checks that an endpoint is an absolute HTTP or HTTPS URL. The HTTP client would connect to port

@@ -8,6 +8,7 @@
 mod compression;
 mod decompressed_size;
 mod encoder;
+mod keyed;
 mod partitioner;
 
 use bytes::Bytes;
@@ -34,6 +35,7 @@ pub use decompressed_size::DecompressedSize;
 pub use encoder::{
     Builder, batch_bytes_max, encode, encoded_bytes_max, of_encoded, seal, with_stamp,
 };
+pub use keyed::{Keyed, KeyedRecord};
 pub use partitioner::{hash_of, partition_of};
 
 /// One record.
@@ -213,12 +215,9 @@ pub fn is_too_large_decompressed(batch: &Bytes) -> bool {
     }
 }
 
-fn decode_all<T>(
-    batch: &Bytes,
-    decompressed_bytes_max: usize,
-    headers_max: u64,
-    mut make: impl FnMut(usize, Record) -> T,
-) -> Result<Vec<T>, Undecodable> {
+/// Checks a batch and decompresses its records. Returns them with their number.
+#[inline(always)] // called for each batch
+fn open(batch: &Bytes, decompressed_bytes_max: usize) -> Result<(Bytes, usize), Undecodable> {
     let number = |at: usize| {
         batch.get(at..at + 4).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")))
     };
@@ -235,7 +234,6 @@ fn decode_all<T>(
     if number(17) != Some(crc32c::crc32c(&batch[21..]) as i32) {
         return Err("the CRC-32C of the batch does not match".to_owned().into());
     }
-    let base_timestamp = i64::from_be_bytes(batch[27..35].try_into().expect("eight bytes"));
     let encoded = batch.slice(HEADER_BYTES..);
     let records = match batch[22] & 0b111 {
         0 => encoded,
@@ -250,6 +248,17 @@ fn decode_all<T>(
         let bytes = records.len();
         return Err(format!("the batch declares {count} records in {bytes} bytes").into());
     }
+    Ok((records, count))
+}
+
+fn decode_all<T>(
+    batch: &Bytes,
+    decompressed_bytes_max: usize,
+    headers_max: u64,
+    mut make: impl FnMut(usize, Record) -> T,
+) -> Result<Vec<T>, Undecodable> {
+    let (records, count) = open(batch, decompressed_bytes_max)?;
+    let base_timestamp = i64::from_be_bytes(batch[27..35].try_into().expect("eight bytes"));
     let mut out = Vec::with_capacity(count);
     let mut reader = Reader {
         bytes: &records,

@@ -87,6 +87,8 @@ pub(crate) struct Found {
     pub(crate) batch_bytes_max: u32,
     /// Whether the topic limits the bytes that are published each second.
     pub(crate) is_limited: bool,
+    /// Whether the topic is compacted, so that its records need keys.
+    pub(crate) needs_keys: bool,
     /// Full name of the topic.
     pub(crate) topic: String,
     /// Id of the topic.
@@ -109,6 +111,12 @@ pub(crate) fn check_topic_id(topic: &str, id: u64, wanted: u64) -> Result<(), Er
 pub(crate) fn no_partition(topic: &str, count: usize, partition: u32) -> Error {
     let text = format!("topic {topic} has {count} partitions, there is no partition {partition}");
     Error::new(ErrorKind::UnknownPartition, text)
+}
+
+/// Error for a record without a key, by its position in a request to a compacted topic.
+pub(crate) fn no_key(topic: &str, position: usize) -> Error {
+    let text = format!("record {position} has no key, but topic {topic} is compacted; set a key");
+    Error::new(ErrorKind::InvalidRecords, text)
 }
 
 /// Refuses a batch that is larger than the topic accepts.
@@ -232,7 +240,8 @@ impl Engine {
         let batch_bytes_max = if limit == 0 { BATCH_BYTES_DEFAULT } else { limit };
         let (group, topic) = (RaftGroupId(*group), topic.to_owned());
         let is_limited = found.spec.publish_bytes_per_second > 0;
-        Ok(Found { group, batch_bytes_max, is_limited, topic, topic_id: found.id })
+        let needs_keys = found.spec.compaction().is_some();
+        Ok(Found { group, batch_bytes_max, is_limited, needs_keys, topic, topic_id: found.id })
     }
 
     /// Error for an object that the local metadata does not contain. A broker that is not ready may

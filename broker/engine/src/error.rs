@@ -170,7 +170,7 @@ kinds! {
     TooLarge = "TOO_LARGE",
     /// The batch is invalid.
     InvalidBatch = "BATCH",
-    /// The records cannot be encoded as a batch.
+    /// The records cannot be encoded as a batch, or one for a compacted topic has no key.
     InvalidRecords = "RECORDS",
     /// The request contains no messages or no offsets.
     Empty = "EMPTY",

@@ -8,10 +8,11 @@ use crate::access::LastTopic;
 use crate::broker::Broker;
 use crate::budget::{Answers, Connection, Held};
 use crate::driver::{Ack, AckTo, Append};
-use crate::engine::{Engine, Found, check_bytes};
+use crate::engine::{Engine, Found, check_bytes, no_key};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
+use crate::unpack::Unpacker;
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -50,6 +51,7 @@ struct Accepted {
     header: BatchHeader,
     /// whether the topic has a limit
     is_limited: bool,
+    needs_keys: bool,
 }
 
 impl Accepted {
@@ -73,7 +75,11 @@ impl Broker {
         session: &Session,
         batch: Batch,
     ) -> Result<Appended, Error> {
-        self.commit(session, self.engine.check_batch(batch)?).await
+        let accepted = self.engine.check_batch(batch)?;
+        if accepted.needs_keys {
+            Box::pin(self.engine.check_keys(&accepted.topic, &accepted.data)).await?;
+        }
+        self.commit(session, accepted).await
     }
 
     async fn commit(&self, session: &Session, accepted: Accepted) -> Result<Appended, Error> {
@@ -133,20 +139,38 @@ impl Engine {
             }
         }
         self.check_decompressed_size(&accepted).await?;
+        if accepted.needs_keys {
+            Box::pin(self.check_keys(&accepted.topic, &accepted.data)).await?;
+        }
         Ok(accepted)
     }
 
     fn check_batch(&self, batch: Batch) -> Result<Accepted, Error> {
         let Batch { topic, topic_id, partition, data } = batch;
         let found = self.find_partition(&topic, partition)?;
-        let Found { group, batch_bytes_max: limit, topic_id, is_limited, .. } =
+        let Found { group, batch_bytes_max: limit, topic_id, is_limited, needs_keys, .. } =
             found.of_topic(topic_id)?;
         check_bytes(&topic, data.len(), limit as usize)?;
         let header = BatchHeader::validate(&data)?;
         if !self.view.leads(group) {
             return Err(self.view.not_leader(group));
         }
-        Ok(Accepted { topic, topic_id, group, data, header, is_limited })
+        Ok(Accepted { topic, topic_id, group, data, header, is_limited, needs_keys })
+    }
+
+    /// Refuses a batch for a compacted topic unless each of its records has a key.
+    async fn check_keys(&self, topic: &str, batch: &Bytes) -> Result<(), Error> {
+        let memory = self.unpacker.reserve(Unpacker::need(batch)).await;
+        let data = batch.clone();
+        let find_keyless = move || {
+            let _memory = memory;
+            records::Keyed::open(&data).map(|keyed| keyed.records().position(|r| r.key.is_none()))
+        };
+        let keyless = self.unpacker.run_decoding(batch, find_keyless).await.map_err(|why| {
+            let text = format!("topic {topic} is compacted, but the keys cannot be read: {why}");
+            Error::new(ErrorKind::InvalidRecords, text)
+        })?;
+        keyless.map_or(Ok(()), |at| Err(no_key(topic, at)))
     }
 
     /// Refuses a batch whose records are too large to deliver after decompression. The size is read

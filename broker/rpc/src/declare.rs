@@ -54,6 +54,13 @@ pub fn topic(spec: Option<v1::TopicSpec>) -> Result<core::TopicSpec, Error> {
         schedule_for: String::new(),
         annotation: Default::default(),
         publish_bytes_per_second: spec.publish_bytes_per_second.unwrap_or(0),
+        cleanup: spec.cleanup.map(|cleanup| core::Cleanup {
+            policy: cleanup.policy,
+            min_lag_ms: cleanup.min_lag_ms,
+            max_lag_ms: cleanup.max_lag_ms,
+            delete_retention_ms: cleanup.delete_retention_ms,
+            dirty_percent: cleanup.dirty_percent,
+        }),
     })
 }
 
@@ -126,6 +133,13 @@ pub fn topic_declared(spec: &core::TopicSpec) -> v1::TopicSpec {
         retention_bytes: set(spec.retention_bytes),
         message_bytes_max: set(spec.message_bytes_max),
         publish_bytes_per_second: set(spec.publish_bytes_per_second),
+        cleanup: spec.cleanup.map(|cleanup| v1::Cleanup {
+            policy: cleanup.policy,
+            min_lag_ms: cleanup.min_lag_ms,
+            max_lag_ms: cleanup.max_lag_ms,
+            delete_retention_ms: cleanup.delete_retention_ms,
+            dirty_percent: cleanup.dirty_percent,
+        }),
         quorum_memory: spec.quorum_memory,
     }
 }
@@ -350,6 +364,32 @@ mod tests {
 
     fn spec() -> v1::SubscriptionSpec {
         v1::SubscriptionSpec { topic: "t".into(), ..Default::default() }
+    }
+
+    #[test]
+    fn a_cleanup_policy_is_returned_as_declared_and_its_bounds_are_checked() {
+        let with = |cleanup| {
+            let one = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+            v1::TopicSpec { cleanup: Some(cleanup), ..one }
+        };
+        let good = v1::Cleanup {
+            policy: v1::CleanupPolicy::CompactAndDelete.into(),
+            min_lag_ms: Some(5),
+            max_lag_ms: Some(6),
+            delete_retention_ms: Some(0),
+            dirty_percent: Some(7),
+        };
+        let stored = topic(Some(with(good))).unwrap();
+        assert_eq!(stored.compaction().unwrap().policy(), core::CleanupPolicy::CompactAndDelete);
+        assert_eq!(topic_declared(&stored), with(good));
+        for bad in [
+            v1::Cleanup { policy: 3, ..good },
+            v1::Cleanup { max_lag_ms: Some(4), ..good },
+            v1::Cleanup { delete_retention_ms: Some(u64::MAX), ..good },
+            v1::Cleanup { dirty_percent: Some(101), ..good },
+        ] {
+            assert_eq!(topic(Some(with(bad))).unwrap_err().kind, ErrorKind::InvalidRetention);
+        }
     }
 
     #[test]

@@ -45,6 +45,48 @@ spec:
 
               Publish to it as `namespace/name`, or by its name alone in the namespace `default`.
             properties:
+              cleanup:
+                description: 'Whether retention removes records, or compaction by key, or both. Default: retention.'
+                nullable: true
+                properties:
+                  deleteRetention:
+                    description: |-
+                      Time for which a tombstone is kept after the records that it deletes are removed. A reader
+                      that takes longer from the start of a partition to its end may miss a deletion. Default:
+                      `1d`.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(ms|s|m|h|d|w))+$
+                    type: string
+                  dirtyPercent:
+                    description: 'Share of a partition''s bytes that must be new before it is compacted again. Default: 50.'
+                    maximum: 100.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  maxLag:
+                    description: 'Age of a record at which compaction begins regardless of `dirtyPercent`. Default: no limit.'
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(ms|s|m|h|d|w))*[0-9]*[1-9][0-9]*(ms|s|m|h|d|w)([0-9]+(ms|s|m|h|d|w))*$
+                    type: string
+                  minLag:
+                    description: 'Age below which a record is not compacted, such as `1h`. Default: `0s`.'
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(ms|s|m|h|d|w))+$
+                    type: string
+                  policy:
+                    default: delete
+                    description: |-
+                      `delete` (the default): retention removes the oldest records. `compact`: the last record of
+                      each key is kept, and records need a key. `compactAndDelete`: both remove records.
+                    enum:
+                    - delete
+                    - compact
+                    - compactAndDelete
+                    type: string
+                type: object
               clusterRef:
                 description: |-
                   StreamCluster that holds the topic. Default: the one named `default` in the topic's
@@ -171,6 +213,8 @@ spec:
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
             - message: 'topicName cannot change: create a new topic'
               rule: has(self.topicName) == has(oldSelf.topicName) && (!has(self.topicName) || self.topicName == oldSelf.topicName)
+            - message: a topic with the policy compact has no retention; omit it, or use compactAndDelete
+              rule: '!has(self.retention) || !has(self.cleanup) || !has(self.cleanup.policy) || self.cleanup.policy != ''compact'''
           status:
             description: Observed state of a topic.
             nullable: true

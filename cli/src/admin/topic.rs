@@ -46,16 +46,31 @@ fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json
     };
     json!({"name": topic.name, "partitions": spec.partitions, "replicas": spec.replicas,
         "retentionMs": spec.retention_ms, "retentionBytes": spec.retention_bytes,
+        "cleanup": spec.cleanup.map(cleanup_json),
         "publishBytesPerSecond": spec.publish_bytes_per_second,
         "durability": if spec.quorum_memory { "quorumMemory" } else { "quorumSync" },
         "assignment": partitions.map(partition).collect::<Vec<_>>()})
 }
 
+fn cleanup_json(cleanup: v1::Cleanup) -> serde_json::Value {
+    let policy = match cleanup.policy() {
+        v1::CleanupPolicy::Delete => "delete",
+        v1::CleanupPolicy::Compact => "compact",
+        v1::CleanupPolicy::CompactAndDelete => "compactAndDelete",
+    };
+    json!({"policy": policy, "minLagMs": cleanup.min_lag_ms, "maxLagMs": cleanup.max_lag_ms,
+        "deleteRetentionMs": cleanup.delete_retention_ms, "dirtyPercent": cleanup.dirty_percent})
+}
+
 fn heading(topic: &v1::Topic) -> String {
-    match topic.spec.and_then(|spec| spec.publish_bytes_per_second) {
-        Some(limit) => format!("{}, limited to {limit} published bytes per second", topic.name),
-        None => topic.name.clone(),
+    let (spec, mut heading) = (topic.spec.unwrap_or_default(), topic.name.clone());
+    if spec.cleanup.is_some_and(|cleanup| cleanup.policy() != v1::CleanupPolicy::Delete) {
+        heading += ", compacted";
     }
+    if let Some(limit) = spec.publish_bytes_per_second {
+        heading += &format!(", limited to {limit} published bytes per second");
+    }
+    heading
 }
 
 fn in_sync(status: &v1::PartitionStatus) -> Vec<u64> {

@@ -1106,6 +1106,30 @@ pub struct TopicSpec {
     /// Requires feature level 3.
     #[prost(uint64, optional, tag = "7")]
     pub publish_bytes_per_second: ::core::option::Option<u64>,
+    /// Default: retention alone removes records. Requires feature level 5.
+    #[prost(message, optional, tag = "8")]
+    pub cleanup: ::core::option::Option<Cleanup>,
+}
+/// Cleanup policy of a topic, and the settings of its compaction.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Cleanup {
+    #[prost(enumeration = "CleanupPolicy", tag = "1")]
+    pub policy: i32,
+    /// Age below which a record is not compacted, up to 36500 days. Default: 0.
+    #[prost(uint64, optional, tag = "2")]
+    pub min_lag_ms: ::core::option::Option<u64>,
+    /// Age of a record at which compaction begins regardless of `dirty_percent`, 1 ms to 36500 days.
+    /// Default: no limit.
+    #[prost(uint64, optional, tag = "3")]
+    pub max_lag_ms: ::core::option::Option<u64>,
+    /// Time for which a tombstone is kept after the records that it deletes are removed, up to 36500
+    /// days. Default: 1 day.
+    #[prost(uint64, optional, tag = "4")]
+    pub delete_retention_ms: ::core::option::Option<u64>,
+    /// Share of a partition's bytes that must be new before it is compacted again, 0 to 100.
+    /// Default: 50.
+    #[prost(uint32, optional, tag = "5")]
+    pub dirty_percent: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscription {
@@ -1791,6 +1815,40 @@ pub struct RaftEntry {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerDone {}
+/// The mechanism that removes the records of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CleanupPolicy {
+    /// Retention removes the oldest records.
+    Delete = 0,
+    /// Compaction keeps the last record of each key, and the topic's retention is ignored. Records
+    /// without a key are refused. A record without a value, a tombstone, deletes its key.
+    Compact = 1,
+    /// Both remove records.
+    CompactAndDelete = 2,
+}
+impl CleanupPolicy {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Delete => "CLEANUP_POLICY_DELETE",
+            Self::Compact => "CLEANUP_POLICY_COMPACT",
+            Self::CompactAndDelete => "CLEANUP_POLICY_COMPACT_AND_DELETE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CLEANUP_POLICY_DELETE" => Some(Self::Delete),
+            "CLEANUP_POLICY_COMPACT" => Some(Self::Compact),
+            "CLEANUP_POLICY_COMPACT_AND_DELETE" => Some(Self::CompactAndDelete),
+            _ => None,
+        }
+    }
+}
 /// Distribution of messages among the consumers of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -18,6 +18,9 @@ pub fn cut<'a>(
     now_ms: Option<u64>,
     keep_from: Option<u64>,
 ) -> Option<u64> {
+    if !spec.has_retention() {
+        return None;
+    }
     let age_ms = |c: &CheckpointInfo| now_ms?.checked_sub(c.append_time_ms);
     let expired = |c: &CheckpointInfo| {
         spec.retention_ms > 0 && age_ms(c).is_some_and(|age| age >= spec.retention_ms)
@@ -73,6 +76,8 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::machine::metadata::state::Cleanup;
+    use crate::machine::metadata::state::CleanupPolicy::{Compact, CompactAndDelete};
 
     fn points() -> Vec<CheckpointInfo> {
         let point = |i: u64| CheckpointInfo {
@@ -102,6 +107,16 @@ mod tests {
             cut(points().iter(), &TopicSpec::default(), 6000, Some(u64::MAX / 2), None),
             None
         );
+    }
+
+    #[test]
+    fn a_topic_that_is_only_compacted_has_no_retention() {
+        for (policy, expected) in [(Compact, None), (CompactAndDelete, Some(50))] {
+            let cleanup = Some(Cleanup { policy: policy.into(), ..Default::default() });
+            let spec =
+                TopicSpec { retention_ms: 1, retention_bytes: 1, cleanup, ..Default::default() };
+            assert_eq!(cut(points().iter(), &spec, 6000, Some(900_000), None), expected);
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Requests to schedule messages and to cancel them.
 
 use super::{Cancel, OVERHEAD_BYTES, RETRY, Schedules, message};
-use crate::engine::{Appended, BATCH_BYTES_DEFAULT, Found, check_bytes, placements};
+use crate::engine::{Appended, BATCH_BYTES_DEFAULT, Found, check_bytes, no_key, placements};
 use crate::error::{Error, ErrorKind};
 use crate::forward::{self, Limit};
 use crate::quota::{Charge, Usage};
@@ -92,7 +92,10 @@ impl Schedules {
     ) -> Result<Appended, Error> {
         // checks the topic's limit now: later the messages are published whatever the limit is then
         let found = self.engine.find_partition(topic, partition)?;
-        let Found { topic_id, batch_bytes_max, .. } = found.of_topic(topic_id)?;
+        let Found { topic_id, batch_bytes_max, needs_keys, .. } = found.of_topic(topic_id)?;
+        if needs_keys && let Some(at) = list.iter().position(|(record, _)| record.key.is_none()) {
+            return Err(no_key(topic, at));
+        }
         let records: usize =
             list.iter().map(|(record, _)| records::encoded_bytes_max(record)).sum();
         let bytes = weir_core::batch::HEADER_BYTES + records;

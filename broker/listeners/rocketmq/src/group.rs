@@ -119,7 +119,8 @@ impl Call {
         if self.broker().visible_topic(&self.session, Action::Manage, name).is_ok() {
             return Ok(());
         }
-        let spec = TopicSpec { partitions: 1, publish_bytes_per_second: 0, ..like.clone() };
+        let spec =
+            TopicSpec { partitions: 1, publish_bytes_per_second: 0, cleanup: None, ..like.clone() };
         let change = ApplyTopic { name: name.to_owned(), spec, ..Default::default() };
         match self.broker().apply_topic_if(&self.session, change, Some(0)).await {
             Err(error) if error.kind != ErrorKind::Stale => Err(error.into()),

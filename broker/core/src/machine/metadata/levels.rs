@@ -3,8 +3,10 @@
 
 use super::command::*;
 use super::security::*;
-use super::state::{BacklogQuota, Broker, Push, SubscriptionSpec, TopicSpec};
-use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA_NAMES, LEVEL_REACH, LEVEL_SECURITY};
+use super::state::{BacklogQuota, Broker, Cleanup, Push, SubscriptionSpec, TopicSpec};
+use crate::features::{
+    FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_KAFKA_NAMES, LEVEL_REACH, LEVEL_SECURITY,
+};
 
 impl CommandKind {
     /// The lowest feature level at which brokers apply this command as meant.
@@ -127,7 +129,18 @@ fn of_topic(spec: &TopicSpec) -> FeatureLevel {
         schedule_for: _,
         publish_bytes_per_second,
         annotation,
+        cleanup,
     } = spec;
+    if let Some(Cleanup {
+        policy: _,
+        min_lag_ms: _,
+        max_lag_ms: _,
+        delete_retention_ms: _,
+        dirty_percent: _,
+    }) = cleanup
+    {
+        return LEVEL_KAFKA;
+    }
     if !annotation.is_empty() {
         return LEVEL_REACH;
     }

@@ -3,9 +3,11 @@
 
 mod assignment;
 mod backlog;
+mod cleanup;
 
 pub use assignment::{Assignment, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
+pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
 
 use crate::features::FeatureLevel;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
@@ -112,6 +114,9 @@ pub struct TopicSpec {
     /// Bytes that clients may publish each second; 0 for no limit.
     #[prost(uint64, tag = "8")]
     pub publish_bytes_per_second: u64,
+    /// Cleanup policy; `None` for retention alone. Feature level 5.
+    #[prost(message, optional, tag = "30")]
+    pub cleanup: Option<Cleanup>,
     /// Settings that only the listener reads which declared the topic; feature level 4.
     #[prost(bytes = "bytes", tag = "45")]
     pub annotation: bytes::Bytes,

@@ -3,6 +3,7 @@
 
 use crate::features::Unsupported;
 use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId, Ticket};
+use crate::machine::coordinator::requests::GroupOutcome;
 use crate::machine::metadata::command::{Answer, MetadataError};
 use crate::machine::metadata::state::MetadataState;
 use crate::machine::partition::producer::SequenceError;
@@ -12,15 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use thiserror::Error;
 
-/// Time as given to the core.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Now {
-    /// Monotonic time for all timeouts, ms.
-    pub mono_ms: u64,
-    /// Time for append times and retention, ms since the epoch. It starts with the wall clock and
-    /// advances monotonically.
-    pub log_ms: u64,
-}
+pub use crate::ids::Now;
 
 /// Raft message between two replicas of a group.
 #[derive(Clone, Debug, PartialEq)]
@@ -207,6 +200,8 @@ pub enum Reply {
     Done,
     /// A metadata command was applied.
     Metadata(Result<Answer, MetadataError>),
+    /// A coordinator has decided a request, and what it depends on is committed.
+    Group(Box<GroupOutcome>),
     /// Not carried out.
     Refused(Refusal),
 }

@@ -5,7 +5,7 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 0 | kind: 1 batch, 2 control, 3 metadata command |
+//! | 0 | kind: 1 batch, 2 control, 3 metadata command, 4 record of a coordinator |
 //! | 1..9 | base offset |
 //! | 9..13 | record count |
 //! | 13..21 | append time, ms since the epoch by the leader's clock |
@@ -27,6 +27,8 @@ pub enum EntryKind {
     Control = 2,
     /// A command to the metadata group.
     Metadata = 3,
+    /// A change of a consumer group.
+    Coordinator = 4,
 }
 
 /// The decoded context of an entry.
@@ -68,6 +70,7 @@ impl EntryContext {
             1 => EntryKind::Batch,
             2 => EntryKind::Control,
             3 => EntryKind::Metadata,
+            4 => EntryKind::Coordinator,
             _ => return Err(UnknownRecord::Kind),
         };
         let context = Self {

@@ -1,4 +1,4 @@
-//! Identifiers and positions. Newtypes, so that an offset is never passed for an index.
+//! Identifiers, positions and time. Newtypes, so that an offset is never passed for an index.
 
 use std::fmt;
 
@@ -36,6 +36,16 @@ impl Ticket {
 
 /// The metadata group.
 pub const METADATA_GROUP: RaftGroupId = RaftGroupId(0);
+
+/// Time as given to the core.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Now {
+    /// Monotonic time for all timeouts, ms.
+    pub mono_ms: u64,
+    /// Time for append times and retention, ms since the epoch. It starts with the wall clock and
+    /// advances monotonically.
+    pub log_ms: u64,
+}
 
 /// A replica and the broker that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -52,9 +52,28 @@ pub struct Limits {
     pub behind_bytes_min: u64,
     /// Old entries read at one time for a follower that is behind, bytes.
     pub fetch_bytes: u64,
+    /// Times of consumer groups.
+    pub groups: GroupLimits,
     /// Highest feature level that the node supports. Tests lower or raise it to run several
     /// versions together.
     pub feature_level_max: FeatureLevel,
+}
+
+/// Times of consumer groups, ms.
+#[derive(Clone, Copy, Debug)]
+pub struct GroupLimits {
+    /// Shortest session timeout that a member may ask for.
+    pub session_ms_min: u32,
+    /// Time for which the first rebalance of an empty group waits for a further member.
+    pub rebalance_delay_ms: u64,
+    /// Time for which a group without members keeps an offset.
+    pub retention_ms: u64,
+}
+
+impl Default for GroupLimits {
+    fn default() -> Self {
+        Self { session_ms_min: 6_000, rebalance_delay_ms: 500, retention_ms: 7 * 86_400_000 }
+    }
 }
 
 impl Default for Limits {
@@ -80,6 +99,7 @@ impl Default for Limits {
             clock_offset_ms_max: 10_000,
             behind_bytes_min: BEHIND_BYTES_MIN,
             fetch_bytes: 4 << 20,
+            groups: GroupLimits::default(),
             feature_level_max: LEVEL_MAX,
         }
     }

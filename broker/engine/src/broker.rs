@@ -5,6 +5,7 @@
 use crate::authenticate::Authenticator;
 use crate::budget::Budget;
 use crate::engine::Engine;
+use crate::groups::Groups;
 use crate::inbox::Inboxes;
 use crate::metrics::Metrics;
 use crate::quota::Quotas;
@@ -28,6 +29,8 @@ pub struct Broker {
     pub subscriptions: Subscriptions,
     /// Scheduled messages in the partitions led here.
     pub schedules: Schedules,
+    /// Consumer groups, and their coordinators that are led here.
+    pub groups: Groups,
     /// Inboxes of the requesters that are connected here.
     pub inboxes: Arc<Inboxes>,
 }
@@ -40,6 +43,7 @@ impl Broker {
             authenticator: Arc::new(Authenticator::new(engine.clone())),
             subscriptions: Subscriptions::new(engine.clone()),
             schedules: Schedules::new(engine.clone()),
+            groups: Groups::new(engine.clone()),
             inboxes: Arc::new(Inboxes::new(engine.clone())),
             engine,
         }

@@ -23,6 +23,7 @@ use weir_core::effects::{DiskSpace, Fetch, PeerMessage};
 use weir_core::entry::Control;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::machine::coordinator::requests::{GroupOutcome, GroupRequest};
 use weir_core::machine::metadata::command::Command;
 use weir_core::node::Node;
 use weir_core::storage::StoreError;
@@ -117,6 +118,8 @@ enum Event {
     Control(Leadership, Control, AnswerTo<()>),
     DeleteRecords(RaftGroupId, u64, AnswerTo<()>),
     Command(Box<Command>, AnswerTo<Applied>),
+    /// A coordinator, and a request with the full name of its consumer group.
+    Coordinate(RaftGroupId, Box<(String, GroupRequest)>, AnswerTo<GroupOutcome>),
     /// All rounds up to this one are written.
     Written(u64),
     /// All rounds up to this one are synced.
@@ -185,6 +188,16 @@ impl Driver {
     /// metadata group.
     pub fn propose(&self, command: Command) -> Promise<Applied> {
         self.request(|to| Event::Command(Box::new(command), to))
+    }
+
+    /// Passes a request about a consumer group to its coordinator `at`, which is led here.
+    pub fn coordinate(
+        &self,
+        at: RaftGroupId,
+        group: String,
+        request: GroupRequest,
+    ) -> Promise<GroupOutcome> {
+        self.request(|to| Event::Coordinate(at, Box::new((group, request)), to))
     }
 
     /// Reads the state of the core.

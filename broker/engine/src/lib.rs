@@ -24,6 +24,7 @@ pub mod error;
 pub mod fetch;
 pub mod forward;
 pub mod grants;
+pub mod groups;
 pub mod inbox;
 pub mod log;
 pub mod login;

@@ -7,6 +7,8 @@ use crate::bounds;
 use crate::names::full_name;
 use weir_core::delivery::Mode;
 use weir_core::machine::metadata::command::{ApplyTopic, Command, CommandKind};
+use weir_core::machine::metadata::coordinators::COORDINATORS_COUNT;
+use weir_core::machine::metadata::names::COORDINATORS;
 use weir_core::machine::metadata::security::ClusterKey;
 use weir_core::machine::metadata::state as core;
 use weir_core::pattern;
@@ -241,6 +243,9 @@ pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error
             declared.annotation = annotation(change.spec.annotation.clone())?;
             declared.outlives_topic = change.spec.outlives_topic;
             spec_of(&change.name, declared == change.spec)
+        }
+        Some(CommandKind::CreateCoordinators(change)) => {
+            spec_of(COORDINATORS, change.placements.len() == COORDINATORS_COUNT as usize)
         }
         Some(CommandKind::AllocateProducers(count)) => bounds::producer_ids(*count).map(drop),
         Some(CommandKind::Expect(broker)) => {

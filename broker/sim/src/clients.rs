@@ -51,6 +51,8 @@ pub(crate) enum Asked {
     Administer,
     /// Record or command of the newer version.
     Newer,
+    /// Request of a member of the consumer group.
+    Group(crate::groups::Sent),
 }
 
 /// Specification of the allocation of producer ids: a counter that only grows.
@@ -181,6 +183,7 @@ impl World {
                 }
             }
             Asked::Administer => {}
+            Asked::Group(sent) => self.answered_member(broker, &sent, reply),
             Asked::Newer => self.newer.push(reply),
         }
     }

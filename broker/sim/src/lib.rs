@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `host.rs`, `network.rs` | processes, disks, clocks and streams |
 //! | `clients.rs` | producers, consumers, and allocation of producer ids |
+//! | `groups.rs` | members of a consumer group, and what their coordinator must answer |
 //! | `faults.rs`, `versions.rs` | faults, an administrator, and upgrades |
 //! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
 //! | `oracle.rs`, `inspect.rs` | what must be true at the end, and the state of the cluster |
@@ -13,6 +14,7 @@
 mod clients;
 mod creations;
 mod faults;
+mod groups;
 mod host;
 mod inspect;
 mod network;
@@ -91,6 +93,8 @@ pub struct World {
     states: BTreeMap<(RaftGroupId, u64), Bytes>,
     producers: Vec<Producer>,
     allocator: Allocator,
+    /// `None` in a cluster without a coordinator.
+    consumers: Option<groups::Consumers>,
     policies: policies::Policies,
     joining: Vec<Joining>,
     draining: Option<BrokerId>,
@@ -233,6 +237,7 @@ impl World {
             states: BTreeMap::new(),
             producers: (0..4).map(|i| Producer::new(i + 1, i as u32 % PARTITIONS)).collect(),
             allocator: Allocator::default(),
+            consumers: None,
             policies: Default::default(),
             joining: Vec::new(),
             draining: None,
@@ -318,6 +323,7 @@ impl World {
             self.produce();
             self.consume();
             self.allocate();
+            self.run_members(faults);
         }
     }
 

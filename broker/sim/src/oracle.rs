@@ -19,7 +19,7 @@ impl World {
     pub(crate) fn is_whole(&self) -> bool {
         let Some(controller) = self.controller() else { return false };
         let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
-        let groups = self.groups.iter().copied().chain([METADATA_GROUP]);
+        let groups = self.groups.iter().copied().chain([METADATA_GROUP]).chain(meta.coordinators());
         groups.into_iter().all(|id| {
             let Some(assignment) = meta.assignment(id).filter(|a| a.is_settled()) else {
                 return false;

@@ -125,3 +125,23 @@ fn one_seed_is_one_schedule() {
         assert_ne!(one.trace, run(seed + 4).trace);
     }
 }
+
+/// Has a fifth as many schedules as the test of records, and the same variables.
+#[test]
+fn a_consumer_group_keeps_its_owners_and_offsets_whatever_breaks() {
+    let all = 0..number("RUNS").unwrap_or(100).div_ceil(5);
+    let mut generations = 0;
+    for seed in number("SEED").map_or(all, |seed| seed..seed + 1) {
+        let run = || {
+            let (brokers, faults) =
+                if seed % 2 == 1 { (3, Faults::Crashes) } else { (5, Faults::All) };
+            let mut world = World::with_consumer_group(seed, brokers);
+            world.run(20_000, faults);
+            world.settle();
+            world.check();
+            world.check_consumer_group()
+        };
+        generations += catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));
+    }
+    println!("{generations} generations of a consumer group");
+}

@@ -11,6 +11,8 @@ pub enum MachineKind {
     Metadata = 1,
     /// Producers, cursors and offsets of one partition.
     Partition = 2,
+    /// Members and offsets of a share of the consumer groups; feature level 5.
+    Coordinator = 3,
 }
 
 /// Behaviour of the Raft groups of one [`MachineKind`].
@@ -39,6 +41,7 @@ impl MachineKind {
         match (stored, group == METADATA_GROUP) {
             (0 | 1, true) => Ok(Self::Metadata),
             (0 | 2, false) => Ok(Self::Partition),
+            (3, false) => Ok(Self::Coordinator),
             _ => Err(UnknownRecord::Kind),
         }
     }
@@ -62,6 +65,12 @@ impl MachineKind {
                 broadcasts_commits: false,
                 needs_space: true,
                 has_readers: true,
+            },
+            Self::Coordinator => MachineProfile {
+                may_quiesce: true,
+                broadcasts_commits: false,
+                needs_space: true,
+                has_readers: false,
             },
         }
     }

@@ -1,12 +1,14 @@
 //! Registry of the replicated state machines. The same entries result in the same state on every
 //! replica. Only this file and `kind.rs` list all machines.
 
+pub mod coordinator;
 mod kind;
 pub mod metadata;
 pub mod partition;
 
 use crate::features::{FeatureLevel, UnknownRecord, Unsupported};
 use crate::ids::RaftGroupId;
+use crate::machine::coordinator::CoordinatorState;
 use crate::machine::metadata::command::{Answer, MetadataError};
 use crate::machine::metadata::state::MetadataState;
 use crate::machine::partition::PartitionState;
@@ -51,6 +53,8 @@ pub enum Machine {
     Metadata(Arc<MetadataState>),
     /// State of a partition.
     Partition(PartitionState),
+    /// State of a coordinator of consumer groups.
+    Coordinator(CoordinatorState),
 }
 
 impl Machine {
@@ -66,6 +70,9 @@ impl Machine {
         let decoded = match MachineKind::read(kind, group).map_err(unsupported)? {
             MachineKind::Metadata => StateMachine::decode(state, next_offset).map(Self::Metadata),
             MachineKind::Partition => StateMachine::decode(state, next_offset).map(Self::Partition),
+            MachineKind::Coordinator => {
+                StateMachine::decode(state, next_offset).map(Self::Coordinator)
+            }
         };
         let damaged = |e| StoreError::Damaged { group, index, what: format!("checkpoint: {e}") };
         let machine = decoded.map_err(damaged)?;
@@ -78,6 +85,7 @@ impl Machine {
         match self {
             Self::Metadata(_) => MachineKind::Metadata,
             Self::Partition(_) => MachineKind::Partition,
+            Self::Coordinator(_) => MachineKind::Coordinator,
         }
     }
 
@@ -86,6 +94,7 @@ impl Machine {
         match self {
             Self::Metadata(state) => state.level(),
             Self::Partition(state) => state.level(),
+            Self::Coordinator(state) => state.level(),
         }
     }
 
@@ -98,6 +107,7 @@ impl Machine {
         match self {
             Self::Metadata(state) => state.apply(entry, supported),
             Self::Partition(state) => state.apply(entry, supported).map(|()| None),
+            Self::Coordinator(state) => state.apply(entry, supported).map(|()| None),
         }
     }
 
@@ -106,6 +116,7 @@ impl Machine {
         match self {
             Self::Metadata(state) => state.encode(),
             Self::Partition(state) => state.encode(),
+            Self::Coordinator(state) => state.encode(),
         }
     }
 
@@ -117,6 +128,11 @@ impl Machine {
     /// State of a partition; `None` for other machines.
     pub fn partition(&self) -> Option<&PartitionState> {
         if let Self::Partition(state) = self { Some(state) } else { None }
+    }
+
+    /// State of a coordinator; `None` for other machines.
+    pub fn coordinator(&self) -> Option<&CoordinatorState> {
+        if let Self::Coordinator(state) = self { Some(state) } else { None }
     }
 
     pub(crate) fn next_offset(&self) -> u64 {
@@ -142,6 +158,8 @@ mod tests {
         };
         let kinds =
             [(METADATA_GROUP, MachineKind::Metadata), (RaftGroupId(7), MachineKind::Partition)];
+        let coordinator = MachineKind::Coordinator;
+        assert_eq!(restore(RaftGroupId(7), coordinator.stored()), Ok(coordinator));
         for (group, kind) in kinds {
             assert_eq!(restore(group, kind.stored()), Ok(kind));
             assert_eq!(restore(group, 0), Ok(kind));

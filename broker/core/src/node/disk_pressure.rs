@@ -126,6 +126,6 @@ fn frees_space(entry: &Entry) -> bool {
         Some(context) if context.kind == EntryKind::Control => {
             <Control as prost::Message>::decode(&entry.data[..]).is_ok_and(|c| c.cursors.is_empty())
         }
-        context => context.is_none_or(|c| c.kind != EntryKind::Batch),
+        context => context.is_none_or(|c| c.kind == EntryKind::Metadata),
     }
 }

@@ -45,6 +45,7 @@ impl Node {
             self.ask_about_incarnation();
             self.guard.write_overdue(tick, &mut self.ops);
         }
+        self.run_coordinators();
         if is_due(MEMORY_TICKS, tick) {
             self.quiescence.trim_memory(&mut self.groups);
         }

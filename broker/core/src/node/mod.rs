@@ -11,6 +11,7 @@
 //! | `disk_pressure.rs` | free space |
 //! | `catch_up.rs`, `pace.rs` | followers that are behind |
 //! | `controller.rs` | what the metadata leader proposes on its own |
+//! | `coordinators.rs` | requests and deadlines of consumer groups |
 //! | `incarnation.rs` | the guard against rolled-back volumes |
 //!
 //! The other files route inputs: `messages.rs` those of other brokers, `requests.rs` those of
@@ -20,6 +21,7 @@
 mod catch_up;
 mod clocks;
 mod controller;
+mod coordinators;
 mod disk_pressure;
 pub mod incarnation;
 mod liveness;

@@ -110,7 +110,7 @@ impl Node {
         });
     }
 
-    fn with_group(
+    pub(super) fn with_group(
         &mut self,
         ticket: Ticket,
         id: RaftGroupId,

@@ -5,6 +5,8 @@ use crate::effects::{Effects, Fetch, LeaderAnnouncement, Refusal, Reply};
 use crate::entry::{Control, EntryContext, EntryKind};
 use crate::features::Unsupported;
 use crate::ids::Ticket;
+use crate::machine::coordinator::leader::Coordinator;
+use crate::machine::coordinator::requests::GroupOutcome;
 use crate::machine::metadata::command::Command;
 use crate::replica::Replica;
 use crate::replica::partition::PartitionLeader;
@@ -29,6 +31,8 @@ pub(super) struct LeaderState {
     pub(super) membership_barrier: u64,
     /// `None` if the group is not a partition.
     pub(super) partition: Option<PartitionLeader>,
+    /// `None` if the group is not a coordinator, and until that has started.
+    pub(super) coordinator: Option<Box<Coordinator>>,
 }
 
 impl LeaderState {
@@ -47,6 +51,17 @@ impl LeaderState {
 pub(super) enum Waiter {
     Publish { ticket: Ticket, base_offset: u64, append_time_ms: u64 },
     Done { ticket: Ticket },
+    Group { ticket: Ticket, outcome: Box<GroupOutcome> },
+}
+
+impl Waiter {
+    fn ticket(&self) -> Ticket {
+        match self {
+            Self::Publish { ticket, .. } | Self::Done { ticket } | Self::Group { ticket, .. } => {
+                *ticket
+            }
+        }
+    }
 }
 
 /// Unanswered requests, by the index of their entry.
@@ -143,9 +158,9 @@ impl Replica {
             out.leaders.push(self.id);
         }
         if self.lead.as_ref().is_some_and(|l| !leads || l.term != term) {
+            self.fail_waiters(out);
             self.lead = None;
             self.log().forget_fetches();
-            self.fail_waiters(out);
             out.leaders.push(self.id);
         }
         if leads && self.lead.is_none() {
@@ -178,6 +193,7 @@ impl Replica {
             serves: false,
             membership_barrier: 0,
             partition: self.build_partition_leader(&pending)?,
+            coordinator: None,
         })
     }
 }
@@ -246,6 +262,7 @@ impl Replica {
                         (ticket, Reply::Published { base_offset, append_time_ms })
                     }
                     Waiter::Done { ticket } => (ticket, Reply::Done),
+                    Waiter::Group { ticket, outcome } => (ticket, Reply::Group(outcome)),
                 });
             }
         }
@@ -253,8 +270,8 @@ impl Replica {
 
     /// Refuses all unanswered requests, because leadership was lost.
     pub(crate) fn fail_waiters(&mut self, out: &mut Effects) {
-        for waiter in std::mem::take(&mut self.waiters).0.into_values().flatten() {
-            let (Waiter::Publish { ticket, .. } | Waiter::Done { ticket }) = waiter;
+        let waiters = std::mem::take(&mut self.waiters).0.into_values().flatten();
+        for ticket in waiters.map(|waiter| waiter.ticket()).chain(self.end_coordinator()) {
             out.replies.push((ticket, Reply::Refused(Refusal::LeadershipLost)));
         }
     }

@@ -4,7 +4,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `leader.rs` | what only a leader knows: proposals, answers, progress of followers |
-//! | `partition.rs` | what only the leader of a partition knows: offsets and producers |
+//! | `partition.rs`, `coordinator.rs` | what only the leader of such a machine knows |
 //! | `election.rs` | election timeouts |
 //! | `checkpoint.rs` | the applied state and its checkpoints |
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
@@ -15,6 +15,7 @@
 mod backlog;
 mod checkpoint;
 mod conf_change;
+mod coordinator;
 mod election;
 mod leader;
 pub mod log;

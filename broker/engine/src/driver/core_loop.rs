@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use weir_core::effects::{Effects, Fetch, Refusal, Reply, Round};
 use weir_core::ids::{RaftGroupId, Ticket};
+use weir_core::machine::coordinator::requests::GroupOutcome;
 use weir_core::machine::metadata::command::Answer;
 use weir_core::node::Node;
 use weir_core::node::incarnation::Standing;
@@ -42,6 +43,7 @@ enum Waiting {
     Append(RaftGroupId, AckTo),
     Control(RaftGroupId, AnswerTo<()>),
     Command(AnswerTo<Applied>),
+    Coordinate(RaftGroupId, AnswerTo<GroupOutcome>),
 }
 
 /// The core with its connections.
@@ -195,6 +197,11 @@ impl CoreLoop {
                 self.waiting.insert(ticket, Waiting::Command(to));
                 node.command(ticket, &command);
             }
+            Event::Coordinate(at, request, to) => {
+                let (group, request) = *request;
+                self.waiting.insert(ticket, Waiting::Coordinate(at, to));
+                node.coordinate(ticket, at, &group, request);
+            }
             Event::Written(round) => node.written(round),
             Event::Synced(round) => {
                 self.disk.synced = round;
@@ -288,6 +295,10 @@ impl CoreLoop {
             }),
             Waiting::Control(group, to) => drop(to.send(match reply {
                 Reply::Done => Ok(()),
+                other => Err(self.refusal(Some(group), other)),
+            })),
+            Waiting::Coordinate(group, to) => drop(to.send(match reply {
+                Reply::Group(outcome) => Ok(*outcome),
                 other => Err(self.refusal(Some(group), other)),
             })),
             Waiting::Command(to) => drop(to.send(match reply {

@@ -31,6 +31,12 @@ pub(super) fn check(kind: &CommandKind) -> Result<(), MetadataError> {
         CommandKind::TakeSnapshot(change) if !pattern::name::is_valid(&change.name) => {
             Err(not_a_name(&change.name))
         }
+        CommandKind::CreateCoordinators(change) if change.placements.is_empty() => {
+            Err(invalid("a cluster needs at least one coordinator"))
+        }
+        CommandKind::CreateCoordinators(change) => {
+            change.placements.iter().try_for_each(|placement| distinct(&placement.brokers))
+        }
         CommandKind::Reassign(change) => distinct(&change.brokers),
         CommandKind::ApplyPolicy(policy) => full_name(&policy.name).and_then(|()| size(policy)),
         CommandKind::ApplyUser(user) => full_name(&user.name).and_then(|()| size(user)),

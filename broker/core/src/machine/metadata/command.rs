@@ -40,6 +40,14 @@ pub struct ApplyTopic {
     pub placements: Vec<Placement>,
 }
 
+/// Creates the coordinators of consumer groups, unless they exist.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct CreateCoordinators {
+    /// Brokers of each coordinator.
+    #[prost(message, repeated, tag = "1")]
+    pub placements: Vec<Placement>,
+}
+
 /// Creates or changes a subscription.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ApplySubscription {
@@ -184,7 +192,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
-                25, 26, 27, 28, 35"
+                25, 26, 27, 28, 35, 50"
     )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
@@ -285,6 +293,9 @@ pub enum CommandKind {
     /// Raises [`MetadataState::first_term`].
     #[prost(uint64, tag = "35")]
     RaiseFirstTerm(u64),
+    /// See [`CreateCoordinators`].
+    #[prost(message, tag = "50")]
+    CreateCoordinators(CreateCoordinators),
 }
 
 impl Command {
@@ -413,6 +424,7 @@ impl MetadataState {
             CommandKind::Expect(b) => self.expect(b),
             CommandKind::SetPhase(c) => self.set_phase(c),
             CommandKind::ApplyTopic(c) => self.apply_topic(c),
+            CommandKind::CreateCoordinators(c) => self.create_coordinators(c),
             CommandKind::DeleteTopic(c) => self.delete_topic(c),
             CommandKind::ApplySubscription(c) => self.apply_subscription(c),
             CommandKind::DeleteSubscription(c) => self.delete_subscription(c),

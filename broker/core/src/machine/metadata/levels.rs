@@ -42,7 +42,8 @@ impl CommandKind {
             }) => LEVEL_BASE,
             Self::RecordUse(RecordUse { names: _, at_ms: _ })
             | Self::ExpireSubscription(ExpireSubscription { name: _, at_ms: _ }) => LEVEL_REACH,
-            Self::RaiseFirstTerm(_) => crate::features::LEVEL_KAFKA,
+            Self::RaiseFirstTerm(_) => LEVEL_KAFKA,
+            Self::CreateCoordinators(CreateCoordinators { placements: _ }) => LEVEL_KAFKA,
             Self::ApplyPolicy(policy) => of_policy(policy),
             Self::ApplyUser(User { name: _, verifiers, owner_uid: _, generation: _ }) => {
                 verifiers.iter().map(of_verifier).fold(LEVEL_SECURITY, Ord::max)

@@ -23,7 +23,7 @@ impl StateMachine for Arc<MetadataState> {
         match context.kind {
             // A leader writes an empty record to learn that its membership is on disk.
             EntryKind::Control => Control::read(&entry.data, supported).map(|_| None),
-            EntryKind::Batch => Err(UnknownRecord::Kind),
+            EntryKind::Batch | EntryKind::Coordinator => Err(UnknownRecord::Kind),
             EntryKind::Metadata => {
                 let command = Command::read(&entry.data, supported)?;
                 let answer = Arc::make_mut(self).apply(&command);

@@ -8,6 +8,7 @@
 //! | `command.rs`, `check.rs` | commands, and what is wrong with a command in any state |
 //! | `levels.rs` | the feature level of each command |
 //! | `brokers.rs`, `topics.rs`, `subscriptions.rs`, `access.rs` | the effects of commands |
+//! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
 //! | `placement.rs` | the choice of brokers for replicas |
 //! | `plan.rs` | commands that the metadata leader proposes on its own |
 //! | `names.rs` | names of internal objects |
@@ -16,6 +17,7 @@ mod access;
 mod brokers;
 mod check;
 pub mod command;
+pub mod coordinators;
 mod encoding;
 mod expiry;
 pub mod index;

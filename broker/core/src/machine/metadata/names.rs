@@ -6,6 +6,9 @@
 /// Namespace of all internal objects.
 pub const INTERNAL_NAMESPACE: &str = "weir-system";
 
+/// Topic whose partitions are the coordinators of consumer groups. It has no records.
+pub const COORDINATORS: &str = "weir-system/coordinators";
+
 /// Limit of a DNS name, bytes.
 pub const PART_BYTES_MAX: usize = 253;
 

@@ -79,8 +79,8 @@ pub fn check_drain(meta: &MetadataState, broker: u64) -> Result<(), PlacementErr
     if left == 0 {
         return Err(PlacementError::LastBroker { broker });
     }
-    // An internal topic has as many replicas as the topic it belongs to.
-    let topics = meta.topics.values().filter(|t| t.spec.schedule_for.is_empty());
+    // An internal topic has as many replicas as the topic it belongs to, or follows the cluster.
+    let topics = meta.topics.values().filter(|t| !super::names::is_internal(&t.name));
     match topics.max_by_key(|t| t.spec.replicas) {
         Some(topic) if topic.spec.replicas > left => {
             let (topic, replicas) = (topic.name.clone(), topic.spec.replicas);

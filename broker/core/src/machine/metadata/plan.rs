@@ -2,6 +2,7 @@
 //! topics declare. The plan is empty once all of them have. Pure.
 
 use super::command::{Command, CommandKind, Reassign, SetPhase};
+use super::names::COORDINATORS;
 use super::placement::{candidates, lead_step, next_broker, rebalance_step};
 use super::state::{Assignment, MetadataState, Phase};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
@@ -44,8 +45,9 @@ pub fn plan(meta: &MetadataState) -> Vec<Command> {
     let mut out: Vec<Command> = Vec::new();
     out.extend(plan_metadata_group(meta));
     let mut moving = meta.groups.values().filter(|a| a.topic != 0 && !a.is_settled()).count();
-    let replicas: BTreeMap<u64, u32> =
+    let mut replicas: BTreeMap<u64, u32> =
         meta.topics.values().map(|t| (t.id, t.spec.replicas)).collect();
+    replicas.extend(meta.topics.get(COORDINATORS).map(|t| (t.id, meta.coordinator_replicas())));
     for (group, assignment) in meta.groups.iter().filter(|(_, a)| a.topic != 0) {
         // A change in progress continues, unless it waits for a broker that was lost.
         let under_way = !assignment.is_settled();

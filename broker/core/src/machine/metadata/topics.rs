@@ -47,10 +47,7 @@ impl MetadataState {
         if had + change.placements.len() != change.spec.partitions as usize {
             return Err(MetadataError::Stale);
         }
-        // A drained or lost broker may never learn of its replica, and the partition could remain
-        // without a leader.
-        let is_active = |b: &u64| self.brokers.get(b).is_some_and(|b| b.phase() == Phase::Active);
-        if !change.placements.iter().flat_map(|p| &p.brokers).all(is_active) {
+        if !self.are_active(&change.placements) {
             return Err(MetadataError::Stale);
         }
         // A broker was drained since the decision: if the topic needs it, the drain would not end.
@@ -65,7 +62,7 @@ impl MetadataState {
             topic.id = self.take_id();
         }
         for placement in &change.placements {
-            self.add_partition(&mut topic, placement);
+            self.add_partition(&mut topic, placement, MachineKind::Partition);
         }
         topic.spec = change.spec.clone();
         topic.generation = change.generation;
@@ -81,7 +78,19 @@ impl MetadataState {
         Ok(Answer::Done)
     }
 
-    fn add_partition(&mut self, topic: &mut Topic, placement: &Placement) {
+    /// Returns true if all brokers of new partitions are active. A drained or lost broker may never
+    /// learn of its replica, and the partition could remain without a leader.
+    pub(super) fn are_active(&self, placements: &[Placement]) -> bool {
+        let is_active = |b: &u64| self.brokers.get(b).is_some_and(|b| b.phase() == Phase::Active);
+        placements.iter().flat_map(|p| &p.brokers).all(is_active)
+    }
+
+    pub(super) fn add_partition(
+        &mut self,
+        topic: &mut Topic,
+        placement: &Placement,
+        kind: MachineKind,
+    ) {
         let group = self.take_id();
         let replica = |&broker| ReplicaRecord { id: self.take_id(), broker, learner: false };
         let replicas = placement.brokers.iter().map(replica).collect();
@@ -89,7 +98,7 @@ impl MetadataState {
         let mut assignment =
             Assignment { topic: topic.id, partition, replicas, ..Default::default() };
         if self.feature_level() >= LEVEL_ASSIGNMENTS {
-            assignment.kind = MachineKind::Partition.stored();
+            assignment.kind = kind.stored();
         }
         assignment.first_term = self.first_term;
         self.groups.insert(group, assignment);

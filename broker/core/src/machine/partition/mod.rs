@@ -62,7 +62,7 @@ impl StateMachine for PartitionState {
                 control.cursors.iter().for_each(|update| self.cursors.apply(update));
                 control.cut.iter().for_each(|cut| self.move_start(cut, entry.index));
             }
-            EntryKind::Metadata => return Err(UnknownRecord::Kind),
+            EntryKind::Metadata | EntryKind::Coordinator => return Err(UnknownRecord::Kind),
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 mod access;
 mod brokers;
 mod conditions;
+mod coordinators;
 mod expiry;
 mod subscriptions;
 mod topics;

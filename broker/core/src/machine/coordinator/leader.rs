@@ -1,0 +1,335 @@
+//! The leader of a coordinator. It decides by the state that its log will have once all its records
+//! are committed, so its answers must wait until they are. It exists for one term at most.
+
+use super::CoordinatorState;
+use super::classic::{Classic, Step};
+use super::consumer_protocol::{CONSUMER, subscribed_topics};
+use super::records::{self, *};
+use super::requests::*;
+use crate::hash::mix;
+use crate::ids::{Now, Ticket};
+use crate::limits::GroupLimits;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Size of a coordinator's state beyond which it accepts no new offsets or groups, bytes. With
+/// [`ACTIVE_BYTES_MAX`], the state remains small enough for the log to be truncated.
+const STATE_BYTES_MAX: usize = 32 << 20;
+/// Limit of the members of all groups of a coordinator, bytes.
+const ACTIVE_BYTES_MAX: usize = 16 << 20;
+/// Time for which a group without members and offsets remains, ms.
+const EMPTY_MS: u64 = 10 * 60_000;
+/// Limit of the groups that one check of retention changes.
+const REMOVALS_MAX: usize = 1_000;
+/// Limit of the part of a member id that the client chooses, in characters.
+const ID_PREFIX_CHARS_MAX: usize = 128;
+
+/// What a step of the leader requests.
+#[derive(Default)]
+pub(crate) struct Output {
+    /// Records to propose, in this order.
+    pub(crate) records: Vec<Record>,
+    /// Answers to send once all records so far are committed.
+    pub(crate) answers: Vec<(Ticket, GroupOutcome)>,
+}
+
+/// A group in a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupSummary {
+    /// Full name.
+    pub name: String,
+    /// Phase of its membership.
+    pub phase: GroupPhase,
+    /// Kind of its members.
+    pub protocol_type: String,
+    /// Number of its members.
+    pub members: usize,
+    /// The replicated group with its offsets; `None` before its first generation or commit.
+    pub stored: Option<Arc<Group>>,
+}
+
+/// A group that is not idle, with its [`Classic::bytes`] and [`Classic::deadline_ms`].
+struct Active {
+    group: Classic,
+    bytes: usize,
+    deadline_ms: u64,
+}
+
+/// State of the leader.
+pub(crate) struct Coordinator {
+    /// The applied state with all proposed records.
+    state: CoordinatorState,
+    active: BTreeMap<String, Active>,
+    active_bytes: usize,
+    limits: GroupLimits,
+    /// Source of member ids.
+    seed: u64,
+}
+
+impl Coordinator {
+    /// Continues from a state that contains the whole log. Each leader needs another `seed`.
+    pub(crate) fn new(state: CoordinatorState, limits: GroupLimits, seed: u64, now: Now) -> Self {
+        let mut new = Self { state, active: BTreeMap::new(), active_bytes: 0, limits, seed };
+        for stored in new.state.groups.clone().into_values() {
+            new.keep(stored.name.clone(), Classic::restore(&stored.membership, now.mono_ms));
+        }
+        new
+    }
+
+    /// Requests that wait for a rebalance.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = Ticket> {
+        self.active.values().flat_map(|active| active.group.waiting())
+    }
+
+    /// Lists the groups whose full names begin with `prefix`.
+    pub(crate) fn list(&self, prefix: &str) -> impl Iterator<Item = GroupSummary> {
+        let new = self.active.keys().filter(|name| self.state.group(name).is_none());
+        let names = self.state.groups.keys().chain(new).filter(move |n| n.starts_with(prefix));
+        names.filter_map(|name| {
+            let (stored, active) = (self.state.group(name), self.with_members(name));
+            let head = active.map(Classic::head).or(stored.map(|group| &group.membership))?;
+            Some(GroupSummary {
+                name: name.clone(),
+                phase: head.phase(),
+                protocol_type: head.protocol_type.clone(),
+                members: active.map_or(0, |group| group.members().len()),
+                stored: stored.cloned(),
+            })
+        })
+    }
+
+    /// Handles a request about the group with a full name. Each ticket is answered once.
+    pub(crate) fn handle(
+        &mut self,
+        ticket: Ticket,
+        (name, request): (&str, GroupRequest),
+        now: Now,
+        out: &mut Output,
+    ) {
+        let done = |()| Some(GroupAnswer::Done);
+        let outcome = match request {
+            GroupRequest::Join(join) => self.join(ticket, name, *join, now, out).map(|()| None),
+            GroupRequest::Sync(sync) => self
+                .step(name, now, out, |group, step| group.sync(ticket, *sync, step))
+                .map(|()| None),
+            GroupRequest::Heartbeat(caller) => match self.admit(name, &caller, now) {
+                Ok(GroupPhase::PreparingRebalance) => Err(GroupError::Rebalancing),
+                other => other.map(drop).map(done),
+            },
+            GroupRequest::Leave(all) if all.len() > MEMBERS_MAX => Err(GroupError::TooManyMembers),
+            GroupRequest::Leave(all) => {
+                Ok(Some(self.step(name, now, out, |g, s| g.leave(&all, s))))
+            }
+            GroupRequest::Commit(by, offsets) => {
+                self.commit(name, &by, offsets, now, out).map(done)
+            }
+            GroupRequest::Read => Ok(Some(GroupAnswer::Stored(self.state.group(name).cloned()))),
+            GroupRequest::Describe => self.describe(name).map(Some),
+            GroupRequest::Delete => self.delete(name, out).map(done),
+            GroupRequest::DeleteOffsets(topics) => {
+                self.delete_offsets(name, &topics, out).map(Some)
+            }
+        };
+        out.answers.extend(outcome.transpose().map(|outcome| (ticket, outcome)));
+    }
+
+    fn record(&mut self, name: &str, change: Change, out: &mut Output) {
+        self.state.change(name, &change);
+        out.records.push(Record { group: name.to_owned(), change: Some(change), level: 0 });
+    }
+}
+
+/// Members.
+impl Coordinator {
+    /// Ends the sessions and rebalances that are overdue.
+    pub(crate) fn tick(&mut self, now: Now, out: &mut Output) {
+        let due = self.active.iter().filter(|(_, active)| active.deadline_ms <= now.mono_ms);
+        for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.step(&name, now, out, Classic::expire);
+        }
+    }
+
+    fn with_members(&self, name: &str) -> Option<&Classic> {
+        self.active.get(name).map(|active| &active.group).filter(|group| group.has_members())
+    }
+
+    fn keep(&mut self, name: String, group: Classic) {
+        if !group.is_idle() {
+            let (bytes, deadline_ms) = (group.bytes(), group.deadline_ms());
+            self.active_bytes += bytes;
+            self.active.insert(name, Active { group, bytes, deadline_ms });
+        }
+    }
+
+    /// Changes the members of a group, and replicates them if the change asks for that.
+    fn step<T>(
+        &mut self,
+        name: &str,
+        now: Now,
+        out: &mut Output,
+        change: impl FnOnce(&mut Classic, &mut Step<'_>) -> T,
+    ) -> T {
+        let room = ACTIVE_BYTES_MAX.saturating_sub(self.active_bytes);
+        let mut group = if let Some(active) = self.active.remove(name) {
+            self.active_bytes -= active.bytes;
+            active.group
+        } else {
+            let stored = self.state.group(name).map(|group| &group.membership);
+            Classic::restore(stored.unwrap_or(&Membership::default()), now.mono_ms)
+        };
+        let (now_ms, limits, answers) = (now.mono_ms, self.limits, &mut out.answers);
+        let mut step = Step { now_ms, limits, room, answers, is_changed: false };
+        let result = change(&mut group, &mut step);
+        if step.is_changed {
+            let membership = Membership { changed_ms: now.log_ms, ..group.membership() };
+            self.record(name, Change::Members(membership), out);
+        }
+        self.keep(name.to_owned(), group);
+        result
+    }
+
+    fn join(
+        &mut self,
+        ticket: Ticket,
+        name: &str,
+        join: Join,
+        now: Now,
+        out: &mut Output,
+    ) -> Result<(), GroupError> {
+        if self.state.bytes >= STATE_BYTES_MAX && self.state.group(name).is_none() {
+            return Err(GroupError::TooManyMembers);
+        }
+        // Assignors sort by id, so that of a static member begins with its instance id.
+        let prefix = join.member.instance_id.as_ref().unwrap_or(&join.member.client_id);
+        let prefix: String = prefix.chars().take(ID_PREFIX_CHARS_MAX).collect();
+        self.seed = self.seed.wrapping_add(1);
+        let id = format!("{prefix}-{:016x}{:016x}", mix(self.seed), mix(!self.seed));
+        self.step(name, now, out, |group, step| group.join(ticket, join, id, step))
+    }
+
+    fn admit(&mut self, name: &str, caller: &Caller, now: Now) -> Result<GroupPhase, GroupError> {
+        self.active.get_mut(name).ok_or(GroupError::UnknownMember)?.group.admit(caller, now.mono_ms)
+    }
+
+    fn describe(&self, name: &str) -> GroupOutcome {
+        let stored = || self.state.group(name).map(|group| group.membership.clone());
+        let found = self.with_members(name).map(Classic::membership).or_else(stored);
+        found.map(GroupAnswer::Described).ok_or(GroupError::UnknownGroup)
+    }
+
+    fn delete(&mut self, name: &str, out: &mut Output) -> Result<(), GroupError> {
+        if self.with_members(name).is_some() {
+            return Err(GroupError::NotEmpty);
+        }
+        self.state.group(name).ok_or(GroupError::UnknownGroup)?;
+        self.record(name, Change::Delete(()), out);
+        Ok(())
+    }
+}
+
+/// Offsets.
+impl Coordinator {
+    fn commit(
+        &mut self,
+        name: &str,
+        caller: &Caller,
+        mut offsets: Vec<Offset>,
+        now: Now,
+        out: &mut Output,
+    ) -> Result<(), GroupError> {
+        let is_free = caller.generation < 0 && self.with_members(name).is_none();
+        // While a rebalance is prepared, members commit before they give up their partitions.
+        if !is_free && self.admit(name, caller, now)? == GroupPhase::CompletingRebalance {
+            return Err(GroupError::Rebalancing);
+        }
+        offsets.reverse(); // the last offset of a partition wins
+        offsets.sort_by_key(Offset::key);
+        offsets.dedup_by_key(|offset| offset.key());
+        let stored = self.state.group(name);
+        let replaced = offsets.iter().filter_map(|o| stored?.offset(o.topic, o.partition));
+        let growth = records::bytes_of(&offsets).saturating_sub(replaced.map(Offset::bytes).sum());
+        let had = || stored.map_or(0, |group| records::bytes_of(&group.offsets));
+        if growth > 0
+            && (self.state.bytes + growth > STATE_BYTES_MAX || had() + growth > OFFSETS_BYTES_MAX)
+        {
+            return Err(GroupError::TooManyOffsets);
+        }
+        if !offsets.is_empty() {
+            offsets.iter_mut().for_each(|offset| offset.committed_ms = now.log_ms);
+            self.record(name, Change::Commit(Offsets { offsets }), out);
+        }
+        Ok(())
+    }
+
+    fn delete_offsets(
+        &mut self,
+        name: &str,
+        topics: &[TopicPartitions],
+        out: &mut Output,
+    ) -> GroupOutcome {
+        let (stored, active) = (self.state.group(name), self.with_members(name));
+        if active.is_some_and(|group| group.head().protocol_type != CONSUMER) {
+            return Err(GroupError::NotEmpty);
+        }
+        if stored.is_none() && active.is_none() {
+            return Err(GroupError::UnknownGroup);
+        }
+        // `None` if a subscription cannot be read: it may contain any topic.
+        let protocols = active.into_iter().flat_map(Classic::members).flat_map(|m| &m.protocols);
+        let lists: Option<Vec<_>> = protocols.map(|p| subscribed_topics(&p.metadata)).collect();
+        let read: Option<BTreeSet<&str>> = lists.map(|lists| lists.into_iter().flatten().collect());
+        let mut keys = BTreeSet::new();
+        let remove = |of: &TopicPartitions| {
+            if read.as_ref().is_none_or(|read| read.contains(of.name.as_str())) {
+                return Err(GroupError::Subscribed);
+            }
+            keys.extend(
+                of.partitions.iter().filter_map(|p| Some(stored?.offset(of.topic, *p)?.key())),
+            );
+            Ok(())
+        };
+        let results = topics.iter().map(remove).collect();
+        if !keys.is_empty() {
+            let offsets = keys.into_iter().map(Offset::of_key).collect();
+            self.record(name, Change::Remove(Offsets { offsets }), out);
+        }
+        Ok(GroupAnswer::Each(results))
+    }
+
+    /// Removes the offsets of deleted topics, and what has expired in groups without members
+    /// (KIP-211). Nothing expires if `now_ms`, the log time, is not known.
+    pub(crate) fn enforce_retention(
+        &mut self,
+        now_ms: Option<u64>,
+        is_deleted: impl Fn(u64) -> bool,
+        out: &mut Output,
+    ) {
+        let retention_ms = self.limits.retention_ms;
+        let removal = |group: &Arc<Group>| {
+            let now_ms = now_ms.filter(|_| self.with_members(&group.name).is_none());
+            let age_ms = |since_ms: u64| {
+                now_ms
+                    .map(|now_ms| now_ms.saturating_sub(since_ms.max(group.membership.changed_ms)))
+            };
+            let mut offsets = Vec::new();
+            for of_topic in group.offsets.chunk_by(|a, b| a.topic == b.topic) {
+                let is_deleted = is_deleted(of_topic[0].topic);
+                let is_over =
+                    |o: &&Offset| is_deleted || age_ms(o.committed_ms) >= Some(retention_ms);
+                offsets.extend(of_topic.iter().filter(is_over).map(|o| Offset::of_key(o.key())));
+            }
+            let is_gone = offsets.len() == group.offsets.len()
+                && age_ms(0) >= Some(EMPTY_MS.min(retention_ms));
+            if !is_gone && offsets.is_empty() {
+                return None;
+            }
+            let change =
+                if is_gone { Change::Delete(()) } else { Change::Remove(Offsets { offsets }) };
+            Some((group.name.clone(), change))
+        };
+        let removals = self.state.groups.values().filter_map(removal).take(REMOVALS_MAX);
+        for (name, change) in removals.collect::<Vec<_>>() {
+            self.record(&name, change, out);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! State machine of a coordinator: the consumer groups of one shard, with their members and their
+//! committed offsets. The leader decides, and its records state the result, so applying a record
+//! checks nothing.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `records.rs` | what the log and the checkpoints contain |
+//! | `requests.rs` | requests of clients, their answers, and their limits |
+//! | `leader.rs` | what only the leader knows; commits, retention and the size of the shard |
+//! | `classic.rs` | one group of Kafka's classic protocol: joins, rebalances and sessions |
+//! | `consumer_protocol.rs` | the topics in a consumer's metadata and assignment |
+
+mod classic;
+pub mod consumer_protocol;
+pub mod leader;
+pub mod records;
+pub mod requests;
+
+#[cfg(test)]
+mod tests;
+
+use crate::entry::{Control, EntryContext, EntryKind};
+use crate::features::{FeatureLevel, LEVEL_KAFKA, UnknownRecord};
+use crate::machine::StateMachine;
+use bytes::Bytes;
+use prost::Message as _;
+use raft::eraftpb::Entry;
+use records::{Change, Group, Offset, Record};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Replicated state of a coordinator. A clone shares the groups until they change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CoordinatorState {
+    /// Groups by full name.
+    groups: BTreeMap<String, Arc<Group>>,
+    /// Sum of the sizes of the groups, which is at least the size of the checkpoint.
+    bytes: usize,
+}
+
+/// Encoding of [`CoordinatorState`].
+#[derive(Clone, PartialEq, prost::Message)]
+struct Stored {
+    /// Encoded [`Group`]s.
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    groups: Vec<Vec<u8>>,
+}
+
+impl CoordinatorState {
+    /// Returns the group with a full name.
+    pub fn group(&self, name: &str) -> Option<&Arc<Group>> {
+        self.groups.get(name)
+    }
+
+    fn change(&mut self, name: &str, change: &Change) {
+        match change {
+            Change::Members(membership) => {
+                let before = std::mem::replace(&mut self.edit(name).membership, membership.clone());
+                self.bytes = self.bytes + membership.encoded_len() - before.encoded_len();
+            }
+            Change::Commit(commit) => {
+                let replaced = put(&mut self.edit(name).offsets, &commit.offsets);
+                self.bytes = self.bytes + records::bytes_of(&commit.offsets) - replaced;
+            }
+            Change::Remove(removal) => {
+                let mut keys: Vec<_> = removal.offsets.iter().map(Offset::key).collect();
+                keys.sort_unstable();
+                let is_removed = |offset: &mut Offset| keys.binary_search(&offset.key()).is_ok();
+                let removed = self.edit(name).offsets.extract_if(.., is_removed);
+                let freed: usize = removed.map(|offset| offset.bytes()).sum();
+                self.bytes -= freed;
+            }
+            Change::Delete(()) => {
+                self.bytes -= self.groups.remove(name).map_or(0, |group| group.bytes());
+            }
+        }
+    }
+
+    /// Returns a group for a change, and creates it if necessary.
+    fn edit(&mut self, name: &str) -> &mut Group {
+        if !self.groups.contains_key(name) {
+            self.insert(Group { name: name.to_owned(), ..Default::default() });
+        }
+        Arc::make_mut(self.groups.get_mut(name).expect("just inserted"))
+    }
+
+    fn insert(&mut self, group: Group) {
+        self.bytes += group.bytes();
+        self.groups.insert(group.name.clone(), Arc::new(group));
+    }
+}
+
+/// Adds offsets to a sorted list; a later one of a partition wins. Returns the replaced bytes.
+fn put(sorted: &mut Vec<Offset>, offsets: &[Offset]) -> usize {
+    let (mut added, mut bytes) = (BTreeMap::new(), 0);
+    for offset in offsets {
+        let replaced = match sorted.binary_search_by_key(&offset.key(), Offset::key) {
+            Ok(at) => Some(std::mem::replace(&mut sorted[at], offset.clone())),
+            Err(_) => added.insert(offset.key(), offset.clone()),
+        };
+        bytes += replaced.map_or(0, |offset| offset.bytes());
+    }
+    if !added.is_empty() {
+        sorted.extend(added.into_values());
+        sorted.sort_by_key(Offset::key);
+    }
+    bytes
+}
+
+impl StateMachine for CoordinatorState {
+    type Answer = ();
+
+    fn apply(&mut self, entry: &Entry, supported: FeatureLevel) -> Result<(), UnknownRecord> {
+        let Some(context) = EntryContext::decode(&entry.context)? else { return Ok(()) };
+        match context.kind {
+            // A leader writes an empty record to learn that it still leads.
+            EntryKind::Control => Control::read(&entry.data, supported).map(drop),
+            EntryKind::Batch | EntryKind::Metadata => Err(UnknownRecord::Kind),
+            EntryKind::Coordinator => {
+                // Decoding from a slice copies, so the state keeps no frame of a peer in memory.
+                let record = Record::decode(&entry.data[..])?;
+                FeatureLevel::new(record.level).max(LEVEL_KAFKA).check(supported)?;
+                self.change(&record.group, &record.change.ok_or(UnknownRecord::Kind)?);
+                Ok(())
+            }
+        }
+    }
+
+    fn level(&self) -> FeatureLevel {
+        LEVEL_KAFKA
+    }
+
+    fn encode(&self) -> Bytes {
+        let groups = self.groups.values().map(|group| group.encode_to_vec()).collect();
+        Stored { groups }.encode_to_vec().into()
+    }
+
+    fn decode(state: &Bytes, _next_offset: u64) -> Result<Self, prost::DecodeError> {
+        let mut decoded = Self::default();
+        for group in Stored::decode(&state[..])?.groups {
+            decoded.insert(Group::decode(&group[..])?);
+        }
+        Ok(decoded)
+    }
+}

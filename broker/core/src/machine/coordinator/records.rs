@@ -1,0 +1,214 @@
+//! Records and checkpoints of a coordinator. They are protobuf messages, so tags are stable. A new
+//! field needs a feature level in [`Record::level`].
+
+use bytes::Bytes;
+use prost::Message as _;
+
+/// Bytes that an offset takes beside its metadata, at least as many as in memory or encoded.
+const OFFSET_BYTES: usize = 64;
+/// Bytes that a group takes beside its name, its membership and its offsets.
+pub(super) const GROUP_BYTES: usize = 512;
+
+/// State of a group's membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum GroupPhase {
+    /// The group has no members.
+    Empty = 0,
+    /// The coordinator waits for the members to join the next generation.
+    PreparingRebalance = 1,
+    /// The members of the generation wait for the assignment from the group's leader.
+    CompletingRebalance = 2,
+    /// Each member has its assignment.
+    Stable = 3,
+}
+
+impl GroupPhase {
+    /// The name that Kafka's tools show.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Empty => "Empty",
+            Self::PreparingRebalance => "PreparingRebalance",
+            Self::CompletingRebalance => "CompletingRebalance",
+            Self::Stable => "Stable",
+        }
+    }
+}
+
+/// A protocol that a member supports, for a consumer an assignor.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Protocol {
+    /// Name, such as `range`.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Input for the group's leader, for a consumer its subscription.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub metadata: Bytes,
+}
+
+/// A member of a group.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Member {
+    /// Id that the coordinator chose.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// Identity of a static member, which it keeps when it restarts (KIP-345).
+    #[prost(string, optional, tag = "2")]
+    pub instance_id: Option<String>,
+    /// Name that the client gave itself.
+    #[prost(string, tag = "3")]
+    pub client_id: String,
+    /// Address of the client.
+    #[prost(string, tag = "4")]
+    pub client_host: String,
+    /// Time without a heartbeat after which it is removed, ms.
+    #[prost(uint32, tag = "5")]
+    pub session_ms: u32,
+    /// Time that it may take to join a rebalance, ms.
+    #[prost(uint32, tag = "6")]
+    pub rebalance_ms: u32,
+    /// Its protocols, the preferred one first.
+    #[prost(message, repeated, tag = "7")]
+    pub protocols: Vec<Protocol>,
+    /// What the group's leader has assigned to it.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub assignment: Bytes,
+}
+
+impl Member {
+    /// Returns its metadata for a protocol, if it supports that.
+    pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
+        self.protocols.iter().find(|p| p.name == protocol).map(|p| &p.metadata)
+    }
+}
+
+/// One generation of a group.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Membership {
+    /// Number of completed rounds of joins.
+    #[prost(int32, tag = "1")]
+    pub generation: i32,
+    /// See [`GroupPhase`].
+    #[prost(enumeration = "GroupPhase", tag = "2")]
+    pub phase: i32,
+    /// Kind of the members, such as `consumer`; empty if the group never had one.
+    #[prost(string, tag = "3")]
+    pub protocol_type: String,
+    /// Protocol of the generation.
+    #[prost(string, tag = "4")]
+    pub protocol: String,
+    /// Id of the member that computes the assignment.
+    #[prost(string, tag = "5")]
+    pub leader: String,
+    /// Members, by id.
+    #[prost(message, repeated, tag = "6")]
+    pub members: Vec<Member>,
+    /// Log time of the record, ms since the epoch. An empty group has been empty since then.
+    #[prost(uint64, tag = "7")]
+    pub changed_ms: u64,
+}
+
+/// The committed position of a group in a partition.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Offset {
+    /// Id of the topic. A re-created topic has another one, and so inherits nothing.
+    #[prost(uint64, tag = "1")]
+    pub topic: u64,
+    /// Number of the partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Offset of the next record to read.
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    /// Leader epoch of the last record read; -1 if it is not known.
+    #[prost(sint32, tag = "4")]
+    pub leader_epoch: i32,
+    /// Text of the client.
+    #[prost(string, tag = "5")]
+    pub metadata: String,
+    /// Log time of the commit, ms since the epoch; the coordinator sets it.
+    #[prost(uint64, tag = "6")]
+    pub committed_ms: u64,
+}
+
+impl Offset {
+    pub(super) fn key(&self) -> (u64, u32) {
+        (self.topic, self.partition)
+    }
+
+    pub(super) fn of_key((topic, partition): (u64, u32)) -> Self {
+        Self { topic, partition, ..Default::default() }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        OFFSET_BYTES + self.metadata.len()
+    }
+}
+
+pub(super) fn bytes_of(offsets: &[Offset]) -> usize {
+    offsets.iter().map(Offset::bytes).sum()
+}
+
+/// A consumer group as it is replicated.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Group {
+    /// Full name, `namespace/name`.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The newest generation.
+    #[prost(message, required, tag = "2")]
+    pub membership: Membership,
+    /// Committed offsets, sorted by topic and partition.
+    #[prost(message, repeated, tag = "3")]
+    pub offsets: Vec<Offset>,
+}
+
+impl Group {
+    /// Returns the committed offset of a partition.
+    pub fn offset(&self, topic: u64, partition: u32) -> Option<&Offset> {
+        let at = self.offsets.binary_search_by_key(&(topic, partition), Offset::key).ok()?;
+        self.offsets.get(at)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        GROUP_BYTES + self.name.len() + self.membership.encoded_len() + bytes_of(&self.offsets)
+    }
+}
+
+/// Offsets in a [`Change`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Offsets {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) offsets: Vec<Offset>,
+}
+
+/// A change of one group. All but the last create the group if necessary.
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub(crate) enum Change {
+    /// Replaces the membership.
+    #[prost(message, tag = "2")]
+    Members(Membership),
+    /// Sets offsets.
+    #[prost(message, tag = "3")]
+    Commit(Offsets),
+    /// Removes the offsets of these partitions.
+    #[prost(message, tag = "4")]
+    Remove(Offsets),
+    /// Removes the group.
+    #[prost(message, tag = "5")]
+    Delete(()),
+}
+
+/// An entry of a coordinator's log.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Record {
+    /// Full name of the group.
+    #[prost(string, tag = "1")]
+    pub(crate) group: String,
+    /// `None` if the change is of a newer version.
+    #[prost(oneof = "Change", tags = "2, 3, 4, 5")]
+    pub(crate) change: Option<Change>,
+    /// Feature level of the record; omitted for that of the machine itself.
+    #[prost(uint32, tag = "15")]
+    pub(crate) level: u32,
+}

@@ -1,0 +1,179 @@
+//! Requests to a coordinator, their answers, and their limits.
+
+use super::records::{Group, Member, Membership, Offset};
+use bytes::Bytes;
+use std::sync::Arc;
+use thiserror::Error;
+
+/// Limit of the members of a group, and separately of the ids that wait for their join.
+pub const MEMBERS_MAX: usize = 1_000;
+/// Limit of the members of a group with their metadata, and separately of their assignments, bytes.
+pub const MEMBERSHIP_BYTES_MAX: usize = 1 << 20;
+/// Limit of the metadata of one offset, bytes. It is Kafka's default.
+pub const OFFSET_METADATA_BYTES_MAX: usize = 4_096;
+/// Limit of the offsets of a group, bytes. Each counts as 64 bytes and its metadata.
+pub const OFFSETS_BYTES_MAX: usize = 4 << 20;
+
+/// The member that makes a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Caller {
+    /// Id of the member; empty for a client that is not a member.
+    pub member_id: String,
+    /// Identity of a static member.
+    pub instance_id: Option<String>,
+    /// Generation that it belongs to; -1 for a client that is not a member.
+    pub generation: i32,
+}
+
+/// Asks for membership in the next generation.
+#[derive(Clone, Debug, Default)]
+pub struct Join {
+    /// The member; its id is empty if it has none yet. A `rebalance_ms` of 0 means its session.
+    pub member: Member,
+    /// Kind of the member, which must be that of all others.
+    pub protocol_type: String,
+    /// Whether a new dynamic member first receives its id, and then joins with it (KIP-394).
+    pub asks_for_id: bool,
+    /// Whether a static leader that returns understands [`Joined::skips_assignment`] (KIP-814).
+    pub may_skip_assignment: bool,
+}
+
+/// Asks for the member's assignment. The group's leader brings those of all members.
+#[derive(Clone, Debug, Default)]
+pub struct SyncAssignment {
+    /// The member.
+    pub caller: Caller,
+    /// Kind of the members, if the client states it.
+    pub protocol_type: Option<String>,
+    /// Protocol of the generation, if the client states it.
+    pub protocol: Option<String>,
+    /// Assignments by member id.
+    pub assignments: Vec<(String, Bytes)>,
+}
+
+/// A request about one group.
+#[derive(Clone, Debug)]
+pub enum GroupRequest {
+    /// Is answered with [`GroupAnswer::Joined`] once the generation begins.
+    Join(Box<Join>),
+    /// Is answered with [`GroupAnswer::Assigned`] once the assignment is replicated.
+    Sync(Box<SyncAssignment>),
+    /// Extends the session of a member.
+    Heartbeat(Caller),
+    /// Removes members, whatever their generation. Is answered with [`GroupAnswer::Each`].
+    Leave(Vec<Caller>),
+    /// Sets offsets, all or none.
+    Commit(Caller, Vec<Offset>),
+    /// Is answered with [`GroupAnswer::Stored`], which contains every acknowledged commit.
+    Read,
+    /// Is answered with [`GroupAnswer::Described`].
+    Describe,
+    /// Removes a group without members.
+    Delete,
+    /// Removes offsets. Is answered with [`GroupAnswer::Each`], by topic.
+    DeleteOffsets(Vec<TopicPartitions>),
+}
+
+impl GroupRequest {
+    /// Returns true if the request may add to the replicated state.
+    pub(crate) fn needs_space(&self) -> bool {
+        matches!(self, Self::Join(_) | Self::Sync(_) | Self::Commit(..))
+    }
+}
+
+/// Partitions of one topic.
+#[derive(Clone, Debug, Default)]
+pub struct TopicPartitions {
+    /// Id of the topic.
+    pub topic: u64,
+    /// Name by which consumers subscribe to it.
+    pub name: String,
+    /// Numbers of the partitions.
+    pub partitions: Vec<u32>,
+}
+
+/// The generation that a member has joined.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Joined {
+    /// Id of the member.
+    pub member_id: String,
+    /// The generation. Only its leader receives the members.
+    pub membership: Membership,
+    /// Whether the leader must keep the existing assignment.
+    pub skips_assignment: bool,
+}
+
+/// The assignment of a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Assigned {
+    /// Kind of the members.
+    pub protocol_type: String,
+    /// Protocol of the generation.
+    pub protocol: String,
+    /// What the group's leader has assigned.
+    pub assignment: Bytes,
+}
+
+/// Result of a [`GroupRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupAnswer {
+    /// The request was carried out.
+    Done,
+    /// See [`Joined`].
+    Joined(Joined),
+    /// See [`Assigned`].
+    Assigned(Assigned),
+    /// Results of the parts of the request, in their order.
+    Each(Vec<Result<(), GroupError>>),
+    /// The replicated group, if it exists.
+    Stored(Option<Arc<Group>>),
+    /// The current members, including those that wait for their first generation.
+    Described(Membership),
+}
+
+/// Answer to a [`GroupRequest`].
+pub type GroupOutcome = Result<GroupAnswer, GroupError>;
+
+/// Reason for which a coordinator refuses a request.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub enum GroupError {
+    /// The leader has not applied all earlier records yet.
+    #[error("the coordinator is starting; retry")]
+    Starting,
+    /// The group has neither members nor offsets.
+    #[error("the group does not exist")]
+    UnknownGroup,
+    /// The member has left or has expired.
+    #[error("the group has no such member; join again")]
+    UnknownMember,
+    /// The caller belongs to another generation.
+    #[error("the group has another generation; join again")]
+    IllegalGeneration,
+    /// The members must join the next generation.
+    #[error("the group is rebalancing; join again")]
+    Rebalancing,
+    /// The member must join again with this id.
+    #[error("the member has no id; join again as {0}")]
+    MemberIdRequired(String),
+    /// A newer member has the same instance id.
+    #[error("another member has the same instance id; give each instance its own")]
+    FencedInstance,
+    /// The member has no protocol in common with the others.
+    #[error("the member's protocols differ from those of the group")]
+    InconsistentProtocol,
+    /// The session timeout is out of bounds.
+    #[error("the session timeout is out of bounds")]
+    InvalidSessionTimeout,
+    /// The members exceed a limit of the group or of the coordinator.
+    #[error("the group or its coordinator has no room for more members or metadata")]
+    TooManyMembers,
+    /// The offsets exceed a limit of the group or of the coordinator.
+    #[error("the group or its coordinator has no room for more offsets; delete unused groups")]
+    TooManyOffsets,
+    /// The request needs a group without members.
+    #[error("the group has members; stop them first")]
+    NotEmpty,
+    /// A member reads the topic.
+    #[error("a member of the group subscribes to the topic; stop it first")]
+    Subscribed,
+}

@@ -1,0 +1,46 @@
+//! Requests and deadlines of the coordinators that this broker leads.
+
+use crate::effects::{Now, Refusal};
+use crate::ids::{RaftGroupId, Ticket, TopicId};
+use crate::machine::coordinator::requests::GroupRequest;
+use crate::node::Node;
+
+/// Ticks between two checks of the retention of offsets.
+const RETENTION_TICKS: u64 = 1_200;
+
+impl Node {
+    /// Passes a request about the consumer group with a full name to its coordinator `id`.
+    pub fn coordinate(&mut self, ticket: Ticket, id: RaftGroupId, name: &str, ask: GroupRequest) {
+        let (now, seed) = (self.stamped_now(), self.seed);
+        if ask.needs_space() && !self.disk.accepts_control() {
+            return self.with_group(ticket, id, |_| Err(Refusal::DiskFull));
+        }
+        self.with_group(ticket, id, |replica| replica.coordinate(ticket, (name, ask), now, seed));
+    }
+
+    /// Ends overdue sessions and rebalances, also in quiescent Raft groups, and removes offsets.
+    pub(super) fn run_coordinators(&mut self) {
+        let (now, meta) = (self.stamped_now(), &self.meta);
+        let confirmed_ms = self.clocks.confirmed_ms(self.now.log_ms);
+        // An earlier leader may have known topics that the metadata here lacks yet.
+        let is_deleted = |topic| topic <= meta.last_id && meta.topic(TopicId(topic)).is_none();
+        for (shard, id) in (0..).zip(meta.coordinators()) {
+            let Some(replica) = self.groups.get_mut(&id).filter(|r| r.is_leader()) else {
+                continue;
+            };
+            replica.run_coordinator(now, self.seed, |coordinator, out| {
+                coordinator.tick(now, out);
+                if (self.ticks + shard).is_multiple_of(RETENTION_TICKS) {
+                    coordinator.enforce_retention(confirmed_ms, is_deleted, out);
+                }
+            });
+            if replica.has_work() {
+                self.dirty.insert(id);
+            }
+        }
+    }
+
+    fn stamped_now(&self) -> Now {
+        Now { log_ms: self.clocks.stamp_ms(self.now.log_ms), ..self.now }
+    }
+}

@@ -11,16 +11,13 @@
 //! The start of a generation and its assignment are replicated. Deadlines, waiting requests and ids
 //! that wait for their join are not: the next coordinator gives every member a full session.
 
-use super::records::{GROUP_BYTES, GroupPhase, Member, Membership};
+use super::records::{GROUP_BYTES, GroupPhase, MEMBER_BYTES, Member, Membership};
 use super::requests::*;
 use crate::ids::Ticket;
 use crate::limits::GroupLimits;
 use bytes::Bytes;
-use prost::Message as _;
 use std::collections::BTreeMap;
 
-/// Limit of the protocols of a member.
-const PROTOCOLS_MAX: usize = 16;
 /// Limit of the name of a protocol or of its type, bytes.
 const NAME_BYTES_MAX: usize = 255;
 /// Limit of a session timeout, ms. It is Kafka's default.
@@ -28,8 +25,6 @@ const SESSION_MS_MAX: u32 = 30 * 60_000;
 /// Time after which a new member stops waiting for its first generation, ms. Its client may have
 /// given up and joined again under another id (KAFKA-7610).
 const FIRST_JOIN_MS_MAX: u64 = 5 * 60_000;
-/// Bytes that a member or an id takes in memory beside its texts.
-const MEMBER_BYTES: usize = 256;
 
 /// Inputs and outputs of one step of a group.
 pub(super) struct Step<'a> {
@@ -131,9 +126,8 @@ impl Classic {
 
     /// Estimated size in memory, which is at least that of the encoded membership.
     pub(super) fn bytes(&self) -> usize {
-        let texts = self.members().map(Member::encoded_len);
-        let texts = texts.chain(self.pending.keys().map(String::len));
-        2 * GROUP_BYTES + texts.map(|bytes| bytes + MEMBER_BYTES).sum::<usize>()
+        let pending = self.pending.keys().map(|id| id.len() + MEMBER_BYTES);
+        2 * GROUP_BYTES + self.members().map(Member::bytes).chain(pending).sum::<usize>()
     }
 
     /// Time before which [`Self::expire`] has nothing to do. Heartbeats only postpone it.
@@ -236,7 +230,7 @@ impl Classic {
         if !fits {
             return Err(GroupError::InconsistentProtocol);
         }
-        let size = |member: &Member| member.encoded_len() - member.assignment.len() + MEMBER_BYTES;
+        let size = |member: &Member| member.bytes() - member.assignment.len();
         let (bytes, had) =
             (size(&join.member), previous.map_or(0, |id| size(&self.seats[id].member)));
         let has_room = others().count() < MEMBERS_MAX

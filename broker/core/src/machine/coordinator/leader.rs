@@ -264,7 +264,7 @@ impl Coordinator {
     fn delete_offsets(
         &mut self,
         name: &str,
-        topics: &[TopicPartitions],
+        topics: &[NamedPartitions],
         out: &mut Output,
     ) -> GroupOutcome {
         let (stored, active) = (self.state.group(name), self.with_members(name));
@@ -279,7 +279,7 @@ impl Coordinator {
         let lists: Option<Vec<_>> = protocols.map(|p| subscribed_topics(&p.metadata)).collect();
         let read: Option<BTreeSet<&str>> = lists.map(|lists| lists.into_iter().flatten().collect());
         let mut keys = BTreeSet::new();
-        let remove = |of: &TopicPartitions| {
+        let remove = |of: &NamedPartitions| {
             if read.as_ref().is_none_or(|read| read.contains(of.name.as_str())) {
                 return Err(GroupError::Subscribed);
             }

@@ -6,6 +6,8 @@ use prost::Message as _;
 
 /// Bytes that an offset takes beside its metadata, at least as many as in memory or encoded.
 const OFFSET_BYTES: usize = 64;
+/// Bytes that a member or an id takes in memory beside its texts.
+pub(super) const MEMBER_BYTES: usize = 256;
 /// Bytes that a group takes beside its name, its membership and its offsets.
 pub(super) const GROUP_BYTES: usize = 512;
 
@@ -76,6 +78,11 @@ pub struct Member {
 }
 
 impl Member {
+    /// Estimated size in memory, bytes.
+    pub fn bytes(&self) -> usize {
+        MEMBER_BYTES + self.encoded_len()
+    }
+
     /// Returns its metadata for a protocol, if it supports that.
     pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
         self.protocols.iter().find(|p| p.name == protocol).map(|p| &p.metadata)

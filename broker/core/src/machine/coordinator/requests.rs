@@ -7,6 +7,8 @@ use thiserror::Error;
 
 /// Limit of the members of a group, and separately of the ids that wait for their join.
 pub const MEMBERS_MAX: usize = 1_000;
+/// Limit of the protocols of a member.
+pub const PROTOCOLS_MAX: usize = 16;
 /// Limit of the members of a group with their metadata, and separately of their assignments, bytes.
 pub const MEMBERSHIP_BYTES_MAX: usize = 1 << 20;
 /// Limit of the metadata of one offset, bytes. It is Kafka's default.
@@ -71,7 +73,7 @@ pub enum GroupRequest {
     /// Removes a group without members.
     Delete,
     /// Removes offsets. Is answered with [`GroupAnswer::Each`], by topic.
-    DeleteOffsets(Vec<TopicPartitions>),
+    DeleteOffsets(Vec<NamedPartitions>),
 }
 
 impl GroupRequest {
@@ -83,7 +85,7 @@ impl GroupRequest {
 
 /// Partitions of one topic.
 #[derive(Clone, Debug, Default)]
-pub struct TopicPartitions {
+pub struct NamedPartitions {
     /// Id of the topic.
     pub topic: u64,
     /// Name by which consumers subscribe to it.

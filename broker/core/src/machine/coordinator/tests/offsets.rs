@@ -60,7 +60,7 @@ fn what_members_use_is_not_deleted() {
     assert_eq!(shard.ask(GroupRequest::Delete), Err(UnknownGroup));
     let id = shard.form([dynamic("")]).remove(0);
     (1..=2).for_each(|topic| assert_eq!(shard.commit(caller(&id, 1), topic, 7), None));
-    let of = |(topic, name): (u64, &str)| TopicPartitions {
+    let of = |(topic, name): (u64, &str)| NamedPartitions {
         topic,
         name: name.into(),
         partitions: vec![0],

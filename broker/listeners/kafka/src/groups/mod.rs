@@ -1,0 +1,190 @@
+//! The APIs of consumer groups. This file finds coordinators, and lists, describes and deletes
+//! groups; `members.rs` has the protocol of members, and `offsets.rs` their commits.
+
+mod members;
+mod offsets;
+
+pub(crate) use members::{heartbeat, join, leave, sync};
+pub(crate) use offsets::{commit, delete_offsets, fetch_offsets};
+
+use crate::codec::*;
+use crate::context::Context;
+use futures::{Stream, StreamExt as _};
+use weir_engine::error::{Error, ErrorKind, Retry};
+use weir_engine::groups::records::{GroupPhase, Member, Membership};
+use weir_engine::groups::requests::{GroupAnswer, GroupError, GroupRequest};
+use weir_engine::groups::{GroupFailure, GroupName, GroupSummary};
+
+/// Limit of the groups of one request that are handled at one time.
+const CONCURRENT_MAX: usize = 16;
+/// Limit of what one response contains of stored groups, in bytes. Further groups are refused.
+const ANSWER_BYTES_MAX: usize = 32 << 20;
+/// Type of all groups.
+const CLASSIC: &str = "classic";
+
+/// Returns the code of a failure, and counts it unless it is a step of the protocol.
+fn code(cx: &Context, failure: &GroupFailure) -> Code {
+    let refusal = match failure {
+        GroupFailure::Group(refusal) => refusal,
+        GroupFailure::Broker(error) => {
+            cx.count_refusal(error.kind.reason());
+            return broker_code(error.kind);
+        }
+    };
+    match refusal {
+        GroupError::Starting => Code::COORDINATOR_LOAD_IN_PROGRESS,
+        GroupError::UnknownGroup => Code::GROUP_ID_NOT_FOUND,
+        GroupError::UnknownMember => Code::UNKNOWN_MEMBER_ID,
+        GroupError::IllegalGeneration => Code::ILLEGAL_GENERATION,
+        GroupError::Rebalancing => Code::REBALANCE_IN_PROGRESS,
+        GroupError::MemberIdRequired(_) => Code::MEMBER_ID_REQUIRED,
+        GroupError::FencedInstance => Code::FENCED_INSTANCE_ID,
+        GroupError::InconsistentProtocol => Code::INCONSISTENT_GROUP_PROTOCOL,
+        GroupError::InvalidSessionTimeout => Code::INVALID_SESSION_TIMEOUT,
+        GroupError::TooManyMembers => Code::GROUP_MAX_SIZE_REACHED,
+        GroupError::TooManyOffsets => Code::INVALID_COMMIT_OFFSET_SIZE,
+        GroupError::NotEmpty => Code::NON_EMPTY_GROUP,
+        GroupError::Subscribed => Code::GROUP_SUBSCRIBED_TO_TOPIC,
+    }
+}
+
+fn broker_code(kind: ErrorKind) -> Code {
+    match kind {
+        ErrorKind::Denied => Code::GROUP_AUTHORIZATION_FAILED,
+        ErrorKind::InvalidName => Code::INVALID_GROUP_ID,
+        ErrorKind::NotLeader | ErrorKind::LeadershipLost | ErrorKind::Stopping => Code::NOT_COORDINATOR,
+        _ if kind.retry() == Retry::Never => Code::UNKNOWN_SERVER_ERROR,
+        _ => Code::COORDINATOR_NOT_AVAILABLE,
+    }
+}
+
+fn name(cx: &Context, id: &str) -> Result<GroupName, Error> {
+    GroupName::new(&cx.session.namespace, id)
+}
+
+async fn ask(cx: &Context, id: &str, request: GroupRequest) -> Result<GroupAnswer, GroupFailure> {
+    let group = name(cx, id)?;
+    let answer = cx.broker.groups.request(&cx.session, &group, request);
+    cx.stop.run_until_cancelled(answer).await.unwrap_or_else(|| Err(Error::stopping().into()))
+}
+
+fn outcome<T>(cx: &Context, result: &Result<T, GroupFailure>) -> Code {
+    result.as_ref().err().map_or(Code::NONE, |failure| code(cx, failure))
+}
+
+/// Handles the groups of a request, several at a time. The results keep their order.
+fn each<T, F: Future>(all: Vec<T>, handle: impl FnMut(T) -> F) -> impl Stream<Item = F::Output> {
+    futures::stream::iter(all).map(handle).buffered(CONCURRENT_MAX)
+}
+
+/// Answers FindCoordinator.
+pub(crate) async fn find(cx: &Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+    let FindCoordinatorRequest { key, key_type, coordinator_keys } = request;
+    if cx.version >= 4 {
+        let coordinators = each(coordinator_keys, |key| locate(cx, key, key_type)).collect().await;
+        return FindCoordinatorResponse { coordinators, ..Default::default() };
+    }
+    let Coordinator { node_id, host, port, error_code, error_message, .. } = locate(cx, key, key_type).await;
+    FindCoordinatorResponse { error_code, error_message, node_id, host, port, ..Default::default() }
+}
+
+async fn locate(cx: &Context, key: Text, key_type: i8) -> Coordinator {
+    let found = async {
+        if key_type != 0 {
+            // A code that clients retry would let them wait for minutes.
+            return Err((Code::UNSUPPORTED_VERSION, "transactions and share groups are not supported".into()));
+        }
+        let leader = async { cx.broker.groups.find(&cx.session, &name(cx, &key)?).await };
+        let leader = leader.await.map_err(|error| match code(cx, &error.clone().into()) {
+            Code::NOT_COORDINATOR => (Code::COORDINATOR_NOT_AVAILABLE, error.message),
+            code => (code, error.message),
+        })?;
+        let text = "the coordinator has no address at this listener yet; retry";
+        cx.endpoint(leader).ok_or_else(|| (Code::COORDINATOR_NOT_AVAILABLE, text.to_owned()))
+    };
+    match found.await {
+        Ok(NodeEndpoint { node_id, host, port, .. }) => Coordinator { key, node_id, host, port, ..Default::default() },
+        Err((error_code, text)) => {
+            // A long list of keys must not multiply the text.
+            let error_message = (!key.is_empty()).then(|| text.into());
+            Coordinator { key, node_id: -1, port: -1, error_code, error_message, ..Default::default() }
+        }
+    }
+}
+
+/// Answers ListGroups with the groups that this broker coordinates. Clients ask every broker.
+pub(crate) async fn list(cx: &Context, request: ListGroupsRequest) -> ListGroupsResponse {
+    let passes = |filter: &[Text], name: &str| {
+        filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
+    };
+    let has_type = passes(&request.types_filter, CLASSIC);
+    let phases = (0..).map_while(|number| GroupPhase::try_from(number).ok());
+    let phases: Vec<_> = phases.filter(|p| has_type && passes(&request.states_filter, p.name())).collect();
+    let listed = |group: GroupSummary| ListedGroup {
+        group_id: GroupName::id_of(&group.name).into(),
+        protocol_type: group.protocol_type.into(),
+        group_state: group.phase.name().into(),
+        group_type: CLASSIC.into(),
+    };
+    let found = cx.broker.groups.list(&cx.session, &cx.session.namespace).await;
+    let error_code = outcome(cx, &found);
+    let groups = found.into_iter().flatten().filter(|group| phases.contains(&group.phase));
+    ListGroupsResponse { error_code, groups: groups.map(listed).collect(), ..Default::default() }
+}
+
+/// Answers DescribeGroups.
+pub(crate) async fn describe(cx: &Context, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+    let read = |id: Text| async move {
+        let found = async { cx.broker.groups.describe(&cx.session, &name(cx, &id)?).await }.await;
+        (id, found)
+    };
+    let mut bytes = 0;
+    let described = |(group_id, found): (Text, Result<Membership, GroupFailure>)| {
+        let error_code = match found {
+            Ok(membership) if bytes < ANSWER_BYTES_MAX => {
+                bytes += membership.members.iter().map(Member::bytes).sum::<usize>();
+                return described(group_id, membership);
+            }
+            Ok(_) => Code::INVALID_REQUEST,
+            Err(GroupFailure::Group(GroupError::UnknownGroup)) => {
+                let error_code = if cx.version < 6 { Code::NONE } else { Code::GROUP_ID_NOT_FOUND };
+                return DescribedGroup { group_id, error_code, group_state: "Dead".into(), ..Default::default() };
+            }
+            Err(failure) => code(cx, &failure),
+        };
+        DescribedGroup { group_id, error_code, ..Default::default() }
+    };
+    let groups = each(request.groups, read).map(described).collect().await;
+    DescribeGroupsResponse { groups, ..Default::default() }
+}
+
+fn described(group_id: Text, membership: Membership) -> DescribedGroup {
+    let phase = membership.phase();
+    // As in Kafka, only a stable group shows its protocol, metadata and assignments.
+    let protocol = Some(&*membership.protocol).filter(|_| phase == GroupPhase::Stable);
+    let member = |member: Member| DescribedGroupMember {
+        member_metadata: protocol.and_then(|name| member.metadata(name).cloned()).unwrap_or_default(),
+        member_assignment: protocol.map(|_| member.assignment).unwrap_or_default(),
+        member_id: member.id.into(),
+        group_instance_id: member.instance_id.map(Text::from),
+        client_id: member.client_id.into(),
+        client_host: member.client_host.into(),
+    };
+    DescribedGroup {
+        group_id,
+        group_state: phase.name().into(),
+        protocol_type: membership.protocol_type.into(),
+        protocol_data: protocol.unwrap_or_default().into(),
+        members: membership.members.into_iter().map(member).collect(),
+        ..Default::default()
+    }
+}
+
+/// Answers DeleteGroups.
+pub(crate) async fn delete(cx: &Context, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+    let delete = |group_id: Text| async move {
+        let error_code = outcome(cx, &ask(cx, &group_id, GroupRequest::Delete).await);
+        DeletableGroupResult { group_id, error_code }
+    };
+    DeleteGroupsResponse { results: each(request.groups_names, delete).collect().await, ..Default::default() }
+}

@@ -10,6 +10,7 @@ mod bench;
 mod cluster;
 mod consume;
 mod context;
+mod group;
 mod kubectl;
 mod private;
 mod publish;
@@ -107,6 +108,9 @@ enum Command {
     /// Manages subscriptions.
     #[command(subcommand)]
     Subscription(admin::Subscription),
+    /// Shows and moves the consumer groups of Kafka's clients.
+    #[command(subcommand)]
+    Group(group::Group),
     /// Manages scheduled messages.
     #[command(subcommand)]
     Scheduled(scheduled::Scheduled),
@@ -260,6 +264,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Subscription(command) => {
             admin::subscription(&client.await?, command, cli.output).await
         }
+        Command::Group(command) => group::group(&client.await?, command, cli.output).await,
         Command::Scheduled(command) => {
             scheduled::scheduled(&client.await?, command, cli.output).await
         }

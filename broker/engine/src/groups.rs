@@ -6,6 +6,7 @@
 
 use crate::engine::{Engine, no_partition};
 use crate::error::{Error, ErrorKind};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
@@ -66,6 +67,11 @@ impl GroupName {
             Error::new(ErrorKind::InvalidName, text)
         })?;
         Ok(Self(format!("{namespace}/{valid}")))
+    }
+
+    /// Returns `namespace/name`.
+    pub fn full(&self) -> &str {
+        &self.0
     }
 
     /// Returns the id of the group with a full name.
@@ -186,43 +192,76 @@ impl Groups {
         self.engine.authorize(session, Action::Describe, Resource::Topic(topic))
     }
 
-    /// Sets offsets of a group without members, which is coordinated here. Each is given as the
-    /// full name of a topic, a partition and an offset.
+    /// Sets offsets of a group without members, which is coordinated here. They are given by the
+    /// full name of their topic, and by partition.
     pub async fn reset(
         &self,
         session: &Session,
         group: &GroupName,
-        positions: &[(String, u32, i64)],
+        topics: &[(String, Vec<(u32, i64)>)],
     ) -> Result<(), GroupFailure> {
         self.authorize(session, Action::Seek, group)?;
-        let resolve = |(name, partition, offset): &(String, u32, i64)| {
-            let ((topic, count), partition, offset) =
-                (self.topic_id(session, name)?, *partition, *offset);
-            if partition >= count {
-                return Err(no_partition(name, count as usize, partition));
+        let mut offsets = BTreeMap::new();
+        for (name, positions) in topics {
+            let (topic, count) = self.topic_id(session, name)?;
+            for &(partition, offset) in positions {
+                if partition >= count {
+                    return Err(no_partition(name, count as usize, partition).into());
+                }
+                let new =
+                    Offset { topic, partition, offset, leader_epoch: -1, ..Default::default() };
+                offsets.insert((topic, partition), new);
             }
-            Ok(Offset { topic, partition, offset, leader_epoch: -1, ..Default::default() })
-        };
-        let offsets = positions.iter().map(resolve).collect::<Result<_, Error>>()?;
+        }
         let caller = Caller { generation: -1, ..Default::default() };
         self.shard_or_create(group).await?;
-        match self.pass(group, GroupRequest::Commit(caller, offsets)).await {
+        match self.pass(group, GroupRequest::Commit(caller, offsets.into_values().collect())).await
+        {
             Err(GroupFailure::Group(GroupError::UnknownMember)) => Err(GroupError::NotEmpty.into()),
             other => other.map(drop),
         }
     }
 
-    /// Lists the groups of a namespace that are coordinated here and that the session may describe.
-    pub async fn list(
+    /// Number of coordinators; 0 until a client has needed one.
+    pub fn coordinators(&self) -> u32 {
+        self.engine.view.metadata().coordinators().count() as u32
+    }
+
+    /// Lists the groups in the session's namespace that are coordinated here and that it may
+    /// describe, by name.
+    pub async fn list(&self, session: &Session) -> Result<Vec<GroupSummary>, GroupFailure> {
+        self.engine.access.is_stranger(session)?; // fails until the grants are known
+        let meta = self.engine.view.metadata();
+        self.list_in(
+            session,
+            meta.coordinators().filter(|id| self.engine.view.leads(*id)).collect(),
+        )
+        .await
+    }
+
+    /// As [`Self::list`], for the coordinator with a number, which must be led here if it exists.
+    pub async fn list_of(
         &self,
         session: &Session,
-        namespace: &str,
+        coordinator: u32,
     ) -> Result<Vec<GroupSummary>, GroupFailure> {
-        self.engine.access.is_stranger(session)?; // fails until the grants are known
-        let prefix = format!("{namespace}/");
-        let led = self.engine.driver.inspect(move |node| led_groups(node, &prefix)).await?;
-        let mut groups =
-            led.into_iter().collect::<Option<Vec<_>>>().ok_or(GroupError::Starting)?.concat();
+        self.engine.authorize(session, Action::Describe, Resource::Cluster)?;
+        let shard = self.engine.view.metadata().coordinators().nth(coordinator as usize);
+        self.list_in(session, shard.into_iter().collect()).await
+    }
+
+    async fn list_in(
+        &self,
+        session: &Session,
+        shards: Vec<RaftGroupId>,
+    ) -> Result<Vec<GroupSummary>, GroupFailure> {
+        let mut groups = Vec::new();
+        for shard in shards {
+            self.engine.led_partition(shard).await?;
+            let prefix = format!("{}/", session.namespace);
+            let read = move |node: &Node| node.group(shard)?.consumer_groups(&prefix);
+            groups.extend(self.engine.driver.inspect(read).await?.ok_or(GroupError::Starting)?);
+        }
         let access = &self.engine.access;
         groups.retain(|group| {
             access.shows(session, Action::Describe, Resource::Subscription(&group.name))
@@ -264,12 +303,6 @@ impl Groups {
         shard()
             .ok_or_else(|| Error::new(ErrorKind::Starting, "the coordinators are starting; retry"))
     }
-}
-
-/// Returns the groups of each coordinator led here; `None` for one that is starting.
-pub(crate) fn led_groups(node: &Node, prefix: &str) -> Vec<Option<Vec<GroupSummary>>> {
-    let led = node.metadata().coordinators().filter_map(|id| node.group(id));
-    led.filter(|replica| replica.is_leader()).map(|led| led.consumer_groups(prefix)).collect()
 }
 
 fn unexpected() -> Error {

@@ -5,6 +5,7 @@ mod authentication;
 mod backlogs;
 mod credentials;
 mod gateway;
+mod groups;
 mod limits;
 mod listeners;
 mod partitions;
@@ -72,6 +73,7 @@ pub struct Metrics {
     pub connections: IntGauge,
     partitions: PartitionGauges,
     pub(crate) backlogs: backlogs::BacklogMetrics,
+    groups: groups::GroupMetrics,
     /// Bytes of the write-ahead log's torn tail that were left out at start.
     pub torn_bytes: IntGauge,
     /// Replicas here that sleep.
@@ -257,6 +259,7 @@ impl Default for Metrics {
             connections: gauge(&r, "weir_connections", "Open connections of all listeners"),
             partitions: PartitionGauges::new(&r),
             backlogs: backlogs::BacklogMetrics::new(&r),
+            groups: groups::GroupMetrics::new(&r),
             torn_bytes: gauge(
                 &r,
                 "weir_torn_tail_bytes",
@@ -396,6 +399,7 @@ impl Metrics {
         self.set_clocks(status);
         self.partitions.set(status);
         self.backlogs.set(status);
+        self.groups.set(status);
         self.credentials.set(&status.metadata.security);
         self.set_missing_topics(&status.metadata);
         self.series.keep_existing(&status.metadata);

@@ -64,6 +64,11 @@ impl Engine {
             |node: &Node| (node.clock_offsets(), node.is_slow(), node.is_skewed(), node.asleep());
         let (clock_offsets, has_slow_disk, has_wrong_clock, asleep) =
             self.driver.inspect(read).await.unwrap_or_default();
+        let coordinated = |node: &Node| {
+            let shards = node.metadata().coordinators();
+            shards.filter_map(|id| node.group(id)?.consumer_groups("")).flatten().collect()
+        };
+        let groups = self.driver.inspect(coordinated).await.unwrap_or_default();
         let (view, metadata) = (&self.view, self.view.metadata());
         let here = metadata.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
         // a leader that commits nothing, not even its first entry, does not count
@@ -72,6 +77,7 @@ impl Engine {
         BrokerStatus {
             broker: view.broker,
             partitions,
+            groups,
             leaderless,
             clock_offsets,
             has_slow_disk,

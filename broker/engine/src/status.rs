@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use weir_core::ids::BrokerId;
+use weir_core::machine::coordinator::leader::GroupSummary;
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::node::status::GroupStatus;
 
@@ -41,6 +42,8 @@ pub struct BrokerStatus {
     pub metadata: Arc<Metadata>,
     /// Partitions that it leads, with the backlogs of their subscriptions.
     pub partitions: Vec<(PartitionStatus, Vec<Backlog>)>,
+    /// Consumer groups that it coordinates.
+    pub groups: Vec<GroupSummary>,
     /// Number of partitions with a replica there and without a leader that commits.
     pub leaderless: usize,
     /// Time in ms by which the clocks of other brokers are ahead of this one's.

@@ -59,9 +59,14 @@ impl Replica {
     }
 
     /// Lists the consumer groups whose full names begin with `prefix`. Returns `None` unless this
-    /// replica leads a coordinator that has started.
+    /// replica leads a coordinator and serves.
     pub fn consumer_groups(&self, prefix: &str) -> Option<Vec<GroupSummary>> {
-        Some(self.current_lead()?.coordinator.as_ref()?.list(prefix).collect())
+        if let Some(coordinator) = &self.current_lead()?.coordinator {
+            return Some(coordinator.list(prefix).collect());
+        }
+        // It starts with the next tick or request.
+        let state = self.machine().coordinator().filter(|_| self.serves())?.clone();
+        Some(Coordinator::new(state, self.limits.groups, 0, Now::default()).list(prefix).collect())
     }
 
     fn may_coordinate(&self) -> bool {

@@ -5,6 +5,7 @@ mod admin;
 mod apis;
 mod authentication;
 mod forwarded;
+mod groups;
 mod leases;
 mod log;
 mod metadata;

@@ -40,6 +40,7 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         | ("weir.v1.Subscriber", "Acknowledge" | "Nack" | "AcknowledgeWithPublish" | "GetPosition"
             | "ExtendDeadline" | "Settle" | "Seek" | "AcknowledgeIds" | "NackIds" | "ExtendIds")
         | ("weir.v1.Requester", "Reply")
+        | ("weir.v1.Groups", "ListGroups" | "DescribeGroup" | "ResetGroup")
         | ("weir.v1.Metadata", "Get" | "Describe")
         | ("weir.v1.Admin", "ApplyTopic" | "DeleteTopic" | "ApplySubscription"
             | "DeleteSubscription" | "TakeSnapshot" | "DeleteSnapshot" | "OpenRedrive" | "AddBroker"

@@ -39,6 +39,7 @@ impl GrpcContext {
         let publisher = v1::publisher_server::PublisherServer::new(c());
         let subscriber = v1::subscriber_server::SubscriberServer::new(c());
         let requester = v1::requester_server::RequesterServer::new(c());
+        let groups = v1::groups_server::GroupsServer::new(c());
         let session = v1::session_server::SessionServer::new(c());
         let metadata = v1::metadata_server::MetadataServer::new(c());
         let admin = v1::admin_server::AdminServer::new(c());
@@ -50,6 +51,7 @@ impl GrpcContext {
             "Subscriber",
             "Requester",
             "Log",
+            "Groups",
             "Session",
             "Metadata",
             "Admin",
@@ -77,6 +79,7 @@ impl GrpcContext {
             .add_service(CallLayer::new(security, metrics, requests))
             .add_service(CallLayer::new(access, metrics, requests))
             .add_service(CallLayer::new(v1::log_server::LogServer::new(c()), metrics, requests))
+            .add_service(CallLayer::new(groups, metrics, requests))
             .add_service(CallLayer::new(session, metrics, requests))
             .add_service(CallLayer::new(metadata, metrics, requests));
         Ok(self.authenticated(self.with_sasl(services)))

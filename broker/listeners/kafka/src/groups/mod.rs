@@ -126,7 +126,7 @@ pub(crate) async fn list(cx: &Context, request: ListGroupsRequest) -> ListGroups
         group_state: group.phase.name().into(),
         group_type: CLASSIC.into(),
     };
-    let found = cx.broker.groups.list(&cx.session, &cx.session.namespace).await;
+    let found = cx.broker.groups.list(&cx.session).await;
     let error_code = outcome(cx, &found);
     let groups = found.into_iter().flatten().filter(|group| phases.contains(&group.phase));
     ListGroupsResponse { error_code, groups: groups.map(listed).collect(), ..Default::default() }

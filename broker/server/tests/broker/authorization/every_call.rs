@@ -153,6 +153,11 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     let reply = v1::ReplyRequest { address: "1/a".into(), message: Some(reply) };
     assert_eq!(reason(requester.reply(reply).await), "NO_INBOX", "the address is the grant");
 
+    let mut groups = v1::groups_client::GroupsClient::new(channel.clone());
+    denied!(groups.list_groups(ListGroupsRequest {}));
+    denied!(groups.describe_group(DescribeGroupRequest { name: name() }));
+    denied!(groups.reset_group(ResetGroupRequest { name: name() }));
+
     let mut metadata = MetadataClient::new(channel.clone());
     let seen = metadata.get(message!(GetMetadataRequest {})).await.unwrap().into_inner();
     assert_eq!((seen.brokers.len(), seen.topics.len(), seen.subscriptions.len()), (0, 0, 0));

@@ -1,0 +1,153 @@
+//! Consumer groups of Kafka's clients, for tools.
+
+use crate::GrpcContext;
+use prost::Message as _;
+use tonic::{Request, Response, Status};
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::groups::consumer_protocol::{CONSUMER, assigned_partitions};
+use weir_engine::groups::records::{Member, Offset};
+use weir_engine::groups::requests::GroupError;
+use weir_engine::groups::{GroupFailure, GroupName, TopicOffsets};
+use weir_proto::v1;
+use weir_proto::v1::groups_server::Groups;
+use weir_rpc::answer::{self, EncodedAnswer};
+use weir_rpc::names::Names;
+use weir_rpc::status::OrStatus as _;
+use weir_security::Session;
+
+/// Size at which a page of groups ends, in bytes.
+const PAGE_BYTES: usize = 512 << 10;
+
+fn group_name(session: &Session, name: &str) -> Result<GroupName, Error> {
+    let full = Names(&session.namespace).full(name)?;
+    GroupName::new(full.split('/').next().unwrap_or_default(), &GroupName::id_of(&full))
+}
+
+fn to_wire(topics: Vec<TopicOffsets>) -> Vec<v1::GroupTopic> {
+    let offset = |o: &Offset| v1::GroupOffset { partition: o.partition, offset: o.offset };
+    let topic = |of: TopicOffsets| v1::GroupTopic {
+        name: of.topic,
+        offsets: of.offsets.iter().map(offset).collect(),
+    };
+    topics.into_iter().map(topic).collect()
+}
+
+fn member(member: Member, is_consumer: bool) -> v1::GroupMember {
+    let assigned = is_consumer.then(|| assigned_partitions(&member.assignment)).flatten();
+    let topic = |(topic, partitions): (&str, Vec<u32>)| v1::GroupAssignment {
+        topic: topic.into(),
+        partitions,
+    };
+    v1::GroupMember {
+        assignment: assigned.into_iter().flatten().map(topic).collect(),
+        id: member.id,
+        instance_id: member.instance_id,
+        client_id: member.client_id,
+        host: member.client_host,
+    }
+}
+
+impl GrpcContext {
+    async fn read_group(
+        &self,
+        session: &Session,
+        name: &str,
+    ) -> Result<v1::DescribeGroupResponse, GroupFailure> {
+        let (groups, name) = (&self.broker.groups, group_name(session, name)?);
+        let membership = match groups.describe(session, &name).await {
+            Err(GroupFailure::Broker(error))
+                if error.kind == ErrorKind::NotLeader && groups.coordinators() == 0 =>
+            {
+                return Err(GroupError::UnknownGroup.into());
+            }
+            other => other?,
+        };
+        let is_consumer = membership.protocol_type == CONSUMER;
+        let group = v1::Group {
+            name: name.full().to_owned(),
+            state: membership.phase().name().to_owned(),
+            members: membership.members.len() as u32,
+            topics: to_wire(groups.offsets(session, &name).await?),
+        };
+        Ok(v1::DescribeGroupResponse {
+            group: Some(group),
+            generation: membership.generation,
+            protocol: membership.protocol,
+            members: membership.members.into_iter().map(|m| member(m, is_consumer)).collect(),
+        })
+    }
+
+    async fn charged<T, R: prost::Message + Default>(
+        &self,
+        request: &Request<T>,
+        response: R,
+    ) -> Response<R> {
+        let held =
+            self.budget().status(self.connection(request)).take(response.encoded_len()).await;
+        answer::once(Default::default(), EncodedAnswer::new(&response, held))
+    }
+}
+
+#[tonic::async_trait]
+impl Groups for GrpcContext {
+    async fn list_groups(
+        &self,
+        request: Request<v1::ListGroupsRequest>,
+    ) -> Result<Response<v1::ListGroupsResponse>, Status> {
+        let (session, groups) = (self.session(&request), &self.broker.groups);
+        let v1::ListGroupsRequest { coordinator, page_token } = request.get_ref();
+        let mut page =
+            v1::ListGroupsResponse { coordinators: groups.coordinators(), ..Default::default() };
+        let listed =
+            groups.list_of(&session, *coordinator).await.map_err(Error::from).or_status()?;
+        let mut bytes = 0;
+        for found in listed.into_iter().filter(|group| group.name >= *page_token) {
+            if bytes >= PAGE_BYTES {
+                page.next_page_token = found.name;
+                break;
+            }
+            let topics = found.stored.map(|stored| groups.visible_offsets(&session, &stored));
+            let (state, members) = (found.phase.name().to_owned(), found.members as u32);
+            let group = v1::Group {
+                name: found.name,
+                state,
+                members,
+                topics: to_wire(topics.unwrap_or_default()),
+            };
+            bytes += group.encoded_len();
+            page.groups.push(group);
+        }
+        Ok(self.charged(&request, page).await)
+    }
+
+    async fn describe_group(
+        &self,
+        request: Request<v1::DescribeGroupRequest>,
+    ) -> Result<Response<v1::DescribeGroupResponse>, Status> {
+        let session = self.session(&request);
+        let described = self.read_group(&session, &request.get_ref().name).await;
+        Ok(self.charged(&request, described.map_err(Error::from).or_status()?).await)
+    }
+
+    async fn reset_group(
+        &self,
+        request: Request<v1::ResetGroupRequest>,
+    ) -> Result<Response<v1::ResetGroupResponse>, Status> {
+        let session = self.session(&request);
+        let v1::ResetGroupRequest { name, topics } = request.into_inner();
+        let name = group_name(&session, &name).or_status()?;
+        let topic = |of: v1::GroupTopic| {
+            let offsets = of.offsets.iter().map(|o| (o.partition, o.offset)).collect();
+            Ok((Names(&session.namespace).full(&of.name)?, offsets))
+        };
+        let topics: Vec<_> =
+            topics.into_iter().map(topic).collect::<Result<_, Error>>().or_status()?;
+        self.broker
+            .groups
+            .reset(&session, &name, &topics)
+            .await
+            .map_err(Error::from)
+            .or_status()?;
+        Ok(Response::new(v1::ResetGroupResponse {}))
+    }
+}

@@ -128,6 +128,10 @@ mutate "a delayed change restores a former policy" $core/machine/metadata/access
 mutate "a re-created partition begins with the first term" $core/node/replicas.rs '|assignment| assignment.first_term' '|_| 0'
 mutate "records that a subscription needs are deleted on request" $core/node/maintenance.rs '.filter(|from| *from < offset)' '.filter(|_| false)'
 mutate "a producer that resumes is not checked for repetitions" $core/replica/partition.rs '|| partition.producers.contains(stamp.id)' ''
+mutate "a consumer group is answered before its records are committed" $core/replica/coordinator.rs 'self.answer_after(self.last_index(), answers);' 'self.answer_after(0, answers);'
+mutate "a replaced coordinator reports the offsets of a consumer group" $core/replica/coordinator.rs 'matches!(request.1, GroupRequest::Read)' 'false'
+mutate "an old generation of a consumer group commits" $core/machine/coordinator/classic.rs 'caller.generation != self.head.generation' 'caller.generation > self.head.generation'
+mutate "a checkpoint forgets the consumer groups" $core/machine/coordinator/mod.rs 'self.groups.values().map(' 'self.groups.values().take(0).map('
 dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
 mutate "a selector that is UNKNOWN selects the message" broker/engine/src/subscribe/selector.rs '== Some(true)' '!= Some(false)'

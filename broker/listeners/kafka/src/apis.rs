@@ -4,6 +4,7 @@
 use crate::codec::*;
 use crate::context::{Context, Reply};
 use crate::fetch_session::{FetchSession, Sessions};
+use crate::groups;
 use crate::memory::Reservation;
 use crate::sasl::{self, Access};
 use crate::{fetch, offsets, produce};
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use weir_engine::publish::Appender;
+use weir_proto::levels::KAFKA;
 
 /// Longest wait for current metadata, whose feature level decides what is advertised.
 const CURRENT_WITHIN: Duration = Duration::from_secs(2);
@@ -83,6 +85,17 @@ apis! { |call, request|
     OffsetForLeaderEpochRequest, 2..=4, 0 =>
         offsets::offset_for_leader_epoch(call.cx, request).await;
     DeleteRecordsRequest, 0..=2, 0 => offsets::delete_records(call.cx, request).await;
+    FindCoordinatorRequest, 0..=6, KAFKA => groups::find(call.cx, request).await;
+    JoinGroupRequest, 0..=9, KAFKA => groups::join(call.cx, request).await;
+    SyncGroupRequest, 0..=5, KAFKA => groups::sync(call.cx, request).await;
+    HeartbeatRequest, 0..=4, KAFKA => groups::heartbeat(call.cx, request).await;
+    LeaveGroupRequest, 0..=5, KAFKA => groups::leave(call.cx, request).await;
+    OffsetCommitRequest, 2..=9, KAFKA => groups::commit(call.cx, request).await;
+    OffsetFetchRequest, 1..=9, KAFKA => groups::fetch_offsets(call.cx, request).await;
+    OffsetDeleteRequest, 0..=0, KAFKA => groups::delete_offsets(call.cx, request).await;
+    DescribeGroupsRequest, 0..=6, KAFKA => groups::describe(call.cx, request).await;
+    ListGroupsRequest, 0..=5, KAFKA => groups::list(call.cx, request).await;
+    DeleteGroupsRequest, 0..=2, KAFKA => groups::delete(call.cx, request).await;
     SaslHandshakeRequest, 0..=1, 0 => sasl::handshake(call.cx, call.access, &request);
     SaslAuthenticateRequest, 0..=2, 0 => sasl::authenticate(call.cx, call.access, request).await;
 }

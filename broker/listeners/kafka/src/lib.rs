@@ -11,6 +11,7 @@ mod context;
 mod errors;
 mod fetch;
 mod fetch_session;
+mod groups;
 mod memory;
 mod offsets;
 mod partition;

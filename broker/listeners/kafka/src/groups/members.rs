@@ -67,18 +67,26 @@ fn joined(Joined { member_id, membership, skips_assignment }: Joined) -> JoinGro
 pub(crate) async fn sync(cx: &Context, request: SyncGroupRequest) -> SyncGroupResponse {
     let assignments = request.assignments.iter().take(MEMBERS_MAX);
     let sync = SyncAssignment {
-        caller: caller(&request.member_id, request.group_instance_id.as_deref(), request.generation_id),
+        caller: caller(
+            &request.member_id,
+            request.group_instance_id.as_deref(),
+            request.generation_id,
+        ),
         protocol_type: request.protocol_type.as_deref().map(Into::into),
         protocol: request.protocol_name.as_deref().map(Into::into),
-        assignments: assignments.map(|a| (a.member_id.to_string(), Bytes::copy_from_slice(&a.assignment))).collect(),
+        assignments: assignments
+            .map(|a| (a.member_id.to_string(), Bytes::copy_from_slice(&a.assignment)))
+            .collect(),
     };
     match ask(cx, &request.group_id, GroupRequest::Sync(Box::new(sync))).await {
-        Ok(GroupAnswer::Assigned(Assigned { protocol_type, protocol, assignment })) => SyncGroupResponse {
-            protocol_type: Some(protocol_type.into()),
-            protocol_name: Some(protocol.into()),
-            assignment,
-            ..Default::default()
-        },
+        Ok(GroupAnswer::Assigned(Assigned { protocol_type, protocol, assignment })) => {
+            SyncGroupResponse {
+                protocol_type: Some(protocol_type.into()),
+                protocol_name: Some(protocol.into()),
+                assignment,
+                ..Default::default()
+            }
+        }
         other => SyncGroupResponse { error_code: outcome(cx, &other), ..Default::default() },
     }
 }
@@ -102,10 +110,13 @@ pub(crate) async fn leave(cx: &Context, request: LeaveGroupRequest) -> LeaveGrou
         members.push(MemberIdentity { member_id, ..Default::default() });
     }
     let callers = members.iter().take(MEMBERS_MAX + 1);
-    let callers = callers.map(|m| caller(&m.member_id, m.group_instance_id.as_deref(), -1)).collect();
+    let callers =
+        callers.map(|m| caller(&m.member_id, m.group_instance_id.as_deref(), -1)).collect();
     let results = match ask(cx, &group_id, GroupRequest::Leave(callers)).await {
         Ok(GroupAnswer::Each(results)) => results,
-        other => return LeaveGroupResponse { error_code: outcome(cx, &other), ..Default::default() },
+        other => {
+            return LeaveGroupResponse { error_code: outcome(cx, &other), ..Default::default() };
+        }
     };
     let answer = |(member, result): (MemberIdentity, Result<(), GroupError>)| MemberResponse {
         member_id: member.member_id,
@@ -113,6 +124,7 @@ pub(crate) async fn leave(cx: &Context, request: LeaveGroupRequest) -> LeaveGrou
         error_code: result.err().map_or(Code::NONE, |error| code(cx, &error.into())),
     };
     let members: Vec<_> = members.into_iter().zip(results).map(answer).collect();
-    let error_code = members.first().filter(|_| cx.version < 3).map_or(Code::NONE, |m| m.error_code);
+    let error_code =
+        members.first().filter(|_| cx.version < 3).map_or(Code::NONE, |m| m.error_code);
     LeaveGroupResponse { error_code, members, ..Default::default() }
 }

@@ -52,7 +52,9 @@ fn broker_code(kind: ErrorKind) -> Code {
     match kind {
         ErrorKind::Denied => Code::GROUP_AUTHORIZATION_FAILED,
         ErrorKind::InvalidName => Code::INVALID_GROUP_ID,
-        ErrorKind::NotLeader | ErrorKind::LeadershipLost | ErrorKind::Stopping => Code::NOT_COORDINATOR,
+        ErrorKind::NotLeader | ErrorKind::LeadershipLost | ErrorKind::Stopping => {
+            Code::NOT_COORDINATOR
+        }
         _ if kind.retry() == Retry::Never => Code::UNKNOWN_SERVER_ERROR,
         _ => Code::COORDINATOR_NOT_AVAILABLE,
     }
@@ -84,7 +86,8 @@ pub(crate) async fn find(cx: &Context, request: FindCoordinatorRequest) -> FindC
         let coordinators = each(coordinator_keys, |key| locate(cx, key, key_type)).collect().await;
         return FindCoordinatorResponse { coordinators, ..Default::default() };
     }
-    let Coordinator { node_id, host, port, error_code, error_message, .. } = locate(cx, key, key_type).await;
+    let Coordinator { node_id, host, port, error_code, error_message, .. } =
+        locate(cx, key, key_type).await;
     FindCoordinatorResponse { error_code, error_message, node_id, host, port, ..Default::default() }
 }
 
@@ -92,7 +95,10 @@ async fn locate(cx: &Context, key: Text, key_type: i8) -> Coordinator {
     let found = async {
         if key_type != 0 {
             // A code that clients retry would let them wait for minutes.
-            return Err((Code::UNSUPPORTED_VERSION, "transactions and share groups are not supported".into()));
+            return Err((
+                Code::UNSUPPORTED_VERSION,
+                "transactions and share groups are not supported".into(),
+            ));
         }
         let leader = async { cx.broker.groups.find(&cx.session, &name(cx, &key)?).await };
         let leader = leader.await.map_err(|error| match code(cx, &error.clone().into()) {
@@ -103,11 +109,20 @@ async fn locate(cx: &Context, key: Text, key_type: i8) -> Coordinator {
         cx.endpoint(leader).ok_or_else(|| (Code::COORDINATOR_NOT_AVAILABLE, text.to_owned()))
     };
     match found.await {
-        Ok(NodeEndpoint { node_id, host, port, .. }) => Coordinator { key, node_id, host, port, ..Default::default() },
+        Ok(NodeEndpoint { node_id, host, port, .. }) => {
+            Coordinator { key, node_id, host, port, ..Default::default() }
+        }
         Err((error_code, text)) => {
             // A long list of keys must not multiply the text.
             let error_message = (!key.is_empty()).then(|| text.into());
-            Coordinator { key, node_id: -1, port: -1, error_code, error_message, ..Default::default() }
+            Coordinator {
+                key,
+                node_id: -1,
+                port: -1,
+                error_code,
+                error_message,
+                ..Default::default()
+            }
         }
     }
 }
@@ -119,7 +134,8 @@ pub(crate) async fn list(cx: &Context, request: ListGroupsRequest) -> ListGroups
     };
     let has_type = passes(&request.types_filter, CLASSIC);
     let phases = (0..).map_while(|number| GroupPhase::try_from(number).ok());
-    let phases: Vec<_> = phases.filter(|p| has_type && passes(&request.states_filter, p.name())).collect();
+    let phases: Vec<_> =
+        phases.filter(|p| has_type && passes(&request.states_filter, p.name())).collect();
     let listed = |group: GroupSummary| ListedGroup {
         group_id: GroupName::id_of(&group.name).into(),
         protocol_type: group.protocol_type.into(),
@@ -133,7 +149,10 @@ pub(crate) async fn list(cx: &Context, request: ListGroupsRequest) -> ListGroups
 }
 
 /// Answers DescribeGroups.
-pub(crate) async fn describe(cx: &Context, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub(crate) async fn describe(
+    cx: &Context,
+    request: DescribeGroupsRequest,
+) -> DescribeGroupsResponse {
     let read = |id: Text| async move {
         let found = async { cx.broker.groups.describe(&cx.session, &name(cx, &id)?).await }.await;
         (id, found)
@@ -148,7 +167,12 @@ pub(crate) async fn describe(cx: &Context, request: DescribeGroupsRequest) -> De
             Ok(_) => Code::INVALID_REQUEST,
             Err(GroupFailure::Group(GroupError::UnknownGroup)) => {
                 let error_code = if cx.version < 6 { Code::NONE } else { Code::GROUP_ID_NOT_FOUND };
-                return DescribedGroup { group_id, error_code, group_state: "Dead".into(), ..Default::default() };
+                return DescribedGroup {
+                    group_id,
+                    error_code,
+                    group_state: "Dead".into(),
+                    ..Default::default()
+                };
             }
             Err(failure) => code(cx, &failure),
         };
@@ -163,7 +187,9 @@ fn described(group_id: Text, membership: Membership) -> DescribedGroup {
     // As in Kafka, only a stable group shows its protocol, metadata and assignments.
     let protocol = Some(&*membership.protocol).filter(|_| phase == GroupPhase::Stable);
     let member = |member: Member| DescribedGroupMember {
-        member_metadata: protocol.and_then(|name| member.metadata(name).cloned()).unwrap_or_default(),
+        member_metadata: protocol
+            .and_then(|name| member.metadata(name).cloned())
+            .unwrap_or_default(),
         member_assignment: protocol.map(|_| member.assignment).unwrap_or_default(),
         member_id: member.id.into(),
         group_instance_id: member.instance_id.map(Text::from),
@@ -186,5 +212,8 @@ pub(crate) async fn delete(cx: &Context, request: DeleteGroupsRequest) -> Delete
         let error_code = outcome(cx, &ask(cx, &group_id, GroupRequest::Delete).await);
         DeletableGroupResult { group_id, error_code }
     };
-    DeleteGroupsResponse { results: each(request.groups_names, delete).collect().await, ..Default::default() }
+    DeleteGroupsResponse {
+        results: each(request.groups_names, delete).collect().await,
+        ..Default::default()
+    }
 }

@@ -45,20 +45,30 @@ pub(crate) async fn commit(cx: &Context, request: OffsetCommitRequest) -> Offset
             let metadata = wanted.committed_metadata.as_deref().unwrap_or_default();
             let error_code = match place(found, wanted.partition_index) {
                 Err(code) => code,
-                Ok(_) if metadata.len() > OFFSET_METADATA_BYTES_MAX => Code::OFFSET_METADATA_TOO_LARGE,
+                Ok(_) if metadata.len() > OFFSET_METADATA_BYTES_MAX => {
+                    Code::OFFSET_METADATA_TOO_LARGE
+                }
                 Ok(key @ (topic, partition)) => {
-                    let (offset, leader_epoch) = (wanted.committed_offset, wanted.committed_leader_epoch);
+                    let (offset, leader_epoch) =
+                        (wanted.committed_offset, wanted.committed_leader_epoch);
                     let (metadata, committed_ms) = (metadata.to_owned(), 0);
-                    offsets.insert(key, Offset { topic, partition, offset, leader_epoch, metadata, committed_ms });
+                    offsets.insert(
+                        key,
+                        Offset { topic, partition, offset, leader_epoch, metadata, committed_ms },
+                    );
                     Code::NONE
                 }
             };
             OffsetCommitResponsePartition { partition_index: wanted.partition_index, error_code }
         };
-        OffsetCommitResponseTopic { partitions: topic.partitions.iter().map(check).collect(), name: topic.name }
+        OffsetCommitResponseTopic {
+            partitions: topic.partitions.iter().map(check).collect(),
+            name: topic.name,
+        }
     };
     let mut topics: Vec<_> = request.topics.into_iter().map(check).collect();
-    let (instance_id, generation) = (request.group_instance_id, request.generation_id_or_member_epoch);
+    let (instance_id, generation) =
+        (request.group_instance_id, request.generation_id_or_member_epoch);
     let by = caller(&request.member_id, instance_id.as_deref(), generation);
     let commit = GroupRequest::Commit(by, offsets.into_values().collect());
     let error_code = outcome(cx, &ask(cx, &request.group_id, commit).await);
@@ -68,15 +78,22 @@ pub(crate) async fn commit(cx: &Context, request: OffsetCommitRequest) -> Offset
 }
 
 /// Answers OffsetFetch.
-pub(crate) async fn fetch_offsets(cx: &Context, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub(crate) async fn fetch_offsets(
+    cx: &Context,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
     let OffsetFetchRequest { group_id, topics, mut groups, require_stable: _ } = request;
     if cx.version < 8 {
-        let topic = |OffsetFetchRequestTopic { name, partition_indexes }| OffsetFetchRequestTopics { name, partition_indexes };
+        let topic = |OffsetFetchRequestTopic { name, partition_indexes }| {
+            OffsetFetchRequestTopics { name, partition_indexes }
+        };
         let topics = topics.map(|topics| topics.into_iter().map(topic).collect());
         groups.push(OffsetFetchRequestGroup { group_id, topics, ..Default::default() });
     }
     let read = |group: OffsetFetchRequestGroup| async move {
-        let stored = async { cx.broker.groups.offsets(&cx.session, &name(cx, &group.group_id)?).await }.await;
+        let stored =
+            async { cx.broker.groups.offsets(&cx.session, &name(cx, &group.group_id)?).await }
+                .await;
         (group, stored)
     };
     let mut bytes = 0;
@@ -107,7 +124,8 @@ fn fetched(
     stored: Result<Vec<TopicOffsets>, GroupFailure>,
     bytes: &mut usize,
 ) -> OffsetFetchResponseGroup {
-    let error_code = if *bytes < ANSWER_BYTES_MAX { outcome(cx, &stored) } else { Code::INVALID_REQUEST };
+    let error_code =
+        if *bytes < ANSWER_BYTES_MAX { outcome(cx, &stored) } else { Code::INVALID_REQUEST };
     // Version 1 has no code for the group, so each partition carries it.
     if error_code != Code::NONE && cx.version >= 2 {
         return OffsetFetchResponseGroup { group_id, error_code, topics: Vec::new() };
@@ -121,10 +139,14 @@ fn fetched(
     };
     let topic = |OffsetFetchRequestTopics { name, partition_indexes }| {
         let offsets = stored.get(&*name).copied().unwrap_or_default();
-        let denial = cx.topic_name(&name).ok().and_then(|full| cx.broker.groups.check_topic(&cx.session, &full).err());
+        let denial = cx
+            .topic_name(&name)
+            .ok()
+            .and_then(|full| cx.broker.groups.check_topic(&cx.session, &full).err());
         let error_code = denial.map_or(error_code, |error| topic_code(cx, &error));
         let partition = |partition_index: i32| {
-            let at = offsets.binary_search_by_key(&i64::from(partition_index), |o| o.partition.into());
+            let at =
+                offsets.binary_search_by_key(&i64::from(partition_index), |o| o.partition.into());
             let has_room = *bytes < ANSWER_BYTES_MAX;
             let found = at.ok().filter(|_| has_room).map(|at| &offsets[at]);
             *bytes += OFFSET_BYTES + found.map_or(0, |offset| offset.metadata.len());
@@ -132,34 +154,50 @@ fn fetched(
                 partition_index,
                 committed_offset: found.map_or(-1, |offset| offset.offset),
                 committed_leader_epoch: found.map_or(-1, |offset| offset.leader_epoch),
-                metadata: Some(found.map(|offset| offset.metadata.as_str().into()).unwrap_or_default()),
+                metadata: Some(
+                    found.map(|offset| offset.metadata.as_str().into()).unwrap_or_default(),
+                ),
                 error_code: if has_room { error_code } else { Code::INVALID_REQUEST },
             }
         };
-        OffsetFetchResponseTopics { name, partitions: partition_indexes.into_iter().map(partition).collect() }
+        OffsetFetchResponseTopics {
+            name,
+            partitions: partition_indexes.into_iter().map(partition).collect(),
+        }
     };
     let wanted = topics.unwrap_or_else(|| stored.iter().map(whole).collect());
-    OffsetFetchResponseGroup { group_id, error_code, topics: wanted.into_iter().map(topic).collect() }
+    OffsetFetchResponseGroup {
+        group_id,
+        error_code,
+        topics: wanted.into_iter().map(topic).collect(),
+    }
 }
 
 /// Answers OffsetDelete.
-pub(crate) async fn delete_offsets(cx: &Context, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub(crate) async fn delete_offsets(
+    cx: &Context,
+    request: OffsetDeleteRequest,
+) -> OffsetDeleteResponse {
     let (mut wanted, mut topics) = (Vec::new(), Vec::new());
     for OffsetDeleteRequestTopic { name, partitions } in request.topics {
         let found = resolve(cx, &name);
-        let places = || partitions.iter().map(|p| (p.partition_index, place(found, p.partition_index)));
+        let places =
+            || partitions.iter().map(|p| (p.partition_index, place(found, p.partition_index)));
         let existing = places().filter_map(|(_, place)| Some(place.ok()?.1)).collect();
         let topic = found.map_or(0, |(id, _)| id);
         wanted.push(NamedPartitions { topic, name: name.to_string(), partitions: existing });
-        let answer = |(partition_index, place): (i32, Result<_, Code>)| OffsetDeleteResponsePartition {
-            partition_index,
-            error_code: place.err().unwrap_or_default(),
-        };
+        let answer =
+            |(partition_index, place): (i32, Result<_, Code>)| OffsetDeleteResponsePartition {
+                partition_index,
+                error_code: place.err().unwrap_or_default(),
+            };
         topics.push(OffsetDeleteResponseTopic { name, partitions: places().map(answer).collect() });
     }
     let results = match ask(cx, &request.group_id, GroupRequest::DeleteOffsets(wanted)).await {
         Ok(GroupAnswer::Each(results)) => results,
-        other => return OffsetDeleteResponse { error_code: outcome(cx, &other), ..Default::default() },
+        other => {
+            return OffsetDeleteResponse { error_code: outcome(cx, &other), ..Default::default() };
+        }
     };
     for (topic, result) in topics.iter_mut().zip(results) {
         let error_code = result.err().map_or(Code::NONE, |error| code(cx, &error.into()));

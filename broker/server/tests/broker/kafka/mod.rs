@@ -4,6 +4,7 @@ mod fetch;
 mod frames;
 mod logs;
 mod produce;
+mod groups;
 
 use crate::process::PATIENCE;
 use crate::secured::Secured;

@@ -52,7 +52,22 @@ pub(crate) enum Asked {
     /// Record or command of the newer version.
     Newer,
     /// Request of a member of the consumer group.
-    Group(crate::groups::Sent),
+    Group(Sent),
+}
+
+/// Number of partitions that the members of the consumer group share.
+pub(crate) const SHARED: usize = 4;
+
+/// A request of a member of the consumer group, with what was acknowledged before it was sent.
+#[derive(Clone, Debug)]
+pub(crate) struct Sent {
+    pub(crate) client: usize,
+    pub(crate) serial: u64,
+    pub(crate) generation: i32,
+    /// Partition and offset of a commit.
+    pub(crate) commit: Option<(usize, i64)>,
+    pub(crate) newest_generation: i32,
+    pub(crate) committed: [i64; SHARED],
 }
 
 /// Specification of the allocation of producer ids: a counter that only grows.

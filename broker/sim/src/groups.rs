@@ -1,7 +1,7 @@
 //! Members of a consumer group that join, commit, leave, hang and restart, and the properties that
 //! the answers of their coordinator must have.
 
-use crate::clients::Asked;
+use crate::clients::{Asked, SHARED, Sent};
 use crate::{Faults, TOPIC, World, first_state, small_limits};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -17,8 +17,6 @@ use weir_core::machine::metadata::state::TopicSpec;
 const GROUP: &str = "default/g";
 /// Number of clients. The first is a static member.
 const CLIENTS: usize = 3;
-/// Number of partitions that they share.
-const SHARED: usize = 4;
 const SESSION_MS: u32 = 1_000;
 
 /// The next request of a client.
@@ -40,18 +38,6 @@ struct Client {
     due_ms: u64,
     /// Number of its last request. It ignores answers to earlier ones.
     serial: u64,
-}
-
-/// A request, with what was acknowledged before it was sent.
-#[derive(Clone, Debug)]
-pub(crate) struct Sent {
-    client: usize,
-    serial: u64,
-    generation: i32,
-    /// Partition and offset of a commit.
-    commit: Option<(usize, i64)>,
-    newest_generation: i32,
-    committed: [i64; SHARED],
 }
 
 pub(crate) struct Consumers {

@@ -2,9 +2,9 @@
 
 mod fetch;
 mod frames;
+mod groups;
 mod logs;
 mod produce;
-mod groups;
 
 use crate::process::PATIENCE;
 use crate::secured::Secured;

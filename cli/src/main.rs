@@ -314,6 +314,7 @@ mod tests {
         "listen",
         "metrics-listen",
         "http-port",
+        "kafka",
         "partition",
         "offset",
         "topic-id",

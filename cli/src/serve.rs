@@ -32,6 +32,7 @@ use weir_broker::output::{Unwritten, flush, line, note};
   weir serve --manifests examples --data /tmp/weir
   weir serve --brokers 3 --data /tmp/weir3 -o json
   weir serve --manifests examples --http-port 7423 --apis pubsub,rocketmq
+  weir serve --kafka
   weir serve --secure --listen 0.0.0.0:7420 --advertise-host laptop.example.com
 When all brokers are ready, their addresses are printed on standard output.")]
 pub(crate) struct Serve {
@@ -431,7 +432,8 @@ async fn print(
         let broker = |(at, a): (usize, &Addresses)| {
             serde_json::json!({"id": id(&a.name), "name": a.name, "pid": pid(at),
                 "client": clients[at], "peer": a.peer.to_string(), "admin": a.admin.to_string(),
-                "metrics": a.metrics.to_string(), "http": a.http.map(|at| at.to_string())})
+                "metrics": a.metrics.to_string(), "http": a.http.map(|at| at.to_string()),
+                "kafka": a.kafka.map(|at| at.to_string())})
         };
         let brokers: Vec<_> = list.iter().enumerate().map(broker).collect();
         let mut json = serde_json::json!({"brokers": brokers});
@@ -446,8 +448,9 @@ async fn print(
             let Addresses { name, admin, metrics, .. } = a;
             let (id, pid, client) = (id(name), pid(at), &clients[at]);
             let http = a.http.map_or(String::new(), |at| format!(" HTTP {at},"));
+            let kafka = a.kafka.map_or(String::new(), |at| format!(" Kafka {at},"));
             format!(
-                "broker {id} ({name}, pid {pid}): clients {client},{http} admin {admin}, \
+                "broker {id} ({name}, pid {pid}): clients {client},{http}{kafka} admin {admin}, \
                  metrics http://{metrics}/metrics"
             )
         };

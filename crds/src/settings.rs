@@ -80,7 +80,11 @@ impl StreamClusterSpec {
     /// Returns `topicDefaults` if an API needs them; older brokers would refuse them. Invalid
     /// values are reported by [`Self::validate`], and must not delay the renewal of certificates.
     fn defaults_for_brokers(&self) -> settings::TopicDefaults {
-        if self.listeners.iter().flat_map(|l| &l.apis).all(|api| *api == Api::Weir) {
+        let creates_topics = |listener: &Listener| {
+            listener.protocol == settings::Protocol::Kafka
+                || listener.apis.iter().any(|api| *api != Api::Weir)
+        };
+        if !self.listeners.iter().any(creates_topics) {
             return settings::TopicDefaults::default();
         }
         let retention = self.topic_defaults.retention.clone().unwrap_or_default();

@@ -127,6 +127,14 @@ impl Broker {
         act.end(changed.await)
     }
 
+    /// Makes the checks of [`Self::apply_topic`], and changes nothing.
+    pub async fn check_topic(&self, session: &Session, change: &ApplyTopic) -> Result<(), Error> {
+        self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
+        let object = declare::Object::Topic { partitions: change.spec.partitions };
+        self.admit_declaration(session, (&change.name, &change.owner_uid), object).await?;
+        placements(&self.engine.view.metadata(), &change.name, &change.spec).map(drop)
+    }
+
     /// Deletes a topic, or removes its owner.
     pub async fn delete_topic(&self, session: &Session, change: Delete) -> Result<u64, Error> {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;

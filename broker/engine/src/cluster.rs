@@ -14,6 +14,9 @@ use std::sync::Arc;
 use weir_core::machine::metadata::index::Metadata;
 use weir_security::{Action, Origin, Resource, Session};
 
+/// Time after which a broker that has sent nothing counts as stopped, in ms.
+const SILENCE_MS: u64 = 2_000;
+
 /// One version of the metadata, with the current leaders. It leaves out the topics and
 /// subscriptions that the session may not describe.
 pub struct ClusterView<'a> {
@@ -85,6 +88,21 @@ impl ClusterView<'_> {
         self.meta.brokers.values().filter(|_| !self.is_stranger)
     }
 
+    /// The brokers with which this one has contact, and itself. Without a leader of the metadata,
+    /// this broker may be the one that is cut off, and so it returns all [brokers](Self::brokers).
+    pub async fn running_brokers(&self) -> Vec<BrokerId> {
+        let all: Vec<_> = self.brokers().map(|broker| BrokerId(broker.id)).collect();
+        if all.len() <= 1 || self.engine.view.controller().is_none() {
+            return all;
+        }
+        let asked = all.clone();
+        let running = self.engine.driver.inspect(move |node| {
+            let runs = |id: &BrokerId| *id == node.broker() || !node.is_silent(*id, SILENCE_MS);
+            asked.into_iter().filter(runs).collect()
+        });
+        running.await.unwrap_or(all)
+    }
+
     /// Brokers whose volumes are known to be rolled back.
     pub fn rolled_back(&self) -> BTreeSet<BrokerId> {
         self.engine.view.rolled_back()
@@ -103,6 +121,12 @@ impl ClusterView<'_> {
     /// Replicas of a Raft group.
     pub fn assignment(&self, group: RaftGroupId) -> Option<&Assignment> {
         self.meta.assignment(group)
+    }
+
+    /// The topic with a full name.
+    pub fn topic(&self, name: &str) -> Option<&Topic> {
+        let is_visible = self.visible.as_ref().is_none_or(|visible| visible.topics.contains(name));
+        self.meta.topics.get(name).filter(|_| is_visible)
     }
 
     /// Topics by full name, starting at `from`.

@@ -123,6 +123,13 @@ impl Broker {
         )
     }
 
+    /// Returns true if a topic exists and all its leaders are known. It is not authorized.
+    pub fn has_leaders(&self, topic: &str) -> bool {
+        let view = &self.engine.view;
+        let has_leader = |group: &u64| view.leader(RaftGroupId(*group)).is_some();
+        view.metadata().topics.get(topic).is_some_and(|topic| topic.groups.iter().all(has_leader))
+    }
+
     /// Chooses a partition for messages without a key: one that is led here, or else one that has
     /// a leader.
     pub fn nearest_partition(&self, topic: &str) -> u32 {

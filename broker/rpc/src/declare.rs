@@ -13,11 +13,12 @@ use weir_core::machine::metadata::security::ClusterKey;
 use weir_core::machine::metadata::state as core;
 use weir_core::pattern;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::schedule;
 use weir_engine::subscribe::filter::Filters;
 use weir_engine::subscribe::selector::Selector;
+use weir_engine::{Broker, schedule};
 use weir_proto::limits::{self, OutOfBounds};
 use weir_proto::v1;
+use weir_security::Session;
 
 /// Largest annotation, in bytes.
 const ANNOTATION_BYTES_MAX: usize = 4 << 10;
@@ -63,6 +64,19 @@ pub fn topic(spec: Option<v1::TopicSpec>) -> Result<core::TopicSpec, Error> {
             delete_retention_ms: cleanup.delete_retention_ms,
             dirty_percent: cleanup.dirty_percent,
         }),
+    })
+}
+
+/// Returns the spec of a topic that a client of another system's API creates without any value.
+pub fn topic_defaults(broker: &Broker, session: &Session) -> Result<v1::TopicSpec, Error> {
+    let brokers = broker.cluster(session)?.brokers().count();
+    let defaults = &broker.settings().borrow().topic_defaults;
+    Ok(v1::TopicSpec {
+        partitions: 1,
+        replicas: defaults.replicas.unwrap_or(if matches!(brokers, 1 | 2) { 1 } else { 3 }),
+        retention_ms: defaults.retention_ms,
+        retention_bytes: defaults.retention_bytes,
+        ..Default::default()
     })
 }
 

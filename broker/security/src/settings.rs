@@ -132,6 +132,9 @@ pub struct Listener {
     /// Web pages that may use an HTTP listener.
     #[serde(skip_serializing_if = "is_default")]
     pub cors: Cors,
+    /// Whether a Kafka listener creates a topic when a client asks for its metadata.
+    #[serde(skip_serializing_if = "is_default")]
+    pub auto_create_topics: bool,
     /// Port at the IP address of `--client-listen`; 0 for a free one. Default: the port of
     /// `--client-listen`.
     pub port: Option<u16>,

@@ -27,6 +27,7 @@ pub(super) struct Addresses {
     pub(super) admin: SocketAddr,
     pub(super) metrics: SocketAddr,
     pub(super) http: Option<SocketAddr>,
+    pub(super) kafka: Option<SocketAddr>,
 }
 
 /// Calls `take`, and repeats the call until `end` if it fails because the resource is in use.
@@ -126,12 +127,14 @@ pub(super) fn addresses(serve: &Serve, end: Instant) -> anyhow::Result<Vec<Addre
         );
         let metrics =
             ports.take("--metrics-listen", metrics, i, &format!("metrics of weir-{i}"))?;
-        let http = serve.listeners.http_port.map(|port| {
-            let base = SocketAddr::new(serve.listen.ip(), port);
-            ports.take("--http-port", base, i * 10, &format!("HTTP clients of weir-{i}"))
-        });
-        let http = http.transpose()?;
-        Ok(Addresses { name: format!("weir-{i}"), client, peer, admin, metrics, http })
+        let mut further = |flag, port: Option<u16>, of: &str| {
+            let base = port.map(|port| SocketAddr::new(serve.listen.ip(), port));
+            let what = format!("{of} clients of weir-{i}");
+            base.map(|base| ports.take(flag, base, i * 10, &what)).transpose()
+        };
+        let http = further("--http-port", serve.listeners.http_port, "HTTP")?;
+        let kafka = further("--kafka", serve.listeners.kafka, "Kafka")?;
+        Ok(Addresses { name: format!("weir-{i}"), client, peer, admin, metrics, http, kafka })
     };
     (0..serve.brokers).map(broker).collect()
 }

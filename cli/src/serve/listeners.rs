@@ -1,8 +1,9 @@
-//! The flags of `weir serve` that add APIs and an HTTP listener.
+//! The flags of `weir serve` that add APIs and listeners.
 
+use super::addresses::Addresses;
 use crate::args;
 use clap::Args;
-use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use weir_security::settings::{Api, Cors, Listener, Protocol};
 
 #[derive(Args, Clone)]
@@ -19,6 +20,11 @@ pub(super) struct Flags {
     /// repeated.
     #[arg(long, value_name = "ORIGIN", requires = "http_port")]
     cors_origin: Vec<String>,
+    /// Port at which the first broker serves Kafka's clients, 9092 unless a value is given. The
+    /// port of each further broker is higher by ten. With 0, free ports are chosen.
+    #[arg(long, value_name = "PORT", value_parser = args::number::<u16>(0..=65_535))]
+    #[arg(num_args = 0..=1, default_missing_value = "9092")]
+    pub(super) kafka: Option<u16>,
 }
 
 fn api(name: &str) -> Result<Api, String> {
@@ -28,7 +34,7 @@ fn api(name: &str) -> Result<Api, String> {
 
 impl Flags {
     pub(super) fn are_set(&self) -> bool {
-        !self.apis.is_empty() || self.http_port.is_some()
+        !self.apis.is_empty() || self.http_port.is_some() || self.kafka.is_some()
     }
 
     /// Returns true if some clients of an API use TLS by default.
@@ -36,9 +42,11 @@ impl Flags {
         self.apis.contains(&Api::Rocketmq)
     }
 
-    /// Adds the APIs to the first listener, and an HTTP listener with the same security. `ports`
-    /// has the HTTP port of each broker.
-    pub(super) fn apply(&self, listeners: &mut Vec<Listener>, ports: BTreeMap<String, u16>) {
+    /// Adds the APIs to the first listener, and further listeners with the same security.
+    pub(super) fn apply(&self, listeners: &mut Vec<Listener>, list: &[Addresses]) {
+        let ports = |of: fn(&Addresses) -> Option<SocketAddr>| {
+            list.iter().filter_map(|at| Some((at.name.clone(), of(at)?.port()))).collect()
+        };
         let main = &mut listeners[0];
         if !self.apis.is_empty() {
             let is_wanted = |api: &Api| main.serves(*api) || self.apis.contains(api);
@@ -50,9 +58,18 @@ impl Flags {
             apis: Vec::new(),
             cors: Cors { origins: self.cors_origin.clone() },
             port: Some(port),
-            ports,
+            ports: ports(|at| at.http),
             ..main.clone()
         });
-        listeners.extend(http);
+        let kafka = self.kafka.map(|port| Listener {
+            name: "kafka".to_owned(),
+            protocol: Protocol::Kafka,
+            apis: Vec::new(),
+            auto_create_topics: true,
+            port: Some(port),
+            ports: ports(|at| at.kafka),
+            ..main.clone()
+        });
+        listeners.extend(http.into_iter().chain(kafka));
     }
 }

@@ -80,8 +80,7 @@ pub(super) fn write(serve: &Serve, list: &[Addresses]) -> anyhow::Result<()> {
         serve.brokers == 1 || settings.listeners.iter().all(|l| l.port.unwrap_or(0) == 0),
         "--settings: several brokers cannot share the port of a listener; use port: 0"
     );
-    let ports = list.iter().filter_map(|broker| Some((broker.name.clone(), broker.http?.port())));
-    serve.listeners.apply(&mut settings.listeners, ports.collect());
+    serve.listeners.apply(&mut settings.listeners, list);
     let main = &mut settings.listeners[0];
     if main.tls == TlsMode::Off && serve.listeners.need_tls() {
         (main.tls, main.certificate) = (TlsMode::Optional, Some(secrets::serving()));

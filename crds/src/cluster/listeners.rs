@@ -47,8 +47,8 @@ pub struct Listener {
     #[x_kube(validation = Rule::new("!(self in ['grpc-peer', 'grpc-admin', 'peer', 'admin', \
         'internal', 'metrics'])").message(RESERVED_NAME))]
     pub name: String,
-    /// Protocol of its clients: `grpc`, or `http` for JSON, server-sent events, WebSocket and
-    /// gRPC-Web.
+    /// Protocol of its clients: `grpc`, `kafka`, or `http` for JSON, server-sent events, WebSocket
+    /// and gRPC-Web.
     #[serde(default)]
     pub protocol: Protocol,
     /// APIs of a gRPC listener: `weir`, `pubsub` (Google Pub/Sub) and `rocketmq` (RocketMQ 5).

@@ -32,7 +32,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("grpc", "engine gateway net proto records rpc security"),
     ("http", "engine gateway net records rpc security"),
     ("pubsub", "engine gateway proto records rpc security"),
-    ("kafka", "engine net proto records security"),
+    ("kafka", "engine net proto records rpc security"),
     ("webhook", "engine security"),
     ("rocketmq", "engine gateway proto records rpc security"),
     (

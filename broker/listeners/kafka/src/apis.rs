@@ -4,15 +4,14 @@
 use crate::codec::*;
 use crate::context::{Context, Reply};
 use crate::fetch_session::{FetchSession, Sessions};
-use crate::groups;
 use crate::memory::Reservation;
 use crate::sasl::{self, Access};
-use crate::{fetch, offsets, produce};
+use crate::{acls, configs, fetch, groups, metadata, offsets, produce, topics};
 use bytes::Bytes;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use weir_engine::publish::Appender;
-use weir_proto::levels::KAFKA;
+use weir_proto::levels::{KAFKA, REACH};
 
 /// Longest wait for current metadata, whose feature level decides what is advertised.
 const CURRENT_WITHIN: Duration = Duration::from_secs(2);
@@ -29,6 +28,7 @@ pub(crate) struct Shared {
 pub(crate) struct State {
     appender: Option<Appender>,
     fetch: Option<FetchSession>,
+    delayed: metadata::Delayed,
 }
 
 /// Everything that a handler can be given, besides its request.
@@ -96,6 +96,18 @@ apis! { |call, request|
     DescribeGroupsRequest, 0..=6, KAFKA => groups::describe(call.cx, request).await;
     ListGroupsRequest, 0..=5, KAFKA => groups::list(call.cx, request).await;
     DeleteGroupsRequest, 0..=2, KAFKA => groups::delete(call.cx, request).await;
+    MetadataRequest, 0..=13, 0 => metadata::handle(call.cx, &mut call.state.delayed, request).await;
+    DescribeClusterRequest, 0..=2, 0 => metadata::describe_cluster(call.cx, request).await;
+    CreateTopicsRequest, 2..=7, REACH => topics::create(call.cx, request).await;
+    DeleteTopicsRequest, 1..=6, 0 => topics::delete(call.cx, request).await;
+    CreatePartitionsRequest, 0..=3, REACH => topics::create_partitions(call.cx, request).await;
+    DescribeConfigsRequest, 1..=4, 0 => configs::describe(call.cx, request).await;
+    AlterConfigsRequest, 0..=2, REACH => configs::alter(call.cx, request).await;
+    IncrementalAlterConfigsRequest, 0..=1, REACH =>
+        configs::alter_incrementally(call.cx, request).await;
+    DescribeAclsRequest, 1..=3, 0 => acls::describe(request);
+    CreateAclsRequest, 1..=3, 0 => acls::create(request);
+    DeleteAclsRequest, 1..=3, 0 => acls::delete(request);
     SaslHandshakeRequest, 0..=1, 0 => sasl::handshake(call.cx, call.access, &request);
     SaslAuthenticateRequest, 0..=2, 0 => sasl::authenticate(call.cx, call.access, request).await;
 }

@@ -1,7 +1,8 @@
 //! The table from the engine's errors to Kafka's codes.
 
-use crate::codec::Code;
-use weir_engine::error::ErrorKind;
+use crate::codec::{Code, Text};
+use crate::context::Context;
+use weir_engine::error::{Error, ErrorKind};
 
 /// Returns the code of an error about a topic or a partition. A handler replaces those that its
 /// API names differently, such as a denial for a group.
@@ -51,6 +52,55 @@ pub(crate) fn code(kind: ErrorKind) -> Code {
         | OtherBroker | NameInUse | InvalidCommand | CommandNotForwarded | InvalidPlan
         | PlanNotPrepared | ClusterFormed => Code::INVALID_REQUEST,
     }
+}
+
+/// As [`code`], for a lookup that hides a topic which the caller may not describe.
+pub(crate) fn of_lookup(kind: ErrorKind) -> Code {
+    if kind == ErrorKind::NotFound { Code::TOPIC_AUTHORIZATION_FAILED } else { code(kind) }
+}
+
+/// The refusal of one element of an administrative request.
+pub(crate) struct Refusal {
+    pub(crate) code: Code,
+    error: Error,
+}
+
+impl Refusal {
+    pub(crate) fn new(code: Code, text: impl Into<String>) -> Self {
+        let kind = match code {
+            Code::TOPIC_AUTHORIZATION_FAILED | Code::CLUSTER_AUTHORIZATION_FAILED => {
+                ErrorKind::Denied
+            }
+            Code::TOPIC_ALREADY_EXISTS | Code::POLICY_VIOLATION => ErrorKind::Conflict,
+            Code::UNKNOWN_TOPIC_OR_PARTITION | Code::UNKNOWN_TOPIC_ID => ErrorKind::UnknownTopic,
+            _ => ErrorKind::Invalid,
+        };
+        Self { code, error: Error::new(kind, text) }
+    }
+
+    pub(crate) fn no_value() -> Self {
+        Self::new(Code::INVALID_CONFIG, "a configuration has no value")
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        let code = match error.kind {
+            // administrative clients retry only this code
+            ErrorKind::NoController => Code::NOT_CONTROLLER,
+            kind => code(kind),
+        };
+        Self { code, error: error.shortened() }
+    }
+}
+
+/// Returns the code and the message of an element, and counts a refusal. Other tasks may run
+/// before the next element.
+pub(crate) async fn outcome<T>(cx: &Context, result: &Result<T, Refusal>) -> (Code, Option<Text>) {
+    tokio::task::coop::consume_budget().await;
+    let Err(Refusal { code, error }) = result else { return (Code::NONE, None) };
+    cx.count_refusal(error.kind.reason());
+    (*code, Some(error.message.as_str().into()))
 }
 
 #[cfg(test)]

@@ -3,9 +3,11 @@
 
 #![warn(missing_docs)]
 
+mod acls;
 mod answers;
 mod apis;
 pub mod codec;
+mod configs;
 mod connection;
 mod context;
 mod errors;
@@ -13,10 +15,13 @@ mod fetch;
 mod fetch_session;
 mod groups;
 mod memory;
+mod metadata;
 mod offsets;
 mod partition;
 mod produce;
 mod sasl;
+mod topic_configs;
+mod topics;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,7 +9,6 @@ use tonic::Status;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{ApplySubscription, ApplyTopic, Delete, SubscriptionSpec, TopicSpec};
 use weir_gateway::once_known;
-use weir_proto::v1;
 use weir_security::Action::{Describe, Manage, Read};
 use weir_security::Resource;
 
@@ -44,18 +43,6 @@ fn check_absent<T>(name: &str, found: std::result::Result<T, Error>) -> Result<(
 }
 
 impl Call {
-    fn topic_defaults(&self) -> Result<v1::TopicSpec> {
-        let brokers = self.cluster(&self.session)?.brokers().count();
-        let defaults = &self.settings().borrow().topic_defaults;
-        Ok(v1::TopicSpec {
-            partitions: 1,
-            replicas: defaults.replicas.unwrap_or(if matches!(brokers, 1 | 2) { 1 } else { 3 }),
-            retention_ms: defaults.retention_ms,
-            retention_bytes: defaults.retention_bytes,
-            ..Default::default()
-        })
-    }
-
     /// Stores the topic with an id, or a new one for id 0.
     async fn store_topic(&self, name: &str, id: u64, spec: TopicSpec) -> Result<wire::Topic> {
         let answer = specs::topic(name, &spec);
@@ -70,7 +57,8 @@ impl Call {
     pub(crate) async fn create_topic(&self, given: wire::Topic) -> Result<wire::Topic> {
         let name = TOPICS.name(&given.name)?;
         check_absent(&name, self.visible_topic(&self.session, Manage, &name))?;
-        self.store_topic(&name, 0, specs::new_topic(self.topic_defaults()?, &given)?).await
+        let defaults = weir_rpc::declare::topic_defaults(self, &self.session)?;
+        self.store_topic(&name, 0, specs::new_topic(defaults, &given)?).await
     }
 
     pub(crate) async fn get_topic(&self, request: wire::OfTopic) -> Result<wire::Topic> {

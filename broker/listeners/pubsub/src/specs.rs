@@ -32,6 +32,9 @@ struct Annotation {
     ignores_expired_ids: bool,
     #[prost(bool, tag = "4")]
     retain_acked_messages: bool,
+    /// The configurations of Kafka's listener, which an update keeps.
+    #[prost(bytes = "vec", repeated, tag = "16")]
+    kafka_configs: Vec<Vec<u8>>,
 }
 
 impl Annotation {

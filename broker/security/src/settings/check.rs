@@ -98,6 +98,10 @@ fn check_protocol(listener: &Listener) -> Result<(), String> {
     let Listener { name, protocol, apis, cors, .. } = listener;
     require(apis.is_empty() || *protocol == Protocol::Grpc, "apis: needs the protocol grpc")?;
     require(
+        !listener.auto_create_topics || *protocol == Protocol::Kafka,
+        "autoCreateTopics: needs the protocol kafka",
+    )?;
+    require(
         name != DEFAULT_LISTENER || listener.is_native(),
         "name: the listener grpc must have the protocol grpc and the API weir; use another name",
     )?;
@@ -161,6 +165,8 @@ mod tests {
             ("advertise", json!({"b": "[::1]:9"}), ""),
             ("advertise", json!({"b": "host"}), "advertise"),
             ("protocol", json!("http"), ""),
+            ("protocol", json!("kafka"), ""),
+            ("autoCreateTopics", json!(true), "autoCreateTopics"),
             ("apis", json!(["pubsub"]), ""),
             ("cors", json!({"origins": ["http://localhost:3000"]}), "cors"),
             ("cors", json!({"origins": ["*"]}), "cors.origins"),

@@ -221,4 +221,4 @@ macro_rules! nullable {
     )*};
 }
 
-nullable!(super::Assignment, super::Cursor);
+nullable!(super::Assignment);

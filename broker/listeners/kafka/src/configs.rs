@@ -1,0 +1,198 @@
+//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Brokers show the defaults of topics,
+//! and cannot be configured here.
+
+use crate::codec::*;
+use crate::context::{Context, Reply};
+use crate::errors::{self, Refusal, outcome};
+use crate::topic_configs::{Config, Configs, Type, type_of};
+use crate::topics::{self, SOURCE_DEFAULT, SOURCE_TOPIC, is_too_long, once_each};
+use weir_security::Action;
+
+/// Types of resources.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+/// Operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+
+/// The names that the defaults of topics have at a broker.
+const BROKER_NAMES: [(&str, &str); 6] = [
+    ("cleanup.policy", "log.cleanup.policy"),
+    ("max.message.bytes", "message.max.bytes"),
+    ("message.timestamp.type", "log.message.timestamp.type"),
+    ("min.insync.replicas", "min.insync.replicas"),
+    ("retention.bytes", "log.retention.bytes"),
+    ("retention.ms", "log.retention.ms"),
+];
+
+fn of_broker(cx: &Context) -> Result<Vec<Config>, Refusal> {
+    if cx.broker.cluster(&cx.session)?.is_hidden() {
+        return Err(Refusal::new(Code::CLUSTER_AUTHORIZATION_FAILED, "the caller has no grant"));
+    }
+    let defaults = Configs::new(topics::defaults(cx)?);
+    let own = |name, of_type, value| Config { name, value, of_type, is_set: false };
+    let creates = topics::creates_automatically(cx);
+    let mut all = vec![
+        own("auto.create.topics.enable", Type::Boolean, creates.to_string()),
+        own("default.replication.factor", Type::Int, defaults.spec.replicas.to_string()),
+        own("num.partitions", Type::Int, defaults.spec.partitions.to_string()),
+    ];
+    all.extend(defaults.all().filter_map(|config| {
+        let (_, name) = BROKER_NAMES.iter().find(|(of_topic, _)| *of_topic == config.name)?;
+        Some(own(*name, config.of_type, config.value))
+    }));
+    Ok(all)
+}
+
+fn find(cx: &Context, resource: &DescribeConfigsResource) -> Result<Vec<Config>, Refusal> {
+    match resource.resource_type {
+        TOPIC => {
+            let name = cx.topic_name(&resource.resource_name)?;
+            let topic = cx.broker.visible_topic(&cx.session, Action::Describe, &name);
+            let topic = topic.map_err(|e| Refusal::new(errors::of_lookup(e.kind), e.message))?;
+            Ok(Configs::of(&topic.spec).all().collect())
+        }
+        // the empty name asks for the values that were set for all brokers
+        BROKER if resource.resource_name.is_empty() => of_broker(cx).map(|_| Vec::new()),
+        BROKER => of_broker(cx),
+        _ => Err(Refusal::new(Code::INVALID_REQUEST, "only topics and brokers are described")),
+    }
+}
+
+/// Handles DescribeConfigs.
+pub(crate) async fn describe(
+    cx: &Context,
+    request: DescribeConfigsRequest,
+) -> Reply<DescribeConfigsResponse> {
+    if is_too_long(cx, request.resources.len()) {
+        return Reply::Close;
+    }
+    let check_once =
+        once_each(request.resources.iter().map(|r| (r.resource_type, &r.resource_name)));
+    let mut results = Vec::new();
+    for resource in &request.resources {
+        let DescribeConfigsResource { resource_type, resource_name, configuration_keys } = resource;
+        let found = check_once((*resource_type, resource_name)).and_then(|()| find(cx, resource));
+        let (error_code, error_message) = outcome(cx, &found).await;
+        let keys = configuration_keys.as_deref().unwrap_or_default();
+        let is_asked = |c: &Config| keys.is_empty() || keys.iter().any(|key| **key == *c.name);
+        let shown = |config: Config| {
+            let (name, value) = (Text::from(config.name), Some(Text::from(config.value)));
+            let source = if config.is_set { SOURCE_TOPIC } else { SOURCE_DEFAULT };
+            let synonym =
+                || DescribeConfigsSynonym { name: name.clone(), value: value.clone(), source };
+            DescribeConfigsResourceResult {
+                synonyms: request.include_synonyms.then(synonym).into_iter().collect(),
+                name,
+                value,
+                read_only: *resource_type == BROKER,
+                config_source: source,
+                config_type: config.of_type as i8,
+                ..Default::default()
+            }
+        };
+        results.push(DescribeConfigsResult {
+            error_code,
+            error_message,
+            resource_type: *resource_type,
+            resource_name: resource_name.clone(),
+            configs: found.into_iter().flatten().filter(is_asked).map(shown).collect(),
+        });
+    }
+    DescribeConfigsResponse { results, ..Default::default() }.into()
+}
+
+/// Adds elements to a list, or removes them.
+fn edit_list(configs: &mut Configs, name: &str, edit: &str, adds: bool) -> Result<(), Refusal> {
+    if type_of(name)? != Type::List {
+        return Err(Refusal::new(Code::INVALID_CONFIG, format!("{name} is not a list; set it")));
+    }
+    let old = configs.all().find(|config| config.name == name).map(|c| c.value).unwrap_or_default();
+    let edited = || edit.split(',').map(str::trim);
+    let kept =
+        old.split(',').filter(|element| !element.is_empty() && !edited().any(|e| e == *element));
+    let new: Vec<_> = kept.chain(edited().filter(|_| adds)).collect();
+    Ok(configs.set(name, &new.join(","))?)
+}
+
+async fn alter_one(
+    cx: &Context,
+    resource: &IncrementalResource,
+    replaces_all: bool,
+    validate_only: bool,
+) -> Result<(), Refusal> {
+    if resource.resource_type != TOPIC {
+        let text = "only topics are configured here; change the StreamCluster or the settings";
+        return Err(Refusal::new(Code::INVALID_REQUEST, text));
+    }
+    let topic = topics::changeable(cx, &resource.resource_name)?;
+    let (mut configs, defaults) = (Configs::of(&topic.spec), topics::defaults(cx)?);
+    if replaces_all {
+        configs.reset_all(&defaults)?;
+    }
+    let check_once = once_each(resource.configs.iter().map(|config| &config.name));
+    for IncrementalConfig { name, config_operation, value } in &resource.configs {
+        check_once(name)?;
+        match (*config_operation, value) {
+            (DELETE, _) => configs.reset(name, &defaults)?,
+            (_, None) => return Err(Refusal::no_value()),
+            (SET, Some(value)) => configs.set(name, value)?,
+            (APPEND, Some(value)) => edit_list(&mut configs, name, value, true)?,
+            (SUBTRACT, Some(value)) => edit_list(&mut configs, name, value, false)?,
+            _ => return Err(Refusal::new(Code::INVALID_REQUEST, "the operation is unknown")),
+        }
+    }
+    topics::store(cx, (&topic.name, topic.id), &configs, validate_only).await
+}
+
+async fn alter_all(
+    cx: &Context,
+    IncrementalAlterConfigsRequest { resources, validate_only }: IncrementalAlterConfigsRequest,
+    replaces_all: bool,
+) -> Reply<Vec<AlterConfigsResourceResponse>> {
+    if is_too_long(cx, resources.len()) {
+        return Reply::Close;
+    }
+    let mut responses = Vec::new();
+    for resource in resources {
+        let altered = alter_one(cx, &resource, replaces_all, validate_only).await;
+        let (error_code, error_message) = outcome(cx, &altered).await;
+        responses.push(AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name,
+        });
+    }
+    responses.into()
+}
+
+/// Handles IncrementalAlterConfigs.
+pub(crate) async fn alter_incrementally(
+    cx: &Context,
+    request: IncrementalAlterConfigsRequest,
+) -> Reply<IncrementalAlterConfigsResponse> {
+    let reply = alter_all(cx, request, false).await;
+    reply.map(|responses| IncrementalAlterConfigsResponse { responses, ..Default::default() })
+}
+
+/// Handles AlterConfigs, which resets every configuration that it does not name.
+pub(crate) async fn alter(
+    cx: &Context,
+    AlterConfigsRequest { resources, validate_only }: AlterConfigsRequest,
+) -> Reply<AlterConfigsResponse> {
+    let set = |AlterableConfig { name, value }| {
+        let config_operation = if value.is_some() { SET } else { DELETE };
+        IncrementalConfig { name, config_operation, value }
+    };
+    let resources = resources.into_iter().map(|resource| IncrementalResource {
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name,
+        configs: resource.configs.into_iter().map(set).collect(),
+    });
+    let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only };
+    let reply = alter_all(cx, request, true).await;
+    reply.map(|responses| AlterConfigsResponse { responses, ..Default::default() })
+}

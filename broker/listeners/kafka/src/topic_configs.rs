@@ -1,0 +1,308 @@
+//! Kafka's configurations of a topic, and their conversion to and from its spec. The conversion is
+//! pure. Those without a meaning in Weir are stored in the spec's annotation, and have no effect.
+
+use prost::Message as _;
+use std::collections::BTreeMap;
+use weir_engine::BATCH_BYTES_DEFAULT;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::model::{DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT, TopicSpec};
+use weir_proto::limits::{self, Limit};
+use weir_proto::v1::{self, CleanupPolicy};
+use weir_rpc::declare;
+
+/// Longest value, in bytes.
+const VALUE_BYTES_MAX: usize = 128;
+const UNLIMITED: &str = "9223372036854775807";
+
+/// Type of a value, with its number in DescribeConfigs.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Type {
+    Boolean = 1,
+    String = 2,
+    Int = 3,
+    Long = 5,
+    Double = 6,
+    List = 7,
+}
+
+/// All configurations, each with the value that it shows unless the spec or a client sets it.
+const ALL: &[(&str, Type, &str)] = &[
+    ("cleanup.policy", Type::List, "delete"),
+    ("compression.gzip.level", Type::Int, "-1"),
+    ("compression.lz4.level", Type::Int, "9"),
+    ("compression.type", Type::String, "producer"),
+    ("compression.zstd.level", Type::Int, "3"),
+    ("delete.retention.ms", Type::Long, ""),
+    ("file.delete.delay.ms", Type::Long, "60000"),
+    ("flush.messages", Type::Long, UNLIMITED),
+    ("flush.ms", Type::Long, UNLIMITED),
+    ("follower.replication.throttled.replicas", Type::List, ""),
+    ("index.interval.bytes", Type::Int, "4096"),
+    ("leader.replication.throttled.replicas", Type::List, ""),
+    ("local.retention.bytes", Type::Long, "-2"),
+    ("local.retention.ms", Type::Long, "-2"),
+    ("max.compaction.lag.ms", Type::Long, UNLIMITED),
+    ("max.message.bytes", Type::Int, ""),
+    ("message.timestamp.after.max.ms", Type::Long, UNLIMITED),
+    ("message.timestamp.before.max.ms", Type::Long, UNLIMITED),
+    ("message.timestamp.type", Type::String, "CreateTime"),
+    ("min.cleanable.dirty.ratio", Type::Double, ""),
+    ("min.compaction.lag.ms", Type::Long, "0"),
+    ("min.insync.replicas", Type::Int, ""),
+    ("preallocate", Type::Boolean, "false"),
+    ("retention.bytes", Type::Long, "-1"),
+    ("retention.ms", Type::Long, "-1"),
+    ("segment.bytes", Type::Int, "1073741824"),
+    ("segment.index.bytes", Type::Int, "10485760"),
+    ("segment.jitter.ms", Type::Long, "0"),
+    ("segment.ms", Type::Long, "604800000"),
+    ("unclean.leader.election.enable", Type::Boolean, "false"),
+];
+
+/// The annotation of a topic. It is stored, so tags are stable. Pub/Sub's listener has tags 1 to 4.
+#[derive(Clone, prost::Message)]
+struct Annotation {
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    pubsub_labels: Vec<Vec<u8>>,
+    /// Everything that clients have set.
+    #[prost(btree_map = "string, string", tag = "16")]
+    configs: BTreeMap<String, String>,
+}
+
+/// One configuration of a topic.
+pub(crate) struct Config {
+    pub(crate) name: &'static str,
+    pub(crate) value: String,
+    pub(crate) of_type: Type,
+    /// Whether the topic has a value of its own.
+    pub(crate) is_set: bool,
+}
+
+/// The spec of a topic, as Kafka's clients see and change it.
+pub(crate) struct Configs {
+    pub(crate) spec: v1::TopicSpec,
+    annotation: Annotation,
+}
+
+fn invalid<T>(text: String) -> Result<T, Error> {
+    Err(Error::new(ErrorKind::InvalidSpec, text))
+}
+
+/// Returns the type of a configuration.
+pub(crate) fn type_of(name: &str) -> Result<Type, Error> {
+    match ALL.iter().find(|(known, ..)| *known == name) {
+        Some((_, of_type, _)) => Ok(*of_type),
+        None => invalid(format!("unknown topic configuration '{name:.100}'; remove it")),
+    }
+}
+
+/// Converts a limit of which -1 means none. A value outside of Weir's bounds keeps more records.
+fn limit(value: i64, bounds: Limit) -> Option<u64> {
+    u64::try_from(value).ok().filter(|value| *value <= bounds.max).map(|v| v.max(bounds.min))
+}
+
+impl Configs {
+    /// Begins with the spec of a new topic.
+    pub(crate) fn new(spec: v1::TopicSpec) -> Self {
+        Self { spec, annotation: Annotation::default() }
+    }
+
+    /// Begins with the spec of an existing topic.
+    pub(crate) fn of(stored: &TopicSpec) -> Self {
+        let annotation = Annotation::decode(&*stored.annotation).unwrap_or_default();
+        Self { spec: declare::topic_declared(stored), annotation }
+    }
+
+    /// Checks the spec, and converts it to its stored form.
+    pub(crate) fn stored(&self) -> Result<TopicSpec, Error> {
+        let cleanup = self.spec.cleanup.filter(|cleanup| *cleanup != v1::Cleanup::default());
+        let spec = declare::topic(Some(v1::TopicSpec { cleanup, ..self.spec }))?;
+        let annotation = declare::annotation(self.annotation.encode_to_vec().into())?;
+        Ok(TopicSpec { annotation, ..spec })
+    }
+
+    /// Returns all configurations, by name, with the values that are in effect.
+    pub(crate) fn all(&self) -> impl Iterator<Item = Config> {
+        let (spec, cleanup) = (&self.spec, self.spec.cleanup.unwrap_or_default());
+        let ratio = |percent: u32| format!("{:?}", f64::from(percent) / 100.0);
+        ALL.iter().map(move |&(name, of_type, default)| {
+            let given = self.annotation.configs.get(name);
+            let number = |value: Option<u64>| (value.map(|v| v.to_string()), default.to_owned());
+            let or = |value: Option<u64>, default: u64| (number(value).0, default.to_string());
+            let (value, default) = match name {
+                "cleanup.policy" => match cleanup.policy() {
+                    CleanupPolicy::Delete => number(None),
+                    CleanupPolicy::Compact => (Some("compact".into()), String::new()),
+                    CleanupPolicy::CompactAndDelete => (Some("compact,delete".into()), "".into()),
+                },
+                "retention.ms" => number(spec.retention_ms),
+                "retention.bytes" => number(spec.retention_bytes),
+                "max.message.bytes" => {
+                    or(spec.message_bytes_max.map(u64::from), BATCH_BYTES_DEFAULT.into())
+                }
+                "min.compaction.lag.ms" => number(cleanup.min_lag_ms),
+                "max.compaction.lag.ms" => number(cleanup.max_lag_ms),
+                "delete.retention.ms" => {
+                    or(cleanup.delete_retention_ms, DELETE_RETENTION_MS_DEFAULT)
+                }
+                "min.cleanable.dirty.ratio" => {
+                    (cleanup.dirty_percent.map(ratio), ratio(DIRTY_PERCENT_DEFAULT))
+                }
+                "min.insync.replicas" => or(None, (spec.replicas / 2 + 1).into()),
+                "unclean.leader.election.enable" => number(None),
+                _ => (given.cloned(), default.to_owned()),
+            };
+            let is_set = value.is_some() || given.is_some();
+            Config { name, value: value.unwrap_or(default), of_type, is_set }
+        })
+    }
+
+    /// Sets a configuration.
+    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), Error> {
+        let (of_type, value) = (type_of(name)?, value.trim());
+        let refuse =
+            |rule: &str| invalid(format!("invalid value '{value:.100}' of {name}; {rule}"));
+        let is_valid = match of_type {
+            Type::Boolean => ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word)),
+            Type::Int => value.parse::<i32>().is_ok(),
+            Type::Long => value.parse::<i64>().is_ok(),
+            Type::Double => value.parse::<f64>().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio)),
+            Type::String | Type::List => true,
+        };
+        if !is_valid || value.len() > VALUE_BYTES_MAX {
+            return refuse("use a value of its type");
+        }
+        let (number, mut cleanup) =
+            (value.parse::<i64>().unwrap_or(0), self.spec.cleanup.unwrap_or_default());
+        let time = |bounds: Limit| Some(number.unsigned_abs().min(bounds.max));
+        match name {
+            "cleanup.policy" => {
+                let mut words: Vec<_> = value.split(',').map(str::trim).collect();
+                words.sort_unstable();
+                words.dedup();
+                cleanup.set_policy(match words[..] {
+                    ["delete"] => CleanupPolicy::Delete,
+                    ["compact"] => CleanupPolicy::Compact,
+                    ["compact", "delete"] => CleanupPolicy::CompactAndDelete,
+                    _ => return refuse("use delete, compact or both"),
+                });
+            }
+            "compression.type" if value != "producer" => {
+                return refuse("batches are stored as they are sent, so use producer");
+            }
+            "message.timestamp.type" if value != "CreateTime" => return refuse("use CreateTime"),
+            "retention.ms" if number < -1 => return refuse("use -1 for no limit"),
+            "retention.ms" => self.spec.retention_ms = limit(number, limits::RETENTION),
+            "retention.bytes" => self.spec.retention_bytes = limit(number, limits::RETENTION_BYTES),
+            "min.insync.replicas" | "max.compaction.lag.ms" if number < 1 => {
+                return refuse("use at least 1");
+            }
+            "max.message.bytes" | "min.compaction.lag.ms" | "delete.retention.ms" if number < 0 => {
+                return refuse("it must not be negative");
+            }
+            "max.message.bytes" => self.spec.message_bytes_max = Some(number as u32),
+            "min.compaction.lag.ms" => cleanup.min_lag_ms = time(limits::MIN_LAG),
+            "max.compaction.lag.ms" => cleanup.max_lag_ms = limit(number, limits::MAX_LAG),
+            "delete.retention.ms" => cleanup.delete_retention_ms = time(limits::DELETE_RETENTION),
+            "min.cleanable.dirty.ratio" => {
+                cleanup.dirty_percent = value.parse().ok().map(|r: f64| (r * 100.0).round() as u32);
+            }
+            _ => {}
+        }
+        self.spec.cleanup = Some(cleanup);
+        self.annotation.configs.insert(name.to_owned(), value.to_owned());
+        Ok(())
+    }
+
+    /// Gives a configuration the value that a new topic has in `defaults`.
+    pub(crate) fn reset(&mut self, name: &str, defaults: &v1::TopicSpec) -> Result<(), Error> {
+        type_of(name)?;
+        let cleanup = self.spec.cleanup.get_or_insert_default();
+        match name {
+            "cleanup.policy" => cleanup.set_policy(CleanupPolicy::Delete),
+            "retention.ms" => self.spec.retention_ms = defaults.retention_ms,
+            "retention.bytes" => self.spec.retention_bytes = defaults.retention_bytes,
+            "max.message.bytes" => self.spec.message_bytes_max = None,
+            "min.compaction.lag.ms" => cleanup.min_lag_ms = None,
+            "max.compaction.lag.ms" => cleanup.max_lag_ms = None,
+            "delete.retention.ms" => cleanup.delete_retention_ms = None,
+            "min.cleanable.dirty.ratio" => cleanup.dirty_percent = None,
+            _ => {}
+        }
+        self.annotation.configs.remove(name);
+        Ok(())
+    }
+
+    /// Resets all configurations.
+    pub(crate) fn reset_all(&mut self, defaults: &v1::TopicSpec) -> Result<(), Error> {
+        ALL.iter().try_for_each(|(name, ..)| self.reset(name, defaults))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn new() -> Configs {
+        Configs::new(v1::TopicSpec { partitions: 1, replicas: 3, ..Default::default() })
+    }
+
+    fn own(configs: &Configs) -> Vec<(&'static str, String)> {
+        configs.all().filter(|config| config.is_set).map(|c| (c.name, c.value)).collect()
+    }
+
+    #[test]
+    fn a_stored_configuration_shows_the_value_that_is_in_effect_until_it_is_reset() {
+        for (name, given, shown) in [
+            ("cleanup.policy", "delete, compact", "compact,delete"),
+            ("cleanup.policy", "delete", "delete"),
+            ("retention.ms", "86400000", "86400000"),
+            ("retention.ms", "0", "1000"),
+            ("retention.ms", "-1", "-1"),
+            ("retention.ms", UNLIMITED, "-1"),
+            ("retention.bytes", "1000", "1000"),
+            ("max.message.bytes", "2000000", "2000000"),
+            ("min.compaction.lag.ms", "5", "5"),
+            ("max.compaction.lag.ms", UNLIMITED, UNLIMITED),
+            ("delete.retention.ms", "0", "0"),
+            ("min.cleanable.dirty.ratio", "0.01", "0.01"),
+            ("min.insync.replicas", "1", "2"),
+            ("unclean.leader.election.enable", "true", "false"),
+            ("segment.bytes", "52428800", "52428800"),
+        ] {
+            let mut configs = new();
+            configs.set(name, given).unwrap();
+            let mut stored = Configs::of(&configs.stored().unwrap());
+            assert_eq!(own(&stored), [(name, shown.to_owned())]);
+            stored.reset(name, &new().spec).unwrap();
+            assert_eq!(stored.stored().unwrap(), new().stored().unwrap(), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_values_that_a_topic_shows_can_be_given_to_another_one() {
+        let mut copy = new();
+        new().all().for_each(|config| copy.set(config.name, &config.value).unwrap());
+        let copy = Configs::of(&copy.stored().unwrap());
+        assert!(copy.all().map(|c| c.value).eq(new().all().map(|c| c.value)));
+    }
+
+    #[test]
+    fn what_is_unknown_or_cannot_be_done_is_refused() {
+        for (name, value) in [
+            ("retention", "1"),
+            ("retention.ms", "-2"),
+            ("retention.ms", "1d"),
+            ("cleanup.policy", ""),
+            ("compression.type", "lz4"),
+            ("message.timestamp.type", "LogAppendTime"),
+            ("min.cleanable.dirty.ratio", "NaN"),
+            ("max.message.bytes", "-1"),
+            ("max.message.bytes", "2147483647"),
+            ("segment.bytes", UNLIMITED),
+        ] {
+            let mut configs = new();
+            assert!(configs.set(name, value).and_then(|()| configs.stored()).is_err(), "{name}");
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! CreateTopics, CreatePartitions and DeleteTopics. A topic that a resource declares is changed
+//! only through that resource.
+
+use crate::codec::*;
+use crate::context::{Context, Reply};
+use crate::errors::{Refusal, outcome};
+use crate::topic_configs::Configs;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use weir_engine::error::ErrorKind;
+use weir_engine::model::{ApplyTopic, Delete, Topic};
+use weir_proto::v1;
+use weir_security::Action;
+
+/// Limit of the topics or resources in one administrative request.
+const ELEMENTS_MAX: usize = 10_000;
+/// Longest wait for the leaders of new partitions.
+const LEADERS_WITHIN: Duration = Duration::from_secs(2);
+/// Interval of checking whether they are elected.
+const CHECK: Duration = Duration::from_millis(5);
+/// The topics in which Kafka's brokers keep their own state.
+const RESERVED: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+/// Source of a value that is set for a topic.
+pub(crate) const SOURCE_TOPIC: i8 = 1;
+/// Source of a value that nothing has set.
+pub(crate) const SOURCE_DEFAULT: i8 = 5;
+
+/// Returns true, and counts the refusal, if a request has too many elements.
+pub(crate) fn is_too_long(cx: &Context, elements: usize) -> bool {
+    let is_too_long = elements > ELEMENTS_MAX;
+    if is_too_long {
+        cx.count_refusal(ErrorKind::TooManyTopics.reason());
+    }
+    is_too_long
+}
+
+/// Returns a check that refuses each name that occurs more than once.
+pub(crate) fn once_each<T: Ord>(all: impl Iterator<Item = T>) -> impl Fn(T) -> Result<(), Refusal> {
+    let mut seen = BTreeSet::new();
+    let repeated: BTreeSet<_> = all.filter_map(|name| seen.replace(name)).collect();
+    move |name| match repeated.contains(&name) {
+        true => Err(Refusal::new(Code::INVALID_REQUEST, "the request names it more than once")),
+        false => Ok(()),
+    }
+}
+
+/// Returns the spec of a topic that is created without any value.
+pub(crate) fn defaults(cx: &Context) -> Result<v1::TopicSpec, Refusal> {
+    Ok(weir_rpc::declare::topic_defaults(&cx.broker, &cx.session)?)
+}
+
+/// Finds a topic that the caller may change.
+pub(crate) fn changeable(cx: &Context, name: &str) -> Result<Topic, Refusal> {
+    let name = cx.topic_name(name)?;
+    cx.broker.topic_route(&cx.session, Action::Manage, &name)?;
+    let topic = cx.broker.visible_topic(&cx.session, Action::Manage, &name)?;
+    if topic.owner_uid.is_empty() {
+        return Ok(topic);
+    }
+    let uid = topic.owner_uid;
+    let text = format!("the Topic resource with uid {uid} declares {name}; change that resource");
+    Err(Refusal::new(Code::POLICY_VIOLATION, text))
+}
+
+/// Stores the spec of the topic with a full name and an id, or of a new one for id 0.
+pub(crate) async fn store(
+    cx: &Context,
+    (name, id): (&str, u64),
+    configs: &Configs,
+    validate_only: bool,
+) -> Result<(), Refusal> {
+    let change = ApplyTopic { name: name.into(), spec: configs.stored()?, ..Default::default() };
+    if validate_only {
+        return Ok(cx.broker.check_topic(&cx.session, &change).await?);
+    }
+    Ok(cx.broker.apply_topic_if(&cx.session, change, Some(id)).await.map(drop)?)
+}
+
+/// Waits until the partitions of topics have leaders, so that a client can use them at once.
+async fn await_leaders(cx: &Context, names: impl Iterator<Item = &Text>, timeout_ms: i32) {
+    let end = Instant::now() + LEADERS_WITHIN.min(Duration::from_millis(timeout_ms.max(0) as u64));
+    for name in names.filter_map(|name| cx.topic_name(name).ok()).collect::<Vec<_>>() {
+        while !cx.broker.has_leaders(&name) && Instant::now() < end {
+            sleep(CHECK).await;
+        }
+    }
+}
+
+fn no_assignments<T>() -> Result<T, Refusal> {
+    let text = "the brokers place replicas themselves; omit the assignment";
+    Err(Refusal::new(Code::INVALID_REPLICA_ASSIGNMENT, text))
+}
+
+/// Returns the id of a topic that the caller may manage; `None` if it is not known to exist.
+fn existing(cx: &Context, name: &str) -> Result<Option<u64>, Refusal> {
+    match cx.broker.topic_route(&cx.session, Action::Manage, name) {
+        Ok(route) => Ok(Some(route.id)),
+        Err(error) if matches!(error.kind, ErrorKind::UnknownTopic | ErrorKind::NotReady) => {
+            Ok(None)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Creates a topic. Returns its id, or 0 if it is only validated, and its configurations.
+async fn create_one(
+    cx: &Context,
+    topic: &CreatableTopic,
+    validate_only: bool,
+) -> Result<(u64, Configs), Refusal> {
+    let name = cx.topic_name(&topic.name)?;
+    let exists =
+        || Refusal::new(Code::TOPIC_ALREADY_EXISTS, format!("topic {name} already exists"));
+    if existing(cx, &name)?.is_some() {
+        return Err(exists());
+    }
+    if RESERVED.contains(&&*topic.name) {
+        let text = "the name is that of an internal topic of Kafka; use another one";
+        return Err(Refusal::new(Code::INVALID_TOPIC_EXCEPTION, text));
+    }
+    if !topic.assignments.is_empty() {
+        return no_assignments();
+    }
+    let mut configs = Configs::new(defaults(cx)?);
+    let or_default = |given: i32, default| if given == -1 { default } else { given.max(0) as u32 };
+    configs.spec.partitions = or_default(topic.num_partitions, configs.spec.partitions);
+    configs.spec.replicas = or_default(topic.replication_factor.into(), configs.spec.replicas);
+    for CreatableTopicConfig { name, value } in &topic.configs {
+        configs.set(name, value.as_deref().ok_or_else(Refusal::no_value)?)?;
+    }
+    let stored = store(cx, (&name, 0), &configs, validate_only).await;
+    match (stored, existing(cx, &name)?) {
+        // Another client was faster, or the outcome of this request is unknown.
+        (Err(refusal), Some(_)) if refusal.code == Code::REQUEST_TIMED_OUT => Err(exists()),
+        (stored, id) => stored.map(|()| (id.unwrap_or(0), configs)),
+    }
+}
+
+/// Returns true if Metadata creates the topics that it names at the caller's listener.
+pub(crate) fn creates_automatically(cx: &Context) -> bool {
+    let settings = cx.broker.settings().borrow();
+    settings.listener(&cx.session.origin.listener).is_some_and(|l| l.auto_create_topics)
+}
+
+/// Creates a topic with the defaults, unless it exists. The error is one for Metadata.
+pub(crate) async fn create_automatically(cx: &Context, name: &Text) -> Result<(), Code> {
+    let (name, num_partitions, replication_factor) = (name.clone(), -1, -1);
+    let topic = CreatableTopic { name, num_partitions, replication_factor, ..Default::default() };
+    match create_one(cx, &topic, false).await.map_err(|refusal| refusal.code) {
+        Ok(_) | Err(Code::TOPIC_ALREADY_EXISTS) => Ok(()),
+        Err(Code::REQUEST_TIMED_OUT | Code::NOT_CONTROLLER) => Err(Code::LEADER_NOT_AVAILABLE),
+        Err(Code::POLICY_VIOLATION) => Err(Code::UNKNOWN_TOPIC_OR_PARTITION),
+        Err(code) => Err(code),
+    }
+}
+
+/// Handles CreateTopics.
+pub(crate) async fn create(
+    cx: &Context,
+    request: CreateTopicsRequest,
+) -> Reply<CreateTopicsResponse> {
+    if is_too_long(cx, request.topics.len()) {
+        return Reply::Close;
+    }
+    let check_once = once_each(request.topics.iter().map(|topic| &topic.name));
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let created = async {
+            check_once(&topic.name)?;
+            create_one(cx, topic, request.validate_only).await
+        };
+        let created = created.await;
+        let (error_code, error_message) = outcome(cx, &created).await;
+        let name = topic.name.clone();
+        let mut out =
+            CreatableTopicResult { name, error_code, error_message, ..Default::default() };
+        if let Ok((id, configs)) = created {
+            out.topic_id = if id == 0 { Uuid::default() } else { cx.topic_uuid(id) };
+            out.num_partitions = configs.spec.partitions as i32;
+            out.replication_factor = configs.spec.replicas as i16;
+            let shown = configs.all().map(|config| CreatableTopicConfigs {
+                name: config.name.into(),
+                value: Some(config.value.into()),
+                config_source: if config.is_set { SOURCE_TOPIC } else { SOURCE_DEFAULT },
+                ..Default::default()
+            });
+            out.configs = Some(shown.collect());
+        }
+        topics.push(out);
+    }
+    let created = topics.iter().filter(|topic| topic.topic_id != Uuid::default());
+    await_leaders(cx, created.map(|topic| &topic.name), request.timeout_ms).await;
+    CreateTopicsResponse { topics, ..Default::default() }.into()
+}
+
+async fn grow(cx: &Context, to: &CreatePartitionsTopic, validate: bool) -> Result<(), Refusal> {
+    let topic = changeable(cx, &to.name)?;
+    let mut configs = Configs::of(&topic.spec);
+    if to.count <= configs.spec.partitions as i32 {
+        let text = format!("the topic has {} partitions; ask for more", configs.spec.partitions);
+        return Err(Refusal::new(Code::INVALID_PARTITIONS, text));
+    }
+    if to.assignments.as_ref().is_some_and(|all| !all.is_empty()) {
+        return no_assignments();
+    }
+    configs.spec.partitions = to.count as u32;
+    store(cx, (&topic.name, topic.id), &configs, validate).await
+}
+
+/// Handles CreatePartitions.
+pub(crate) async fn create_partitions(
+    cx: &Context,
+    request: CreatePartitionsRequest,
+) -> Reply<CreatePartitionsResponse> {
+    if is_too_long(cx, request.topics.len()) {
+        return Reply::Close;
+    }
+    let check_once = once_each(request.topics.iter().map(|topic| &topic.name));
+    let mut results = Vec::new();
+    for topic in &request.topics {
+        let grown = async {
+            check_once(&topic.name)?;
+            grow(cx, topic, request.validate_only).await
+        };
+        let ((error_code, error_message), name) = (outcome(cx, &grown.await).await, &topic.name);
+        results.push(CreatePartitionsTopicResult { name: name.clone(), error_code, error_message });
+    }
+    let grown = results.iter().filter(|result| result.error_code == Code::NONE);
+    await_leaders(cx, grown.map(|result| &result.name), request.timeout_ms).await;
+    CreatePartitionsResponse { results, ..Default::default() }.into()
+}
+
+/// Deletes a topic by its name or by its id, and completes both.
+async fn delete_one(cx: &Context, asked: &mut DeleteTopicState) -> Result<(), Refusal> {
+    let unknown = || Refusal::new(Code::UNKNOWN_TOPIC_ID, "no topic has this id");
+    let topic = match (&asked.name, asked.topic_id == Uuid::default()) {
+        (Some(name), true) => changeable(cx, name)?,
+        (None, false) => {
+            let (name, id) = cx.topic_by_uuid(asked.topic_id).ok_or_else(unknown)?;
+            let visible = cx.broker.visible_topic(&cx.session, Action::Manage, &name);
+            visible.map_err(|_| unknown())?;
+            let topic = changeable(cx, cx.short_name(&name).unwrap_or_default())?;
+            Some(topic).filter(|topic| topic.id == id).ok_or_else(unknown)?
+        }
+        _ => return Err(Refusal::new(Code::INVALID_REQUEST, "set either the name or the id")),
+    };
+    asked.name = cx.short_name(&topic.name).map(Text::from);
+    asked.topic_id = cx.topic_uuid(topic.id);
+    let change = Delete { name: topic.name, ..Default::default() };
+    Ok(cx.broker.delete_topic(&cx.session, change).await.map(drop)?)
+}
+
+/// Handles DeleteTopics.
+pub(crate) async fn delete(
+    cx: &Context,
+    DeleteTopicsRequest { topics, topic_names, .. }: DeleteTopicsRequest,
+) -> Reply<DeleteTopicsResponse> {
+    if is_too_long(cx, topics.len() + topic_names.len()) {
+        return Reply::Close;
+    }
+    let named = |name| DeleteTopicState { name: Some(name), ..Default::default() };
+    let mut responses = Vec::new();
+    for mut asked in topics.into_iter().chain(topic_names.into_iter().map(named)) {
+        let (error_code, error_message) = outcome(cx, &delete_one(cx, &mut asked).await).await;
+        let DeleteTopicState { name, topic_id } = asked;
+        responses.push(DeletableTopicResult { name, topic_id, error_code, error_message });
+    }
+    DeleteTopicsResponse { responses, ..Default::default() }.into()
+}

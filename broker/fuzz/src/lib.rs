@@ -3,11 +3,13 @@
 //! runs them with libFuzzer, `tests/corpus.rs` with the stored corpus.
 
 mod credential;
+mod kafka_request;
 mod pubsub_filter;
 mod rocketmq;
 mod selector;
 
 pub use credential::credential;
+pub use kafka_request::kafka_request;
 pub use pubsub_filter::pubsub_filter;
 pub use rocketmq::rocketmq;
 pub use selector::selector;
@@ -45,7 +47,7 @@ use weir_store::keys::{log, offsets, state};
 pub type Target = fn(&[u8]);
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 12] = [
+pub const TARGETS: [(&str, Target); 13] = [
     ("batch", batch),
     ("record", record),
     ("http", weir_http::api::decode_all),
@@ -58,6 +60,7 @@ pub const TARGETS: [(&str, Target); 12] = [
     ("spec", spec),
     ("pubsub_filter", pubsub_filter),
     ("credential", credential),
+    ("kafka_request", kafka_request),
 ];
 
 /// Decodes a record batch, its header and its records. It also tries the input with a valid length,

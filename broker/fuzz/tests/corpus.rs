@@ -57,8 +57,33 @@ fn written(target: &str) -> Vec<Vec<u8>> {
         "rows" => rows(),
         "spec" => [specs(), security_requests()].concat(),
         "credential" => credentials(),
+        "kafka_request" => kafka_requests(),
         _ => vec![include_bytes!("../../../examples/orders.yaml").to_vec()],
     }
+}
+
+/// Returns the first and the last version of the requests with the deepest structures.
+fn kafka_requests() -> Vec<Vec<u8>> {
+    use weir_kafka::codec::*;
+    fn both<R: Request>(request: R) -> [Vec<u8>; 2] {
+        [*R::VERSIONS.start(), *R::VERSIONS.end()].map(|version| {
+            let header = Header { version, correlation_id: 1, client_id: "c".into() };
+            encode_request(&header, &request).to_vec().split_off(4)
+        })
+    }
+    let partition_data = vec![PartitionProduceData { index: 0, records: batches().pop() }];
+    let topic_data = vec![TopicProduceData { partition_data, ..Default::default() }];
+    let fetched = FetchTopic { partitions: vec![Default::default()], ..Default::default() };
+    let created = CreatableTopic { configs: vec![Default::default()], ..Default::default() };
+    let cluster_id = Some("c".into());
+    [
+        both(ProduceRequest { topic_data, ..Default::default() }),
+        both(FetchRequest { topics: vec![fetched], cluster_id, ..Default::default() }),
+        both(MetadataRequest { topics: Some(vec![Default::default()]), ..Default::default() }),
+        both(JoinGroupRequest { protocols: vec![Default::default()], ..Default::default() }),
+        both(CreateTopicsRequest { topics: vec![created], ..Default::default() }),
+    ]
+    .concat()
 }
 
 fn credentials() -> Vec<Vec<u8>> {
@@ -188,7 +213,7 @@ fn rows() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Changes a few bytes of valid records and HTTP requests. The changes are the same in each run,
+/// Changes a few bytes of valid records and requests. The changes are the same in each run,
 /// and most of the results can be decoded in part.
 #[test]
 fn records_with_changed_bytes_reach_every_reader() {
@@ -199,7 +224,9 @@ fn records_with_changed_bytes_reach_every_reader() {
         random ^= random << 17;
         (random % below.max(1) as u64) as usize
     };
-    let targets = weir_fuzz::TARGETS.iter().filter(|(name, _)| ["record", "http"].contains(name));
+    let targets = weir_fuzz::TARGETS
+        .iter()
+        .filter(|(name, _)| ["record", "http", "kafka_request"].contains(name));
     for (data, target) in
         targets.flat_map(|(name, t)| written(name).into_iter().map(move |d| (d, t)))
     {

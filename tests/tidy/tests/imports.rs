@@ -50,7 +50,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("sim", "checker core store"),
     (
         "fuzz",
-        "core crds engine gateway http proto pubsub records rocketmq rpc security sim \
+        "core crds engine gateway http kafka proto pubsub records rocketmq rpc security sim \
          store webhook",
     ),
     ("bench", "broker client core engine proto records security store tls"),

@@ -31,6 +31,37 @@ use std::ops::RangeInclusive;
 /// First flexible version of an API that has no such version.
 const NEVER: i16 = i16::MAX;
 
+/// Passes the names of all requests and their responses to a macro, for tests of every API.
+#[macro_export]
+macro_rules! with_all_apis {
+    ($callback:ident) => {
+        $callback! {
+            ProduceRequest ProduceResponse, FetchRequest FetchResponse,
+            ListOffsetsRequest ListOffsetsResponse, InitProducerIdRequest InitProducerIdResponse,
+            OffsetForLeaderEpochRequest OffsetForLeaderEpochResponse,
+            DeleteRecordsRequest DeleteRecordsResponse, ApiVersionsRequest ApiVersionsResponse,
+            SaslHandshakeRequest SaslHandshakeResponse,
+            SaslAuthenticateRequest SaslAuthenticateResponse, MetadataRequest MetadataResponse,
+            DescribeClusterRequest DescribeClusterResponse,
+            FindCoordinatorRequest FindCoordinatorResponse, JoinGroupRequest JoinGroupResponse,
+            SyncGroupRequest SyncGroupResponse, HeartbeatRequest HeartbeatResponse,
+            LeaveGroupRequest LeaveGroupResponse, OffsetCommitRequest OffsetCommitResponse,
+            OffsetFetchRequest OffsetFetchResponse, OffsetDeleteRequest OffsetDeleteResponse,
+            DescribeGroupsRequest DescribeGroupsResponse, ListGroupsRequest ListGroupsResponse,
+            DeleteGroupsRequest DeleteGroupsResponse,
+            ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,
+            ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
+            CreateTopicsRequest CreateTopicsResponse, DeleteTopicsRequest DeleteTopicsResponse,
+            CreatePartitionsRequest CreatePartitionsResponse,
+            DescribeConfigsRequest DescribeConfigsResponse,
+            AlterConfigsRequest AlterConfigsResponse,
+            IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse,
+            DescribeAclsRequest DescribeAclsResponse, CreateAclsRequest CreateAclsResponse,
+            DeleteAclsRequest DeleteAclsResponse,
+        }
+    };
+}
+
 /// A value that has an encoding in each version.
 pub trait Wire: Default {
     /// Reads a value over the default.

@@ -1,6 +1,12 @@
 //! Proofs of the codec, over random messages of every API and version.
 
 use super::*;
+use kafka_protocol::messages as oracle;
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message};
+use std::fmt::Debug;
+
+/// Random messages of each API and version.
+const SAMPLES: usize = 20;
 
 /// A seeded source of numbers.
 pub(super) struct Dice(u64);
@@ -61,6 +67,114 @@ fn body(frame: &Frame) -> Bytes {
     let mut bytes = Bytes::from(frame.to_vec());
     assert_eq!(*bytes.split_to(4), (bytes.len() as u32).to_be_bytes());
     bytes
+}
+
+/// Returns the fields that have a number, from the debug text of a message.
+fn numbers(message: &impl Debug) -> Vec<(String, i64)> {
+    let text = format!("{message:?}").replace("Code(", "");
+    let words: Vec<_> = text.split([' ', ',', ')']).collect();
+    let field =
+        |pair: &[&str]| Some((pair[0].strip_suffix(':')?.to_owned(), pair[1].parse().ok()?));
+    words.windows(2).filter_map(field).collect()
+}
+
+/// Lets the oracle decode a body, and checks its bytes and the names of its numbers.
+fn compare<T: Decodable + Encodable + Debug>(ours: &impl Debug, mut body: Bytes, version: i16) {
+    let (written, name) = (body.clone(), std::any::type_name::<T>());
+    let theirs = T::decode(&mut body, version).unwrap_or_else(|e| panic!("{name} {version}: {e}"));
+    let mut again = Vec::new();
+    theirs.encode(&mut again, version).unwrap();
+    assert!(body.is_empty() && again == written, "{name} {version}");
+    let known = numbers(&theirs);
+    for field in numbers(ours) {
+        assert!(known.contains(&field), "{name} {version}: {field:?}");
+    }
+}
+
+fn agrees<R, Request2, Response2>(dice: &mut Dice)
+where
+    R: Request<Response: Sample + Debug> + Sample + Debug,
+    Request2: kafka_protocol::protocol::Request + Debug,
+    Response2: Decodable + Encodable + HeaderVersion + Debug,
+{
+    let known = <Request2 as Message>::VERSIONS;
+    assert_eq!((R::KEY, *R::VERSIONS.end()), (Request2::KEY, known.max));
+    for version in (known.min..=known.max).flat_map(|version| [version; SAMPLES]) {
+        let header = Header { version, correlation_id: 7, client_id: Text::sample(dice) };
+        let mut frame = body(&encode_request(&header, &R::sample(dice)));
+        let ours = decode_request::<R>(frame.clone()).unwrap();
+        assert_eq!(
+            (&ours.header, &body(&encode_request(&header, &ours.request))),
+            (&header, &frame)
+        );
+        let read = oracle::RequestHeader::decode(&mut frame, Request2::header_version(version));
+        assert_eq!(*read.unwrap().client_id.unwrap(), *header.client_id);
+        compare::<Request2>(&ours.request, frame, version);
+
+        let mut frame = body(&encode_response::<R>(version, 7, &Sample::sample(dice)));
+        let (_, ours) = decode_response::<R>(version, frame.clone()).unwrap();
+        assert_eq!(body(&encode_response::<R>(version, 7, &ours)), frame);
+        let read = oracle::ResponseHeader::decode(&mut frame, Response2::header_version(version));
+        assert_eq!(read.unwrap().correlation_id, 7);
+        compare::<Response2>(&ours, frame, version);
+    }
+}
+
+#[test]
+fn every_message_has_the_bytes_of_another_implementation_in_every_version() {
+    macro_rules! each {
+        ($($request:ident $response:ident,)*) => {
+            $(agrees::<$request, oracle::$request, oracle::$response>(&mut Dice(1));)*
+        };
+    }
+    with_all_apis!(each);
+}
+
+/// Overwrites each position of a frame with the largest lengths, and cuts it there.
+fn stays_bounded<R: Request + Sample>(dice: &mut Dice) {
+    let lies: [&[u8]; 5] =
+        [b"\x7f\xff\xff\xff", b"\xff\xff\xff\xff\x0f", b"\x7f", b"\0\0\0\x7f", b"\xff\x07"];
+    for version in R::VERSIONS {
+        let header = Header { version, ..Default::default() };
+        let valid = body(&encode_request(&header, &R::sample(dice)));
+        for at in 4..valid.len().min(400) {
+            assert!(decode_request::<R>(valid.slice(..at)).is_err());
+            for lie in lies {
+                let rest = valid.get(at + lie.len()..).unwrap_or_default();
+                let frame = Bytes::from([&valid[..at], lie, rest].concat());
+                let bytes_max = 32 * frame.len() as u64 + 64;
+                let used = allocation_counter::measure(|| drop(decode_request::<R>(frame)));
+                assert!(used.bytes_total <= bytes_max, "key {} {version} at {at}", R::KEY);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_frame_whose_lengths_lie_takes_memory_only_in_proportion_to_its_size() {
+    macro_rules! each {
+        ($($request:ident $response:ident,)*) => { $(stays_bounded::<$request>(&mut Dice(2));)* };
+    }
+    with_all_apis!(each);
+}
+
+#[test]
+fn millions_of_empty_elements_are_refused_before_they_are_allocated() {
+    let mut frame = b"\0\x2a\0\x02\0\0\0\0\0\0\0\x81\x80\x80\x02".to_vec();
+    frame.extend(std::iter::repeat_n(1, 4 << 20).chain([0]));
+    let frame = Bytes::from(frame);
+    let used = allocation_counter::measure(|| {
+        let refusal = decode_request::<DeleteGroupsRequest>(frame).unwrap_err();
+        assert_eq!(refusal, Malformed("the arrays have too many elements"));
+    });
+    assert!(used.bytes_total < 1_024);
+}
+
+#[test]
+fn unknown_tagged_fields_are_skipped() {
+    let frame = b"\0\x24\0\x02\0\0\0\0\0\0\x01\x09\x01x\x03ab\x02\x07\x02xx\x08\0";
+    let decoded = decode_request::<SaslAuthenticateRequest>(Bytes::from_static(frame)).unwrap();
+    assert_eq!(decoded.request.auth_bytes, "ab");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Credentials and sessions over gRPC. Authorization is off, so each refusal is about a credential.
 
 mod listeners;
-mod passwords;
+pub(crate) mod passwords;
 mod sessions;
 mod tokens;
 
@@ -87,7 +87,7 @@ async fn inbox(caller: &Caller) -> Open<v1::InboxMessage> {
     Open::of(requester.inbox(v1::InboxRequest {}).await.unwrap())
 }
 
-async fn revoke(broker: &Secured, of: v1::revocation::Of) {
+pub(crate) async fn revoke(broker: &Secured, of: v1::revocation::Of) {
     let revocation = v1::Revocation { of: Some(of), until_ms: now_ms() + 3_600_000 };
     SecurityClient::new(broker.operator().await).revoke(revocation).await.unwrap();
 }

@@ -11,7 +11,7 @@ use weir_security::settings::TlsMode;
 const HASHES: [Hash; 2] = [Hash::Sha256, Hash::Sha512];
 
 /// Applies the user `shop/erp` with passwords and their ends.
-async fn apply_user(broker: &Secured, passwords: &[(&str, Option<u64>)]) {
+pub(crate) async fn apply_user(broker: &Secured, passwords: &[(&str, Option<u64>)]) {
     let verifier = |hash, (password, until_ms): (&str, _)| {
         let derived = Verifier::derive(hash, password.as_bytes(), &[7; 24], ITERATIONS);
         v1::ScramVerifier {

@@ -1,13 +1,17 @@
 //! The listener for Kafka's protocol, tested with a client that sends single requests.
 
+mod access;
 mod fetch;
 mod frames;
 mod groups;
 mod logs;
+mod metadata;
 mod produce;
+mod sasl;
+mod topics;
 
 use crate::process::PATIENCE;
-use crate::secured::Secured;
+use crate::secured::{Files, Secured};
 use crate::trio::Trio;
 use bytes::Bytes;
 use std::net::SocketAddr;
@@ -65,6 +69,17 @@ impl Client {
         let stream = TcpStream::connect(address(broker)).await.unwrap();
         stream.set_nodelay(true).unwrap();
         Self { stream: Box::new(stream), sent: 0, received: 0 }
+    }
+
+    /// Connects with TLS, and with a client certificate if there is one.
+    pub(crate) async fn with_tls(
+        broker: &Running,
+        files: &Files,
+        identity: Option<&weir_tls::Identity>,
+    ) -> Self {
+        let connector = tokio_rustls::TlsConnector::from(std::sync::Arc::new(files.tls(identity)));
+        let tls = connector.connect("localhost".try_into().unwrap(), Self::of(broker).await.stream);
+        Self { stream: Box::new(tls.await.unwrap()), sent: 0, received: 0 }
     }
 
     /// Sends a request, and waits for its response.

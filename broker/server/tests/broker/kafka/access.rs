@@ -1,0 +1,118 @@
+//! Every advertised API needs a session and a grant.
+
+use super::metadata::of_topics;
+use super::sasl::connect;
+use super::{Client, topics, with_kafka};
+use crate::secured::tokens::Tokens;
+use crate::secured::{self, Secured};
+use weir_kafka::codec::*;
+use weir_proto::v1;
+use weir_proto::v1::admin_client::AdminClient;
+use weir_security::settings::Mechanism;
+
+/// Builds a message whose other fields have their defaults.
+macro_rules! of {
+    ($name:ident { $($field:ident: $value:expr),* }) => {{
+        let mut message = $name::default();
+        $(message.$field = $value.into();)*
+        message
+    }};
+}
+
+/// Returns the debug text of the response; `None` if the connection is closed.
+async fn ask<R>(client: &mut Client, version: i16, request: R) -> Option<String>
+where
+    R: Request<Response: std::fmt::Debug>,
+{
+    client.send(version, &request).await;
+    Some(format!("{:?}", decode_response::<R>(version, client.frame().await?).unwrap().1))
+}
+
+/// Makes a valid request about the topic `t` or the group `g`.
+async fn call(by: &mut Client, key: i16) -> Option<String> {
+    let batch = weir_records::encode(&[Default::default()], weir_records::Compression::None, None);
+    let produced = [of!(PartitionProduceData { records: batch.ok() })];
+    let produced = [of!(TopicProduceData { name: "t", partition_data: produced })];
+    let fetched = [of!(FetchTopic { topic: "t", partitions: [Default::default()] })];
+    let listed = [of!(ListOffsetsTopic { name: "t", partitions: [Default::default()] })];
+    let epochs = [of!(OffsetForLeaderTopic { topic: "t", partitions: [Default::default()] })];
+    let cut = [of!(DeleteRecordsTopic { name: "t", partitions: [Default::default()] })];
+    let committed = [of!(OffsetCommitRequestTopic { name: "t", partitions: [Default::default()] })];
+    let groups = || [Text::from("g")];
+    let join = of!(JoinGroupRequest {
+        group_id: "g",
+        session_timeout_ms: 10_000,
+        protocol_type: "consumer",
+        protocols: [of!(JoinGroupRequestProtocol { name: "range" })]
+    });
+    let heartbeat = of!(ConsumerGroupHeartbeatRequest {
+        group_id: "g",
+        member_id: "m",
+        rebalance_timeout_ms: 10_000,
+        subscribed_topic_names: vec![Text::from("t")],
+        topic_partitions: Vec::new()
+    });
+    match key {
+        0 => ask(by, 8, of!(ProduceRequest { acks: -1_i16, topic_data: produced })).await,
+        1 => ask(by, 11, of!(FetchRequest { topics: fetched })).await,
+        2 => ask(by, 5, of!(ListOffsetsRequest { replica_id: -1, topics: listed })).await,
+        3 => ask(by, 12, of_topics(&["t", "new"])).await,
+        8 => ask(by, 7, of!(OffsetCommitRequest { group_id: "g", topics: committed })).await,
+        9 => ask(by, 7, of!(OffsetFetchRequest { group_id: "g" })).await,
+        10 => ask(by, 2, of!(FindCoordinatorRequest { key: "g" })).await,
+        11 => ask(by, 5, join).await,
+        12 => ask(by, 3, of!(HeartbeatRequest { group_id: "g", member_id: "m" })).await,
+        13 => ask(by, 1, of!(LeaveGroupRequest { group_id: "g", member_id: "m" })).await,
+        14 => ask(by, 3, of!(SyncGroupRequest { group_id: "g", member_id: "m" })).await,
+        15 => ask(by, 4, of!(DescribeGroupsRequest { groups: groups() })).await,
+        16 => ask(by, 4, ListGroupsRequest::default()).await,
+        19 => ask(by, 7, topics::creation("new", (1, 1), &[])).await,
+        20 => ask(by, 5, topics::deletion()).await,
+        21 => ask(by, 1, of!(DeleteRecordsRequest { topics: cut })).await,
+        22 => ask(by, 4, InitProducerIdRequest::default()).await,
+        23 => ask(by, 3, of!(OffsetForLeaderEpochRequest { topics: epochs })).await,
+        29 => ask(by, 2, DescribeAclsRequest::default()).await,
+        30 => ask(by, 2, of!(CreateAclsRequest { creations: [Default::default()] })).await,
+        31 => ask(by, 2, of!(DeleteAclsRequest { filters: [Default::default()] })).await,
+        32 => Some(
+            ask(by, 4, topics::description(2)).await? + &ask(by, 4, topics::description(4)).await?,
+        ),
+        33 => ask(by, 2, topics::replacement()).await,
+        37 => ask(by, 3, topics::growth(2)).await,
+        42 => ask(by, 1, of!(DeleteGroupsRequest { groups_names: groups() })).await,
+        44 => ask(by, 1, topics::edit(0, "retention.ms", "1000")).await,
+        47 => ask(by, 0, of!(OffsetDeleteRequest { group_id: "g" })).await,
+        60 => ask(by, 1, DescribeClusterRequest::default()).await,
+        68 => ask(by, 1, heartbeat).await,
+        69 => ask(by, 1, of!(ConsumerGroupDescribeRequest { group_ids: groups() })).await,
+        _ => panic!("add a request with the key {key}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_api_serves_a_caller_without_a_session_or_without_a_grant() {
+    let mut settings = with_kafka(secured::settings(&[Mechanism::ServiceAccount]));
+    settings.listeners[1].auto_create_topics = true;
+    let broker = Secured::start(settings).await;
+    let tokens = Tokens::kubernetes(&broker).await;
+    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
+    let topic = v1::ApplyTopicRequest { name: "shop/t".into(), spec, ..Default::default() };
+    AdminClient::new(broker.operator().await).apply_topic(topic).await.unwrap();
+    let before = broker.running.view.metadata().topics.clone();
+    let mut stranger = connect(&broker).await;
+    let advertised = stranger.call(0, &ApiVersionsRequest::default()).await.api_keys;
+    assert_eq!(stranger.present(&tokens.account("shop", "a")).await.error_code, Code::NONE);
+    for key in advertised.iter().map(|api| api.api_key).filter(|key| ![17, 18, 36].contains(key)) {
+        assert_eq!(call(&mut connect(&broker).await, key).await, None, "key {key}");
+        let response = call(&mut stranger, key).await.unwrap();
+        let codes = response.split("Code(").skip(1).map(|rest| rest.split(')').next().unwrap());
+        let refusals: Vec<_> = codes.filter(|code| *code != "0").collect();
+        let expected: &[&str] =
+            if (29..=31).contains(&key) { &["54"] } else { &["29", "30", "31"] };
+        assert!(refusals.iter().all(|code| expected.contains(code)), "{response}");
+        assert!(!refusals.is_empty() || key == 16 && response.contains("groups: []"), "{response}");
+        assert!(!response.contains("127.0.0.1"), "{response}");
+    }
+    assert_eq!(broker.running.view.metadata().topics, before);
+    broker.running.stop().await;
+}

@@ -1,0 +1,170 @@
+//! The administration of topics and their configurations.
+
+use super::metadata::{names, of_topics};
+use super::{Client, single, trio};
+use crate::secured::until;
+use weir_kafka::codec::*;
+use weir_proto::v1;
+use weir_proto::v1::admin_client::AdminClient;
+use weir_security::settings::Declare;
+
+pub(super) fn creation(
+    name: &str,
+    size: (i32, i16),
+    configs: &[(&str, &str)],
+) -> CreateTopicsRequest {
+    let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
+        name: (*name).into(),
+        value: Some((*value).into()),
+    };
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: size.0,
+        replication_factor: size.1,
+        configs: configs.iter().map(config).collect(),
+        ..Default::default()
+    };
+    CreateTopicsRequest { topics: vec![topic], ..Default::default() }
+}
+
+pub(super) fn growth(count: i32) -> CreatePartitionsRequest {
+    let topics = vec![CreatePartitionsTopic { name: "t".into(), count, assignments: None }];
+    CreatePartitionsRequest { topics, timeout_ms: 1_000, validate_only: false }
+}
+
+pub(super) fn deletion() -> DeleteTopicsRequest {
+    DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() }
+}
+
+pub(super) fn edit(
+    config_operation: i8,
+    name: &str,
+    value: &str,
+) -> IncrementalAlterConfigsRequest {
+    let (name, value) = (name.into(), Some(value.into()));
+    let configs = vec![IncrementalConfig { name, config_operation, value }];
+    let resource = IncrementalResource { resource_type: 2, resource_name: "t".into(), configs };
+    IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
+}
+
+pub(super) fn replacement() -> AlterConfigsRequest {
+    let configs = vec![AlterableConfig { name: "segment.ms".into(), value: Some("9".into()) }];
+    let resource = AlterConfigsResource { resource_type: 2, resource_name: "t".into(), configs };
+    AlterConfigsRequest { resources: vec![resource], validate_only: false }
+}
+
+pub(super) fn description(resource_type: i8) -> DescribeConfigsRequest {
+    let (resource_name, configuration_keys) = ("t".into(), None);
+    let resource = DescribeConfigsResource { resource_type, resource_name, configuration_keys };
+    DescribeConfigsRequest { resources: vec![resource], ..Default::default() }
+}
+
+/// Returns the configurations that are set for the topic `t`.
+async fn own_configs(client: &mut Client) -> String {
+    let all = client.call(4, &description(2)).await.results.remove(0).configs;
+    let own = all.iter().filter(|config| config.config_source == 1);
+    own.map(|c| format!("{}={}", c.name, c.value.as_ref().unwrap())).collect::<Vec<_>>().join(" ")
+}
+
+/// Repeats an edit while its outcome is open, as clients do.
+async fn apply(client: &mut Client, request: &IncrementalAlterConfigsRequest) {
+    until("the edit is applied", async || {
+        let code = client.call(1, request).await.responses[0].error_code;
+        assert!([0, 7, 41].contains(&code.0), "{code:?}");
+        code == Code::NONE
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn configurations_pass_through_any_broker_and_change_the_spec() {
+    let trio = trio().await;
+    let follows = |b: &&weir_broker::Running| b.view.controller() != Some(b.broker);
+    let broker = trio.brokers.iter().find(follows).unwrap();
+    let mut client = Client::of(broker).await;
+    let request = creation("t", (2, -1), &[("cleanup.policy", "compact"), ("segment.bytes", "99")]);
+    until("the topic is created", async || {
+        let code = client.call(7, &request).await.topics[0].error_code;
+        assert!([0, 7, 36, 41].contains(&code.0), "{code:?}");
+        broker.view.metadata().topics.contains_key("default/t")
+    })
+    .await;
+    apply(&mut client, &edit(0, "retention.ms", "60000")).await;
+    let spec = || broker.view.metadata().topics["default/t"].spec.clone();
+    until("it is applied here", async || spec().retention_ms == 60_000).await;
+    assert!(spec().replicas == 3 && spec().compaction().is_some() && !spec().has_retention());
+    apply(&mut client, &edit(2, "cleanup.policy", "delete")).await;
+    for broker in &trio.brokers {
+        let mut client = Client::of(broker).await;
+        let expected = "cleanup.policy=compact,delete retention.ms=60000 segment.bytes=99";
+        until("all show them", async || own_configs(&mut client).await == expected).await;
+    }
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_is_validated_created_enlarged_configured_and_deleted() {
+    let broker = single().await;
+    let mut client = Client::of(&broker.running).await;
+    let valid = creation("t", (-1, -1), &[("retention.bytes", "5000")]);
+    for (request, code) in [
+        (creation("a b", (1, 1), &[]), Code::INVALID_TOPIC_EXCEPTION),
+        (creation("t", (0, 1), &[]), Code::INVALID_PARTITIONS),
+        (creation("t", (1, 0), &[]), Code::INVALID_REPLICATION_FACTOR),
+        (creation("t", (1, 2), &[]), Code::INVALID_REPLICATION_FACTOR),
+        (creation("t", (1, 1), &[("colour", "red")]), Code::INVALID_CONFIG),
+    ] {
+        for validate_only in [true, false] {
+            let request = CreateTopicsRequest { validate_only, ..request.clone() };
+            assert_eq!(client.call(4, &request).await.topics[0].error_code, code, "{request:?}");
+        }
+    }
+    let trial = CreateTopicsRequest { validate_only: true, ..valid.clone() };
+    assert_eq!(client.call(5, &trial).await.topics[0].error_code, Code::NONE);
+    assert!(names(&client.call(9, &MetadataRequest::default()).await).is_empty());
+    let created = client.call(7, &valid).await.topics.remove(0);
+    assert_eq!((created.num_partitions, created.replication_factor), (1, 1));
+    assert_eq!(client.call(2, &valid).await.topics[0].error_code, Code::TOPIC_ALREADY_EXISTS);
+    assert_eq!(client.call(0, &growth(1)).await.results[0].error_code, Code::INVALID_PARTITIONS);
+    assert_eq!(client.call(3, &growth(3)).await.results[0].error_code, Code::NONE);
+    let described = client.call(12, &of_topics(&["t"])).await.topics.remove(0);
+    assert_eq!((described.topic_id, described.partitions.len()), (created.topic_id, 3));
+    let trial =
+        IncrementalAlterConfigsRequest { validate_only: true, ..edit(1, "retention.bytes", "") };
+    assert_eq!(client.call(0, &trial).await.responses[0].error_code, Code::NONE);
+    assert_eq!(own_configs(&mut client).await, "retention.bytes=5000");
+    assert_eq!(client.call(2, &replacement()).await.responses[0].error_code, Code::NONE);
+    assert_eq!(own_configs(&mut client).await, "segment.ms=9");
+    let topics = vec![DeleteTopicState { name: None, topic_id: created.topic_id }];
+    let by_id = DeleteTopicsRequest { topics, ..Default::default() };
+    for code in [Code::NONE, Code::UNKNOWN_TOPIC_ID] {
+        assert_eq!(client.call(6, &by_id).await.responses[0].error_code, code);
+    }
+    let code = client.call(1, &deletion()).await.responses[0].error_code;
+    assert_eq!(code, Code::UNKNOWN_TOPIC_OR_PARTITION);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_resources_declare_is_not_changed_by_clients() {
+    let broker = single().await;
+    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
+    let (name, owner_uid) = ("t".into(), "uid-7".into());
+    let topic = v1::ApplyTopicRequest { name, spec, owner_uid, ..Default::default() };
+    AdminClient::new(broker.operator().await).apply_topic(topic).await.unwrap();
+    broker.change(|settings| settings.declare = Declare::None).await;
+    let before = broker.running.view.metadata().topics.clone();
+    let mut client = Client::of(&broker.running).await;
+    let deleted = client.call(5, &deletion()).await.responses.remove(0);
+    assert!(deleted.error_message.unwrap().contains("Topic resource with uid uid-7"));
+    let codes = [
+        deleted.error_code,
+        client.call(3, &growth(2)).await.results[0].error_code,
+        client.call(1, &edit(0, "retention.ms", "1000")).await.responses[0].error_code,
+        client.call(2, &replacement()).await.responses[0].error_code,
+        client.call(7, &creation("u", (1, 1), &[])).await.topics[0].error_code,
+    ];
+    assert_eq!(codes, [Code::POLICY_VIOLATION; 5]);
+    assert_eq!(broker.running.view.metadata().topics, before);
+    broker.running.stop().await;
+}

@@ -26,6 +26,12 @@ cluster:
     port: 7423
     # Origins of the web pages that may use it, such as https://shop.example.org.
     origins: []
+  # A listener for Kafka's clients, with the security of the gRPC port. With TLS it also accepts SCRAM. Not with security.listeners.
+  kafka:
+    # Whether the listener exists.
+    enabled: false
+    # Its port in the Service.
+    port: 9092
   # Whether volumes are kept when the StreamCluster is deleted: Retain or Delete.
   deletionPolicy: Retain
   # How an upgrade is finalized, after which brokers cannot return to the previous version: auto (by the operator) or manual. Empty: auto.
@@ -47,7 +53,7 @@ cluster:
 # Security of the cluster `default`. Its brokers and the operator use mutual TLS in every mode.
 security:
   # Enforce: clients need TLS, a credential and a grant. Optional: all are served, and missing grants are logged. "Off": no TLS and no checks.
-  # Empty: Enforce, except that a cluster from a version without security stays open until you set a mode, cluster.apis or cluster.http.
+  # Empty: Enforce, except that a cluster from a version without security stays open until you set a mode, cluster.apis, cluster.http or cluster.kafka.
   mode: ""
   # What ServiceAccounts may do in their own namespace without an AccessPolicy.
   sameNamespace: [Publish, Read, Consume]

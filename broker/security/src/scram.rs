@@ -179,7 +179,8 @@ impl Server {
         if header != self.header {
             return Err(Refusal::Header);
         }
-        if nonce != self.nonce {
+        // librdkafka before 2.6.1 puts its own nonce in front once more
+        if !nonce.strip_suffix(&self.nonce).is_some_and(|own| self.nonce.starts_with(own)) {
             return Err(Refusal::Nonce);
         }
         for verifier @ Verifier { hash, stored_key, server_key, .. } in verifiers {

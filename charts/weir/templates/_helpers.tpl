@@ -5,14 +5,22 @@
 {{- /* The listeners of the default cluster, as a YAML list; empty if the operator chooses them. */ -}}
 {{- define "weir.listeners" -}}
 {{- $http := .Values.cluster.http | default dict }}
-{{- if or .Values.cluster.apis $http.enabled }}
+{{- $kafka := .Values.cluster.kafka | default dict }}
+{{- if or .Values.cluster.apis $http.enabled $kafka.enabled }}
 {{- $security := .Values.security | default dict }}
-{{- if $security.listeners }}{{ fail "cluster.apis and cluster.http cannot be used with security.listeners; set apis and protocol in that list" }}{{ end }}
+{{- if $security.listeners }}{{ fail "cluster.apis, cluster.http and cluster.kafka cannot be used with security.listeners; set apis and protocol in that list" }}{{ end }}
 {{- $grpc := include "weir.listenersOfSecurity" . | fromYamlArray | first | default (dict "name" "grpc") }}
 {{- $all := list (merge (dict "apis" (prepend (.Values.cluster.apis | default list) "weir" | uniq)) $grpc) }}
 {{- if $http.enabled }}
 {{- $cors := dict "origins" ($http.origins | default list) }}
 {{- $all = append $all (merge (dict "name" "http" "protocol" "http" "port" ($http.port | default 7423) "cors" $cors) $grpc) }}
+{{- end }}
+{{- if $kafka.enabled }}
+{{- $own := dict "name" "kafka" "protocol" "kafka" "port" ($kafka.port | default 9092) }}
+{{- if ne (toString $security.mode) "Off" }}
+{{- $_ := set $own "authentication" (append ($grpc.authentication | default (list "serviceAccount" "certificate")) "scram") }}
+{{- end }}
+{{- $all = append $all (merge $own $grpc) }}
 {{- end }}
 {{- toYaml $all }}
 {{- else }}{{ include "weir.listenersOfSecurity" . }}

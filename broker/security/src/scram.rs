@@ -354,6 +354,12 @@ mod tests {
         let refusal = |server: Server| server.finish(last.as_bytes(), &verifiers).err();
         assert_eq!(refusal(server(&first, "1")), None);
         assert_eq!(refusal(server(&first, "2")), Some(Refusal::Nonce));
+        // a repeated nonce of the client passes, and then the proof is that of another message
+        let own = first.rsplit_once("r=").unwrap().1;
+        for (before, why) in [(own, Refusal::Password), ("?", Refusal::Nonce)] {
+            let changed = last.replacen(",r=", &format!(",r={before}"), 1);
+            assert_eq!(server(&first, "1").finish(changed.as_bytes(), &verifiers).err(), Some(why));
+        }
         assert_eq!(refusal(server(&first.replacen('n', "y", 1), "1")), Some(Refusal::Header));
     }
 

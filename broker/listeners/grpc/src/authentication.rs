@@ -15,9 +15,10 @@ use http_body::Frame;
 use http_body_util::BodyExt as _;
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use tokio::sync::Semaphore;
+use tokio::task::AbortHandle;
 use tonic::Status;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
@@ -129,6 +130,9 @@ async fn call(
         let can_renew = method.can_renew();
         let Ok(response) = guarded.await.map_err(|error| reported(error, can_renew))?;
         Ok(response.map(|body| {
+            // the streams of weir.v1 have tasks of their own, which end with the session
+            let is_unguarded = method.is_stream && !can_renew;
+            let body = if is_unguarded { Revocable::until(body, login.end()) } else { body };
             Body::new(Responses { body: Some(body), end, broker, can_renew, _counted })
         }))
     };
@@ -223,5 +227,43 @@ impl HttpBody for Responses {
 
     fn is_end_stream(&self) -> bool {
         self.body.as_ref().is_none_or(Body::is_end_stream)
+    }
+}
+
+/// A body that is dropped at the end of its session, with the consumer that it holds. A connection
+/// does not poll a body while its client reads nothing, so a task does that.
+struct Revocable {
+    body: Arc<Mutex<Option<Body>>>,
+    task: AbortHandle,
+}
+
+impl Revocable {
+    fn until(body: Body, mut end: End) -> Body {
+        let body = Arc::new(Mutex::new(Some(body)));
+        let shared = Arc::downgrade(&body);
+        let task = tokio::spawn(async move {
+            let _ = std::future::poll_fn(|cx| end.guard(cx, |_| Poll::<()>::Pending)).await;
+            if let Some(body) = shared.upgrade() {
+                *body.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            }
+        });
+        Body::new(Self { body, task: task.abort_handle() })
+    }
+}
+
+impl Drop for Revocable {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl HttpBody for Revocable {
+    type Data = Bytes;
+    type Error = Status;
+
+    /// Remains pending after the end of the session, which [`Responses`] reports.
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        let mut body = self.body.lock().unwrap_or_else(PoisonError::into_inner);
+        body.as_mut().map_or(Poll::Pending, |body| poll(body, cx))
     }
 }

@@ -130,8 +130,8 @@ async fn publishes_and_streams_count_for_the_quotas_of_their_caller() {
     until("its place is free", async || caller.stream(opening()).await.is_ok()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_stream_ends_with_its_token_and_with_a_code_at_which_clients_reopen_it() {
+/// Starts a broker with an exclusive subscription of all topics, for callers with tokens.
+async fn with_tokens() -> (Secured, secured::tokens::Tokens) {
     let mut settings = with_pubsub(secured::settings(&[Mechanism::ServiceAccount]));
     settings.authorization.same_namespace = vec![weir_security::Action::Consume];
     let broker = Secured::start(settings).await;
@@ -140,12 +140,40 @@ async fn a_stream_ends_with_its_token_and_with_a_code_at_which_clients_reopen_it
     let request =
         v1::ApplySubscriptionRequest { name: "p/S_%25é".into(), spec, ..Default::default() };
     Caller(broker.operator().await).ok("/weir.v1.Admin/ApplySubscription", request).await;
+    (broker, tokens)
+}
+
+/// Opens a stream on a new connection, with a token that is valid for 2 s because of the leeway.
+async fn expiring(broker: &Secured, tokens: &secured::tokens::Tokens) -> Pulling {
     let (caller, mut stream) = (Caller(broker.channel().await), None);
     until("the stream is open", async || {
-        let token = tokens.account_for("p", "a", -8); // valid for 2 s, because of the leeway
-        stream = caller.stream_as(opening(), Some(token)).await.ok();
+        stream = caller.stream_as(opening(), Some(tokens.account_for("p", "a", -8))).await.ok();
         stream.is_some()
     })
     .await;
-    assert_eq!(next(&mut stream.unwrap()).await.unwrap_err().code(), Code::Unavailable);
+    stream.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_ends_with_its_token_and_with_a_code_at_which_clients_reopen_it() {
+    let (broker, tokens) = with_tokens().await;
+    let mut stream = expiring(&broker, &tokens).await;
+    assert_eq!(next(&mut stream).await.unwrap_err().code(), Code::Unavailable);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_reads_nothing_is_detached_when_its_token_expires() {
+    let (broker, tokens) = with_tokens().await;
+    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
+    let request = v1::ApplyTopicRequest { name: "p/t".into(), spec, ..Default::default() };
+    Caller(broker.operator().await).ok("/weir.v1.Admin/ApplyTopic", request).await;
+    let record =
+        weir_records::Record { value: Some(vec![7; 500_000].into()), ..Default::default() };
+    let messages = (0..16).map(|_| record.clone().into()).collect();
+    let publish = weir_gateway::Publish { topic: "p/t".into(), messages, ..Default::default() };
+    let session = weir_security::Session::broker();
+    let published = broker.running.gateway().publish(&session, publish).await.unwrap();
+    assert!(published.iter().all(Result::is_ok));
+    let _unread = expiring(&broker, &tokens).await;
+    expiring(&broker, &tokens).await;
 }

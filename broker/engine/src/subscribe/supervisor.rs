@@ -13,6 +13,7 @@ use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::Subscription;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::node::Node;
+use weir_core::pattern;
 
 /// Interval of all checks.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -126,8 +127,11 @@ impl Expiry {
         let is_due = |s: &&Subscription| s.due_ms().is_some_and(|due_ms| due_ms <= at_ms);
         for found in meta.subscriptions.values().filter(is_due) {
             let groups = groups(meta, found);
-            let is_available =
-                view.controller().is_some() && groups.iter().all(|g| view.leader(*g).is_some());
+            // nobody reports the consumers that wait for the first topic of a pattern
+            let awaits_topics = groups.is_empty() && pattern::is_pattern(&found.spec.topic);
+            let is_available = !awaits_topics
+                && view.controller().is_some()
+                && groups.iter().all(|g| view.leader(*g).is_some());
             let known = before.get(&found.id);
             let available_since =
                 known.filter(|_| is_available).map_or_else(Instant::now, |due| due.available_since);

@@ -327,6 +327,19 @@ fn a_subscription_is_deleted_only_after_its_time_without_consumers_and_seeks() {
 }
 
 #[test]
+fn a_pattern_does_not_expire_while_it_has_no_topic() {
+    run(&Arc::default(), 1, async |rig| {
+        rig.subscribe("s", |s| (s.expire_after_ms, s.topic) = (10_000, "default/later.*".into()))
+            .await;
+        sleep(60_000).await;
+        assert!(rig.exists());
+        rig.engine.create_topic_named("default/later.a", 1).await;
+        sleep(60_000).await;
+        assert!(!rig.exists());
+    });
+}
+
+#[test]
 fn after_an_outage_consumers_have_time_to_return() {
     let store = Arc::default();
     run(&store, 1, async |rig| {

@@ -12,7 +12,7 @@ const UNDECODED_BYTES_MAX: usize = 96 << 20;
 
 /// An amount that principals share. Each may hold twice as much as it leaves free.
 #[derive(Clone)]
-pub(crate) struct Allowance {
+pub struct Allowance {
     state: Arc<Mutex<State>>,
     refusal: &'static str,
 }
@@ -23,10 +23,11 @@ struct State {
 }
 
 /// A part of an allowance, which is returned when this is dropped.
-pub(crate) struct Taken(Option<(Allowance, Arc<str>, usize)>);
+pub struct Taken(Option<(Allowance, Arc<str>, usize)>);
 
 impl Allowance {
-    fn new(free: usize, refusal: &'static str) -> Self {
+    /// Creates an allowance. `refusal` is the message for a principal that has used up its share.
+    pub fn new(free: usize, refusal: &'static str) -> Self {
         Self { state: Arc::new(Mutex::new(State { free, held: HashMap::new() })), refusal }
     }
 
@@ -41,7 +42,7 @@ impl Allowance {
     }
 
     /// Takes an amount for the principal with a name. Fails with `Overloaded` beyond its share.
-    pub(crate) fn take(&self, principal: &Arc<str>, amount: usize) -> Result<Taken, Error> {
+    pub fn take(&self, principal: &Arc<str>, amount: usize) -> Result<Taken, Error> {
         if amount == 0 {
             return Ok(Taken(None));
         }
@@ -51,6 +52,21 @@ impl Allowance {
         state.free = free.ok_or_else(|| Error::new(ErrorKind::Overloaded, self.refusal))?;
         state.held.insert(principal.clone(), held);
         Ok(Taken(Some((self.clone(), principal.clone(), amount))))
+    }
+}
+
+impl Taken {
+    /// The amount that was taken.
+    pub(crate) fn amount(&self) -> usize {
+        self.0.as_ref().map_or(0, |(_, _, amount)| *amount)
+    }
+
+    /// Adds another part of the same allowance and principal.
+    pub(crate) fn merge(&mut self, mut other: Self) {
+        let (held, added) = (self.amount(), other.0.take());
+        if let Some((of, principal, amount)) = added {
+            self.0 = Some((of, principal, held + amount));
+        }
     }
 }
 

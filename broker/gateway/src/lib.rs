@@ -21,6 +21,7 @@ mod received;
 mod settle;
 
 pub use ack_id::AckId;
+pub use allowance::{Allowance, Taken};
 pub use gateway::Gateway;
 pub use links::{from_peer, once_known};
 pub use publish::{Outgoing, Publish, Published};

@@ -109,6 +109,12 @@ impl Caller {
         self.node.partitions.take(&self.session.principal.name, partitions.saturating_sub(1))
     }
 
+    /// Enlarges the room of a call whose partitions have become more. Fails with `Overloaded`.
+    pub(crate) fn enlarge(&self, room: &mut Taken, partitions: usize) -> Result<(), Error> {
+        room.merge(self.room_for(partitions.saturating_sub(room.amount()))?);
+        Ok(())
+    }
+
     /// Counts bytes of messages that were sent to another broker or received from it.
     pub(crate) fn count_bytes(&self, bytes: usize) {
         self.metrics().carried(self.session.origin.protocol, bytes);

@@ -1,6 +1,7 @@
 //! Pulling from all partitions. A pull first probes them, which waits for a message and leases
 //! nothing. It then takes messages from the ready partitions, one after the other. Thus it never
-//! leases more than its maximum, and a cancelled wait costs no delivery attempt.
+//! leases more than its maximum, and a cancelled wait costs no delivery attempt. It hands out or
+//! releases all its leases before it answers, so that the next pull cannot overtake them.
 
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::links::{PATIENCE, from_peer, is_passing, once_known, unreachable};
@@ -126,10 +127,6 @@ async fn round(
         let room = max - all.as_ref().map_or(0, |all| all.messages.len() as u32);
         let is_ready = matches!(probed, Ok(true));
         let taken = match probed {
-            // leases that have begun do not wait for a failover
-            Ok(true) if all.is_some() => {
-                timeout(PAUSE, take(source.clone(), room, lease)).await.unwrap_or(Ok(None))
-            }
             Ok(true) => take(source.clone(), room, lease).await,
             other => other.map(|_| None),
         };
@@ -137,6 +134,7 @@ async fn round(
             (Ok(Some(more)), None) => all = Some(more),
             (Ok(Some(more)), Some(all)) => {
                 if all.held.bytes() + more.held.bytes() > ANSWER_BYTES_MAX {
+                    more.handover.release().await;
                     break;
                 }
                 all.messages.extend(more.messages);
@@ -212,8 +210,11 @@ async fn take(source: Arc<Source>, max: u32, lease: PullLease) -> Result<Option<
                 let leases = source.leases(&messages);
                 // the pull itself may hold the memory, so the wait is limited
                 let held = timeout(PAUSE, source.answers.take(bytes)).await;
-                let held = held.ok().filter(|_| bytes > 0);
-                Ok(held.map(|held| source.received(messages, held, leases)))
+                let Some(held) = held.ok().filter(|_| bytes > 0) else {
+                    Handover(vec![leases]).release().await;
+                    return Ok(None);
+                };
+                Ok(Some(source.received(messages, held, leases)))
             }));
             let answer = task.await.map_err(|_| Error::stopping())?;
             answer.map_err(|_| unreachable("it does not answer"))?

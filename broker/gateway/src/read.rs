@@ -114,7 +114,7 @@ pub struct Reader {
     /// number of partitions that are being read
     started: u32,
     fetches: JoinSet<Result<Records, Error>>,
-    _room: Taken,
+    room: Taken,
 }
 
 impl Reader {
@@ -130,6 +130,7 @@ impl Reader {
             while self.started == 0
                 || self.caller.broker().partition_route(&self.topic, self.started).is_some()
             {
+                self.caller.enlarge(&mut self.room, self.started as usize + 1)?;
                 self.start(self.started);
                 self.started += 1;
             }
@@ -173,9 +174,10 @@ impl Gateway {
     ) -> Result<Reader, Error> {
         let route = once_known(|| self.broker().topic_route(session, Action::Read, topic)).await?;
         let caller = self.admit(session).await?;
-        let _room = caller.room_for(route.partitions as usize)?;
+        let room = caller.room_for(route.partitions as usize)?;
         let offsets = if let ReadFrom::Position(ReadPosition { topic_id, offsets }) = from {
             route.check(topic, topic_id, (offsets.len() as u32).checked_sub(1))?;
+            self.check_retained(session, topic, &offsets).await?;
             offsets
         } else {
             let time_ms = if let ReadFrom::Time(time_ms) = from { Some(time_ms) } else { None };
@@ -189,7 +191,28 @@ impl Gateway {
         };
         let position = ReadPosition { topic_id: route.id, offsets };
         let (topic, answers) = (topic.to_owned(), answers.clone());
-        Ok(Reader { caller, answers, topic, position, started: 0, fetches: JoinSet::new(), _room })
+        Ok(Reader { caller, answers, topic, position, started: 0, fetches: JoinSet::new(), room })
+    }
+
+    /// Refuses offsets that retention has removed. A reader reports all other failures later.
+    async fn check_retained(
+        &self,
+        session: &Session,
+        topic: &str,
+        offsets: &[u64],
+    ) -> Result<(), Error> {
+        let check = |partition: usize| async move {
+            match self.offsets(session, topic, partition as u32, None).await {
+                Ok(Offsets { start, .. }) if offsets[partition] < start => {
+                    let text = format!(
+                        "retention has removed the position in partition {partition}; read from a new one"
+                    );
+                    Err(Error::new(ErrorKind::OffsetOutOfRange, text))
+                }
+                _ => Ok(()),
+            }
+        };
+        futures::stream::iter(0..offsets.len()).map(check).buffered(CALLS_MAX).try_collect().await
     }
 
     /// Reads about 256 KiB of one partition. Waits for the first record, at most 30 s.

@@ -6,6 +6,7 @@ use crate::settle::{ITEMS_MAX, settle_partition};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinHandle;
 use weir_engine::budget::{Answers, Held};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::subscribe::outlet::Receipt;
@@ -58,6 +59,13 @@ impl Handover {
             }
         }
     }
+
+    /// As dropping it, but waits for the leaders.
+    pub(crate) async fn release(self) {
+        for task in Vec::from_iter(self.0.into_iter().filter_map(|mut leases| leases.release())) {
+            let _ = task.await;
+        }
+    }
 }
 
 /// Leases in one partition that are not handed out yet.
@@ -73,10 +81,17 @@ pub(crate) struct Leases {
 
 impl Drop for Leases {
     fn drop(&mut self) {
+        self.release();
+    }
+}
+
+impl Leases {
+    /// Starts a task that releases the remaining leases.
+    fn release(&mut self) -> Option<JoinHandle<()>> {
         let list = std::mem::take(&mut self.list);
-        let (false, Ok(runtime)) = (list.is_empty(), Handle::try_current()) else { return };
+        let (false, Ok(runtime)) = (list.is_empty(), Handle::try_current()) else { return None };
         let (source, receipt, turn) = (self.source.clone(), self.receipt.take(), self.turn.take());
-        runtime.spawn(async move {
+        Some(runtime.spawn(async move {
             let release = |(offset, lease)| Settle { offset, lease, how: Settlement::Release };
             let list: Vec<Settle> = list.into_iter().map(release).collect();
             for part in list.chunks(ITEMS_MAX) {
@@ -84,7 +99,7 @@ impl Drop for Leases {
                 let _ = settle_partition(&source.caller, &source.place, part).await;
             }
             drop((receipt.map(Receipt::complete), turn));
-        });
+        }))
     }
 }
 

@@ -374,3 +374,61 @@ async fn the_calls_of_a_principal_wait_at_a_limited_number_of_partitions() {
     assert!(at.open("a", 1).await.is_ok());
     trio.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partitions_that_are_added_to_open_calls_count_for_their_limit() {
+    let (trio, [at, ..]) = start(9, 1, SubscriptionMode::Shared).await;
+    let read = |from| at.gateway.read(&at.session, TOPIC, from, &at.answers);
+    let from = ReadFrom::Position(read(ReadFrom::Latest).await.unwrap().position().clone());
+    let mut receiver = at.open("a", 1).await.unwrap();
+    let mut readers = join_all((0..3_000).map(|_| read(from.clone()))).await;
+    readers.retain(Result::is_ok);
+    trio.topic_with(TOPIC, 10, 1).await;
+    let read = timeout(PATIENCE, readers[0].as_mut().unwrap().next()).await.unwrap().err();
+    for refusal in [read, timeout(PATIENCE, receiver.next()).await.unwrap().err()] {
+        assert_eq!(refusal.unwrap().kind, ErrorKind::Overloaded);
+    }
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pull_does_not_overtake_messages_that_the_previous_one_could_not_return() {
+    let (trio, [at, ..]) = start(2, 1, SubscriptionMode::Exclusive).await;
+    let key_in = |partition| {
+        (0..).find(|key: &u64| partition_of(key.to_string().as_bytes(), 2) == partition)
+    };
+    let message = |partition, bytes| {
+        let key = Some(key_in(partition).unwrap().to_string().into());
+        Record { key, value: Some(vec![0; bytes].into()), ..Default::default() }.into()
+    };
+    at.publish(TOPIC, (0..40).map(|_| message(1, 900_000))).await;
+    let mut next = [0, 0];
+    while next[1] < 40 {
+        at.publish(TOPIC, [message(0, 900_000)]).await;
+        for ReceivedMessage { partition, offset, .. } in handed_out(at.pull(10).await) {
+            assert_eq!(offset, next[partition as usize]);
+            next[partition as usize] += 1;
+        }
+    }
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_position_that_retention_has_removed_is_refused_when_a_reader_opens() {
+    let (trio, [at, ..]) = start(1, 1, SubscriptionMode::Shared).await;
+    let spec = v1::TopicSpec {
+        partitions: 1,
+        replicas: 1,
+        retention_ms: Some(1_000),
+        ..Default::default()
+    };
+    trio.topic_of("default/short", spec).await;
+    let read = |from| at.gateway.read(&at.session, "default/short", from, &at.answers);
+    let from = ReadFrom::Position(read(ReadFrom::Latest).await.unwrap().position().clone());
+    at.publish("default/short", [keyed(0)]).await;
+    until("the position is refused", async || {
+        read(from.clone()).await.is_err_and(|error| error.kind == ErrorKind::OffsetOutOfRange)
+    })
+    .await;
+    trio.stop().await;
+}

@@ -99,7 +99,12 @@ impl Trio {
 
     /// With one replica, leaders and leases remain even if the machine is overloaded.
     pub(crate) async fn topic_with(&self, name: &str, partitions: u32, replicas: u32) {
-        let spec = Some(v1::TopicSpec { partitions, replicas, ..Default::default() });
+        self.topic_of(name, v1::TopicSpec { partitions, replicas, ..Default::default() }).await;
+    }
+
+    /// Applies a topic, and waits for its leaders.
+    pub(crate) async fn topic_of(&self, name: &str, spec: v1::TopicSpec) {
+        let (partitions, spec) = (spec.partitions, Some(spec));
         let request = v1::ApplyTopicRequest { name: name.into(), spec, ..Default::default() };
         let mut admin = AdminClient::new(self.operator());
         available(async || admin.apply_topic(request.clone()).await).await.unwrap();

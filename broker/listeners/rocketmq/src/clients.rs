@@ -5,20 +5,21 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use weir_engine::error::{Error, ErrorKind, Retry};
-use weir_gateway::{AckId, Gateway, Settlement};
+use weir_gateway::{AckId, Allowance, Gateway, Settlement, Taken};
 use weir_security::Session;
 
 /// Limit of the filters that are remembered for a client.
 pub(crate) const FILTERS_MAX: usize = 256;
-/// Limit of the renewed leases of a broker. Each takes about 200 bytes.
+/// Limit of the renewed leases of a broker, which principals share. Each takes about 200 bytes.
 const LEASES_MAX: usize = 1 << 18;
 /// Limit of the renewed leases of a client. Clients hold 1,024 by default.
 const CLIENT_LEASES_MAX: usize = 8_192;
 /// Age at which a lease is no longer renewed, because its handler is probably stuck.
 const AGE_MAX: Duration = Duration::from_mins(30);
+/// Refusal at a limit of leases.
+const FULL: &str = "push consumers hold too many messages; acknowledge some and retry";
 /// Interval of checking the leases of a client.
 const CHECK: Duration = Duration::from_millis(200);
 
@@ -35,7 +36,9 @@ struct Lease {
     duration: Duration,
     begun: Instant,
     renewed: Instant,
-    _place: OwnedSemaphorePermit,
+    is_being_renewed: bool,
+    /// shared by the leases of one answer
+    _places: Arc<Taken>,
 }
 
 #[derive(Default)]
@@ -49,14 +52,14 @@ struct Client {
     has_task: bool,
 }
 
-/// Settlements by the name of their subscription.
-type Settlements = HashMap<Arc<str>, Vec<(AckId, Settlement)>>;
+/// Settlements by the name of their subscription, the id of their topic, and their partition.
+type Settlements = HashMap<(Arc<str>, u64, u32), Vec<(AckId, Settlement)>>;
 
 /// The table of clients. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Clients {
     table: Arc<Mutex<HashMap<ClientKey, Client>>>,
-    places: Arc<Semaphore>,
+    places: Allowance,
 }
 
 /// Keeps a client attached until it is dropped.
@@ -70,17 +73,25 @@ impl Drop for Attachment {
 }
 
 /// Room for the leases of one answer.
-pub(crate) struct Room(Clients, ClientKey, OwnedSemaphorePermit);
+pub(crate) struct Room(Clients, ClientKey, Taken);
 
 impl Room {
     /// Renews leases that have just begun, until they are settled.
     pub(crate) fn renew(self, by: Gateway, subscription: &str, ids: &[AckId], duration: Duration) {
-        let Self(clients, key, mut places) = self;
+        let Self(clients, key, places) = self;
+        let places = Arc::new(places);
         let (subscription, begun) = (Arc::<str>::from(subscription), Instant::now());
         let had_task = clients.with(&key, |client| {
-            for (id, _place) in ids.iter().zip(std::iter::from_fn(|| places.split(1))) {
-                let subscription = subscription.clone();
-                let lease = Lease { subscription, duration, begun, renewed: begun, _place };
+            for id in ids {
+                let (subscription, _places) = (subscription.clone(), places.clone());
+                let lease = Lease {
+                    subscription,
+                    duration,
+                    begun,
+                    renewed: begun,
+                    is_being_renewed: false,
+                    _places,
+                };
                 client.leases.insert(*id, lease);
             }
             std::mem::replace(&mut client.has_task, true)
@@ -98,26 +109,34 @@ impl Client {
         self.leases.retain(|_, l| now - l.renewed < l.duration && now - l.begun < AGE_MAX);
         self.leases.shrink_to(2 * self.leases.len());
         let mut due = Settlements::new();
-        for (id, lease) in self.leases.iter().filter(|(_, l)| now - l.renewed > l.duration / 3) {
+        let is_due = |l: &Lease| !l.is_being_renewed && now - l.renewed > l.duration / 3;
+        let is_attached = !self.streams.is_empty();
+        for (id, lease) in self.leases.iter_mut().filter(|(_, l)| is_attached && is_due(l)) {
+            lease.is_being_renewed = true;
             let extension = Settlement::Extend { deadline: lease.duration };
-            due.entry(lease.subscription.clone()).or_default().push((*id, extension));
+            due.entry((lease.subscription.clone(), id.topic_id, id.partition))
+                .or_default()
+                .push((*id, extension));
         }
         self.has_task = !self.leases.is_empty();
         self.has_task.then_some(due)
     }
 
-    fn on_renewal(&mut self, id: AckId, outcome: Result<(), Error>, at: Instant) {
+    /// `outcome` is `None` if the whole call has failed.
+    fn on_renewal(&mut self, id: AckId, outcome: Option<Result<(), Error>>, at: Instant) {
+        let Some(lease) = self.leases.get_mut(&id) else { return };
+        lease.is_being_renewed = false;
         match outcome {
-            Ok(()) => self.leases.get_mut(&id).into_iter().for_each(|lease| lease.renewed = at),
-            Err(error) if error.kind.retry() == Retry::Never => drop(self.leases.remove(&id)),
-            Err(_) => {}
+            Some(Ok(())) => lease.renewed = at,
+            Some(Err(error)) if error.kind.retry() == Retry::Never => drop(self.leases.remove(&id)),
+            _ => {}
         }
     }
 }
 
 impl Clients {
     pub(crate) fn new() -> Self {
-        Self { table: Arc::default(), places: Arc::new(Semaphore::new(LEASES_MAX)) }
+        Self { table: Arc::default(), places: Allowance::new(LEASES_MAX, FULL) }
     }
 
     fn table(&self) -> MutexGuard<'_, HashMap<ClientKey, Client>> {
@@ -167,11 +186,11 @@ impl Clients {
 
     /// Reserves room for leases. Fails with `Overloaded` at the limit of the client or the broker.
     pub(crate) fn reserve(&self, key: ClientKey, count: usize) -> Result<Room, Error> {
-        let has_room = self.with(&key, |client| client.leases.len() + count <= CLIENT_LEASES_MAX);
-        let places = self.places.clone().try_acquire_many_owned(count as u32).ok();
-        let text = "push consumers hold too many messages; acknowledge some and retry";
-        let places = places.filter(|_| has_room);
-        Ok(Room(self.clone(), key, places.ok_or_else(|| Error::new(ErrorKind::Overloaded, text))?))
+        if self.with(&key, |client| client.leases.len() + count > CLIENT_LEASES_MAX) {
+            return Err(Error::new(ErrorKind::Overloaded, FULL));
+        }
+        let places = self.places.take(&key.principal, count)?;
+        Ok(Room(self.clone(), key, places))
     }
 
     /// Stops renewing a lease.
@@ -184,7 +203,10 @@ impl Clients {
         self.declare(key, false, HashMap::new());
         let mut releases = Settlements::new();
         for (id, lease) in self.with(key, |client| std::mem::take(&mut client.leases)) {
-            releases.entry(lease.subscription).or_default().push((id, Settlement::Release));
+            releases
+                .entry((lease.subscription, id.topic_id, id.partition))
+                .or_default()
+                .push((id, Settlement::Release));
         }
         releases
     }
@@ -196,14 +218,36 @@ impl Clients {
             let (due, session) = self.with(&key, |c| (c.due(now), c.streams.last().cloned()));
             let Some(due) = due else { return };
             let Some(session) = session else { continue };
-            for (subscription, items) in due {
-                // After a failure, the leases are due again until they have expired.
-                let outcomes = gateway.settle(&session, &subscription, &items).await;
-                let outcomes = items.into_iter().zip(outcomes.unwrap_or_default());
-                self.with(&key, |client| {
-                    outcomes.for_each(|((id, _), outcome)| client.on_renewal(id, outcome, now));
+            // a partition without a leader must not delay the others
+            for ((subscription, ..), items) in due {
+                let (this, gateway, session, key) =
+                    (self.clone(), gateway.clone(), session.clone(), key.clone());
+                tokio::spawn(async move {
+                    // After a failure, the leases are due again until they have expired.
+                    let outcomes = gateway.settle(&session, &subscription, &items).await;
+                    let mut outcomes = outcomes.unwrap_or_default().into_iter();
+                    this.with(&key, |client| {
+                        items
+                            .iter()
+                            .for_each(|(id, _)| client.on_renewal(*id, outcomes.next(), now));
+                    });
                 });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clients_of_one_principal_leave_room_for_the_leases_of_another() {
+        let clients = Clients::new();
+        let reserve = |name: &str, id| {
+            clients.reserve(ClientKey { principal: name.into(), id }, CLIENT_LEASES_MAX).ok()
+        };
+        let held: Vec<_> = (0..99).filter_map(|id| reserve("a", id)).collect();
+        assert!(held.len() < 99 && reserve("b", 0).is_some());
     }
 }

@@ -156,7 +156,7 @@ impl Call {
 
     /// Returns the messages of a push consumer that stops, without counting their deliveries.
     pub(crate) async fn terminate(&self) -> Result<(), Refusal> {
-        for (subscription, releases) in self.clients.terminate(&self.client()) {
+        for ((subscription, ..), releases) in self.clients.terminate(&self.client()) {
             self.gateway.settle(&self.session, &subscription, &releases).await?;
         }
         Ok(())

@@ -100,7 +100,7 @@ away: build ## stop a broker for AWAY seconds (90) under full load; measure the 
 bench: deps rocksdb ## measure duration and allocations of the hot paths (criterion)
 	cargo bench --locked --workspace --bench paths
 
-bench-reach: build ## measure forwarding, HTTP readers, many subscriptions and foreign clients; ONLY=name selects one
+bench-reach: build ## measure forwarding, HTTP readers, many consumers and many subscriptions; ONLY=name selects one
 	$(TEST) --test system -- --ignored --nocapture --test-threads 1 reach::$(ONLY)
 
 bench-share: build ## compare a shared subscription with RabbitMQ (needs Debian's rabbitmq-server, a JVM and Maven)

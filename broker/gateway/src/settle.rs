@@ -22,6 +22,8 @@ pub const REASON_BYTES_MAX: usize = 255;
 pub enum Settlement {
     /// The message is processed.
     Ack,
+    /// As `Ack`, but it is also accepted after the lease has ended, until a failover or a seek.
+    LateAck,
     /// The delivery has failed.
     Nack {
         /// Time until the redelivery, at most a day; by default the subscription's backoff.
@@ -53,6 +55,7 @@ pub(crate) fn ms(duration: Duration) -> u64 {
 fn to_engine((id, how): &(AckId, Settlement)) -> Settle {
     let how = match how {
         Settlement::Ack => engine::Settlement::Ack,
+        Settlement::LateAck => engine::Settlement::LateAck,
         Settlement::Nack { delay } => engine::Settlement::Nack { delay_ms: delay.map(ms) },
         Settlement::Postpone { delay } => engine::Settlement::Postpone { delay_ms: ms(*delay) },
         Settlement::Release => engine::Settlement::Release,
@@ -70,6 +73,7 @@ fn to_engine((id, how): &(AckId, Settlement)) -> Settle {
 fn to_wire(Settle { offset, lease, how }: Settle) -> v1::SettledLease {
     let how = match how {
         engine::Settlement::Ack => How::Ack(true),
+        engine::Settlement::LateAck => How::LateAck(true),
         engine::Settlement::Nack { delay_ms } => How::Nack(v1::Redelivery { delay_ms }),
         engine::Settlement::Postpone { delay_ms } => How::PostponeMs(delay_ms),
         engine::Settlement::Release => How::Release(true),

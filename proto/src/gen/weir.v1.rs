@@ -541,7 +541,7 @@ pub struct SettledLease {
     #[prost(fixed64, tag = "2")]
     pub lease: u64,
     /// Required.
-    #[prost(oneof = "settled_lease::How", tags = "3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "settled_lease::How", tags = "3, 4, 5, 6, 7, 8, 9")]
     pub how: ::core::option::Option<settled_lease::How>,
 }
 /// Nested message and enum types in `SettledLease`.
@@ -566,6 +566,9 @@ pub mod settled_lease {
         /// As release, but the message is delivered only after this delay, at most one day.
         #[prost(uint64, tag = "8")]
         PostponeMs(u64),
+        /// As ack, but it is also accepted after the lease has ended, until a failover or a seek.
+        #[prost(bool, tag = "9")]
+        LateAck(bool),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -661,6 +664,10 @@ pub struct PullRequest {
     /// Ends the stream as a lost connection does, so that its leases count as failed deliveries.
     #[prost(bool, tag = "53")]
     pub lost: bool,
+    /// From now on, the consumer receives a message only after it has settled the earlier ones of its
+    /// key (keyShared) or of its partition (exclusive, failover).
+    #[prost(bool, tag = "54")]
+    pub one_per_key: bool,
 }
 /// Limits of the messages that a consumer holds at one time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

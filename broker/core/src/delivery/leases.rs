@@ -87,6 +87,12 @@ impl Delivery {
         matches!(slot.state, State::Leased { .. }).then_some(slot.leases)
     }
 
+    /// Returns true if a message that is not finished has or had the lease with this number.
+    pub fn had_lease(&self, offset: u64, number: u64) -> bool {
+        let slot = self.window.get(offset).filter(|slot| slot.state != State::Finished);
+        slot.is_some_and(|slot| (1..=u64::from(slot.leases)).contains(&number))
+    }
+
     /// Sets the duration of the leases that a consumer receives from now on.
     pub fn set_lease(&mut self, id: ConsumerId, lease: Lease) {
         if let Some(consumer) = self.consumers.get_mut(id) {

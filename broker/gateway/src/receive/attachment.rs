@@ -116,15 +116,19 @@ pub(super) struct Attachment {
 }
 
 /// Makes one attempt to attach at the current leader, without credit.
-pub(super) async fn open(source: &Arc<Source>, lease: Lease) -> Result<Attachment, Error> {
+pub(super) async fn open(
+    source: &Arc<Source>,
+    lease: Lease,
+    one_per_key: bool,
+) -> Result<Attachment, Error> {
     let (topic, partition) = source.at();
     let route = source.caller.broker().partition_route(topic, partition);
     let deleted = || Error::new(ErrorKind::UnknownTopic, format!("topic {topic} was deleted"));
     let leader = route.ok_or_else(deleted)?.leader.ok_or_else(|| unreachable("it is unknown"))?.0;
     let call = |peer| async move {
         match peer {
-            None => open_here(source.clone(), lease).await,
-            Some(peer) => open_at(peer, source.clone(), lease).await,
+            None => open_here(source.clone(), lease, one_per_key).await,
+            Some(peer) => open_at(peer, source.clone(), lease, one_per_key).await,
         }
     };
     let (requests, events) =
@@ -132,11 +136,15 @@ pub(super) async fn open(source: &Arc<Source>, lease: Lease) -> Result<Attachmen
     Ok(Attachment { leader, requests, events })
 }
 
-async fn open_here(source: Arc<Source>, lease: Lease) -> Result<(Requests, Events), Error> {
+async fn open_here(
+    source: Arc<Source>,
+    lease: Lease,
+    one_per_key: bool,
+) -> Result<(Requests, Events), Error> {
     let (place, subscriptions) = (source.permit()?, &source.caller.broker().subscriptions);
     let (consumer, inlet) =
         subscriptions.attach(&place, &source.consumer, Receives::Messages, &source.answers).await?;
-    consumer.update(Update { lease: lease.to_engine(), ..Default::default() }).await;
+    consumer.update(Update { lease: lease.to_engine(), one_per_key, ..Default::default() }).await;
     let events = inlet.into_stream().try_filter_map(move |(response, held, receipt)| {
         let event = match response.content {
             Content::Messages(messages) => {
@@ -158,6 +166,7 @@ async fn open_at(
     peer: ForwardChannel,
     source: Arc<Source>,
     lease: Lease,
+    one_per_key: bool,
 ) -> Result<(Requests, Events), Error> {
     let open = v1::PullOpen {
         subscription: source.place.subscription.clone(),
@@ -169,7 +178,12 @@ async fn open_at(
         messages: true,
     };
     let (requests, queued) = mpsc::channel(2);
-    let first = v1::PullRequest { open: Some(open), lease: lease.to_wire(), ..Default::default() };
+    let first = v1::PullRequest {
+        open: Some(open),
+        lease: lease.to_wire(),
+        one_per_key,
+        ..Default::default()
+    };
     let _ = requests.try_send(Box::new(first));
     let queued = ReceiverStream::new(queued).map(|request| *request);
     let mut leader =

@@ -46,6 +46,8 @@ pub struct ReceiveSpec {
     pub credit: Credit,
     /// Duration of the leases.
     pub lease: Lease,
+    /// If true, a message is delivered only after the earlier ones of its key are settled.
+    pub one_per_key: bool,
 }
 
 /// Receives the messages of a subscription. Dropping it detaches the consumer.
@@ -109,6 +111,7 @@ impl Gateway {
             subscription: subscription.to_owned(),
             name: spec.consumer,
             lease: spec.lease,
+            one_per_key: spec.one_per_key,
             answers: answers.clone(),
             shares: watch::Sender::default(),
             is_clean: AtomicBool::new(false),
@@ -120,7 +123,7 @@ impl Gateway {
         let mut first = Vec::new();
         for place in places {
             let source = consumer.source(place);
-            match attachment::open(&source, spec.lease).await {
+            match consumer.attach(&source).await {
                 Err(error) if !is_passing(&error) && !is_gone(&error) => return Err(error),
                 attached => first.push((source, attached.ok())),
             }
@@ -145,6 +148,7 @@ struct Consumer {
     subscription: String,
     name: String,
     lease: Lease,
+    one_per_key: bool,
     answers: Answers,
     shares: watch::Sender<Shares>,
     is_clean: AtomicBool,
@@ -162,6 +166,10 @@ impl Consumer {
         Arc::new(Source { caller, place, consumer: self.name.clone(), answers })
     }
 
+    async fn attach(&self, source: &Arc<Source>) -> Result<Attachment, Error> {
+        attachment::open(source, self.lease, self.one_per_key).await
+    }
+
     fn divide_after(&self, change: impl FnOnce(&mut Shares)) {
         self.shares.send_if_modified(|shares| {
             change(shares);
@@ -169,11 +177,11 @@ impl Consumer {
         });
     }
 
-    async fn run(self: Arc<Self>, first: Vec<(Arc<Source>, Option<Attachment>)>, _room: Taken) {
+    async fn run(self: Arc<Self>, first: Vec<(Arc<Source>, Option<Attachment>)>, room: Taken) {
         let mut open: HashSet<Key> = first.iter().map(|(source, _)| key(&source.place)).collect();
         let mut all: FuturesUnordered<_> =
             first.into_iter().map(|(source, attached)| self.follow(source, attached)).collect();
-        let mut seen = None;
+        let (mut seen, mut room) = (None, room);
         loop {
             tokio::select! {
                 () = self.out.closed() => break,
@@ -192,8 +200,13 @@ impl Consumer {
             match (seen != version).then(|| self.partitions()) {
                 Some(Ok(places)) => {
                     seen = version;
-                    let new = places.into_iter().filter(|place| open.insert(key(place)));
-                    all.extend(new.map(|place| self.follow(self.source(place), None)));
+                    let mut new = places;
+                    new.retain(|place| open.insert(key(place)));
+                    if let Err(error) = self.caller.enlarge(&mut room, open.len()) {
+                        let _ = self.out.send(Err(error));
+                        continue;
+                    }
+                    all.extend(new.into_iter().map(|place| self.follow(self.source(place), None)));
                 }
                 Some(Err(error)) if !is_passing(&error) => drop(self.out.send(Err(error))),
                 _ => {}
@@ -214,7 +227,7 @@ impl Consumer {
                 sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
                 // a consumer that reads nothing gets no further leases
                 drop(turns.acquire().await);
-                let attached = Box::pin(attachment::open(&source, self.lease)).await?;
+                let attached = Box::pin(self.attach(&source)).await?;
                 self.divide_after(|shares| shares.open(key));
                 backoff = follow::backoff();
                 Ok(attached)

@@ -35,6 +35,7 @@ fn update(mut request: v1::PullRequest) -> Update {
             .outstanding
             .map(|o| Outstanding { messages: o.messages, bytes: o.bytes }),
         lease: request.lease.and_then(leases::duration),
+        one_per_key: request.one_per_key,
         rejections: leases::take_rejections(&mut request.nacks),
         acks: ranges(request.acks),
         nacks: nacks(request.nacks),

@@ -1,5 +1,6 @@
 //! Acknowledgements and changes of deadlines. Only subscriptions with exactly-once delivery report
-//! an id whose lease has ended; the others ignore it, as in Pub/Sub.
+//! an id whose lease has ended. The others accept a late acknowledgement where they can, and report
+//! no failure, as in Pub/Sub.
 
 use crate::call::Call;
 use crate::refusal::{Refusal, Result};
@@ -14,6 +15,11 @@ use weir_security::Action::Consume;
 
 /// Limit of the ids in an error. Clients may accept only 8 KiB of headers.
 const REPORTED_MAX: usize = 32;
+
+/// The settlement that an acknowledgement means.
+pub(crate) fn ack(is_exactly_once: bool) -> Settlement {
+    if is_exactly_once { Settlement::Ack } else { Settlement::LateAck }
+}
 
 /// The settlement that a new deadline means.
 pub(crate) fn deadline(seconds: i32) -> Result<Settlement> {
@@ -66,24 +72,26 @@ impl Call {
         Ok(outcomes)
     }
 
+    /// Acknowledges all ids, unless they get `another` settlement.
     async fn settle_all(
         &self,
         path: &str,
         ids: Vec<String>,
-        how: Settlement,
+        another: Option<Settlement>,
     ) -> Result<wire::Empty> {
         let of = self.subscription(Consume, path).await?;
+        let (is_exact, is_ack) = (specs::is_exactly_once(&of.spec), another.is_none());
+        let how = another.unwrap_or(ack(is_exact));
         let outcomes = self.settle(&of.name, ids, |_| Ok(how.clone())).await?;
-        let has_invalid = !outcomes.invalid_ack_ids.is_empty()
-            && specs::properties(&of.spec).exactly_once_delivery_enabled;
+        let has_invalid = is_exact && !outcomes.invalid_ack_ids.is_empty();
         if has_invalid || !outcomes.temporary_failed_ack_ids.is_empty() {
-            return Err(failure(outcomes, matches!(how, Settlement::Ack)));
+            return Err(failure(outcomes, is_ack));
         }
         Ok(wire::Empty {})
     }
 
     pub(crate) async fn acknowledge(&self, request: wire::AckRequest) -> Result<wire::Empty> {
-        self.settle_all(&request.subscription, request.ack_ids, Settlement::Ack).await
+        self.settle_all(&request.subscription, request.ack_ids, None).await
     }
 
     pub(crate) async fn modify_ack_deadline(
@@ -91,7 +99,7 @@ impl Call {
         request: wire::DeadlineRequest,
     ) -> Result<wire::Empty> {
         let how = deadline(request.ack_deadline_seconds)?;
-        self.settle_all(&request.subscription, request.ack_ids, how).await
+        self.settle_all(&request.subscription, request.ack_ids, Some(how)).await
     }
 }
 

@@ -225,10 +225,15 @@ fn push(spec: &v1::SubscriptionSpec, given: wire::Push) -> Result<Option<v1::Pus
     }))
 }
 
+/// Returns true if a subscription has exactly-once delivery.
+pub(crate) fn is_exactly_once(spec: &SubscriptionSpec) -> bool {
+    !Annotation::read(&spec.annotation).ignores_expired_ids
+}
+
 /// The properties to which the consumers of a subscription adapt.
 pub(crate) fn properties(spec: &SubscriptionSpec) -> wire::Properties {
     wire::Properties {
-        exactly_once_delivery_enabled: !Annotation::read(&spec.annotation).ignores_expired_ids,
+        exactly_once_delivery_enabled: is_exactly_once(spec),
         message_ordering_enabled: spec.mode != i32::from(SubscriptionMode::Shared),
     }
 }

@@ -10,7 +10,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 use weir_engine::error::ErrorKind;
-use weir_gateway::{Credit, Lease, ReceiveSpec, Received, Receiver, Settlement};
+use weir_engine::model::SubscriptionSpec;
+use weir_gateway::{Credit, Lease, ReceiveSpec, Received, Receiver};
+use weir_proto::v1::SubscriptionMode;
 use weir_rpc::answer::EncodedAnswer;
 use weir_security::Action::Consume;
 
@@ -21,7 +23,7 @@ const CONFIRMATIONS_MAX: usize = 16;
 
 type Replies = mpsc::Sender<Result<EncodedAnswer>>;
 
-fn receive_spec(first: &wire::StreamRequest) -> Result<ReceiveSpec> {
+fn receive_spec(first: &wire::StreamRequest, of: &SubscriptionSpec) -> Result<ReceiveSpec> {
     let seconds = first.stream_ack_deadline_seconds;
     let seconds = specs::within("stream_ack_deadline_seconds", seconds, specs::DEADLINE_SECONDS)?;
     let messages = u32::try_from(first.max_outstanding_messages).ok();
@@ -36,6 +38,9 @@ fn receive_spec(first: &wire::StreamRequest) -> Result<ReceiveSpec> {
         },
         // clients reopen their streams, and keep the messages of the old ones
         lease: Lease::Outliving(Duration::from_secs(seconds.into())),
+        // With exactly-once delivery, clients confirm the receipt of each message. They delay or
+        // drop it if that fails, and would meanwhile process later messages of its key.
+        one_per_key: specs::is_exactly_once(of) && of.mode == SubscriptionMode::KeyShared as i32,
     })
 }
 
@@ -45,9 +50,9 @@ pub(crate) async fn open(
     mut requests: Streaming<wire::StreamRequest>,
 ) -> Result<impl Stream<Item = std::result::Result<EncodedAnswer, Status>>> {
     let first = requests.message().await.map_err(Refusal)?.unwrap_or_default();
-    let name = call.subscription(Consume, &first.subscription).await?.name;
-    let receiver =
-        call.gateway.receive(&call.session, &name, receive_spec(&first)?, &call.answers()).await?;
+    let of = call.subscription(Consume, &first.subscription).await?;
+    let (spec, name) = (receive_spec(&first, &of.spec)?, of.name);
+    let receiver = call.gateway.receive(&call.session, &name, spec, &call.answers()).await?;
     let (replies, replied) = mpsc::channel(CONFIRMATIONS_MAX);
     let open = Open { call, name };
     let reader = open.clone();
@@ -126,12 +131,12 @@ impl Open {
             return refuse(ErrorKind::InvalidDeadline, text);
         }
         let (Self { call, name }, is_ping) = (self, ids.is_empty() && request.ack_ids.is_empty());
-        let acks = call.settle(name, request.ack_ids, |_| Ok(Settlement::Ack)).await?;
-        let changes = call.settle(name, ids, |at| settle::deadline(seconds[at])).await?;
         let mut response = self.response()?;
-        if !is_ping
-            && response.subscription_properties.is_some_and(|p| p.exactly_once_delivery_enabled)
-        {
+        let is_exact =
+            response.subscription_properties.is_some_and(|p| p.exactly_once_delivery_enabled);
+        let acks = call.settle(name, request.ack_ids, |_| Ok(settle::ack(is_exact))).await?;
+        let changes = call.settle(name, ids, |at| settle::deadline(seconds[at])).await?;
+        if is_exact && !is_ping {
             let wire::AckOutcomes { ack_ids, invalid_ack_ids, temporary_failed_ack_ids } = changes;
             response.acknowledge_confirmation = Some(acks);
             response.modify_ack_deadline_confirmation =

@@ -58,6 +58,8 @@ pub struct Update {
     pub outstanding: Option<Outstanding>,
     /// Duration of the leases; it should not follow the first credit.
     pub lease: Option<Lease>,
+    /// If true, the consumer holds at most one message of each lane from now on.
+    pub one_per_key: bool,
     /// Asks for a report of the leases with this number, unless it is 0.
     pub report: u64,
 }

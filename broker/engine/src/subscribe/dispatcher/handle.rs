@@ -80,6 +80,9 @@ impl Dispatcher {
         if let Some(lease) = update.lease {
             self.delivery.set_lease(id, lease);
         }
+        if update.one_per_key {
+            self.delivery.set_one_per_lane(id, true);
+        }
         if let Some(limits) = update.outstanding {
             self.delivery.set_outstanding(id, limits);
         }

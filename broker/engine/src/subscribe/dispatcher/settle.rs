@@ -23,6 +23,8 @@ const ITEM_BYTES: usize = 256;
 pub enum Settlement {
     /// The message is processed.
     Ack,
+    /// As [`Self::Ack`], but any lease of the message that this dispatcher has started is accepted.
+    LateAck,
     /// The delivery has failed and is counted.
     Nack {
         /// Delay of the redelivery, at most one day; `None` for the subscription's backoff.
@@ -104,7 +106,7 @@ impl Dispatcher {
             }
             let range = OffsetRange::one(item.offset);
             match item.how {
-                Settlement::Ack => range.push_to(&mut acks),
+                Settlement::Ack | Settlement::LateAck => range.push_to(&mut acks),
                 Settlement::Nack { delay_ms } => nacks.push((range, Return::Failed { delay_ms })),
                 Settlement::Release => nacks.push((range, Return::Uncounted)),
                 Settlement::Postpone { delay_ms } => {
@@ -143,7 +145,12 @@ impl Dispatcher {
             Settlement::Reject { .. } => check_rejections(&self.engine)?,
             _ => {}
         }
-        if self.lease_of(item.offset) != Some(item.lease) || ended.contains(&item.offset) {
+        let is_valid = if item.how == Settlement::LateAck {
+            self.delivery.had_lease(item.offset, item.lease.wrapping_sub(self.lease_base))
+        } else {
+            self.lease_of(item.offset) == Some(item.lease)
+        };
+        if !is_valid || ended.contains(&item.offset) {
             let text = "the lease has ended; the message is redelivered unless it was settled";
             return Err(Error::new(ErrorKind::AckIdExpired, text));
         }

@@ -72,6 +72,25 @@ fn a_settlement_is_accepted_only_for_exactly_its_lease() {
 }
 
 #[test]
+fn a_late_acknowledgement_is_accepted_until_a_seek() {
+    run(&Arc::default(), 1, async |rig| {
+        rig.subscribe("s", |_| ()).await;
+        rig.publish(3, |_| Record::default()).await.unwrap();
+        let first = rig.pull().await;
+        let late = [0, 1, 2].map(|at| (&first[at], Settlement::LateAck));
+        sleep(11_000).await;
+        assert_eq!(rig.settle(&late[..1]).await, [Ok(())], "while it waits");
+        assert_eq!(attempts(&rig.pull().await), [(1, 2), (2, 2)]);
+        assert_eq!(rig.settle(&late[..2]).await, [EXPIRED, Ok(())], "during its next lease");
+        sleep(12_000).await;
+        assert_eq!(attempts(&rig.pull().await), [(2, 3)]);
+        rig.seek().await;
+        assert_eq!(rig.pull().await.len(), 3);
+        assert_eq!(rig.settle(&late).await, [EXPIRED; 3]);
+    });
+}
+
+#[test]
 fn consumers_stay_within_their_limits_and_a_cancelled_one_returns_its_messages_uncounted() {
     run(&Arc::default(), 1, async |rig| {
         rig.subscribe("s", |_| ()).await;

@@ -124,7 +124,7 @@ impl Call {
         let (open, answers) = (self.connection.calls.begin(), self.answers());
         let credit = Credit { messages: credit.unwrap_or(100), bytes: None };
         let lease = deadline.map_or(Lease::OfSubscription, |span| Lease::Deadline(span.0));
-        let spec = ReceiveSpec { consumer, credit, lease };
+        let spec = ReceiveSpec { consumer, credit, lease, one_per_key: false };
         let receiver =
             self.guard(self.gateway.receive(self.session(), &self.name, spec, &answers)).await?;
         let config = WebSocketConfig::default()
@@ -152,8 +152,9 @@ enum End {
     Closed,
     /// The connection has failed, or the client neither reads nor answers.
     Lost,
-    /// The session has ended, or the connection is drained.
+    /// The session or the subscription has ended, or the connection is drained.
     Dismissed(Error),
+    /// The client has sent an invalid frame.
     Failed(Error),
 }
 
@@ -232,7 +233,7 @@ impl Consumer<'_> {
                     self.write(Message::Ping(Bytes::new())).await?;
                     (ping_at, is_pinged) = (Instant::now() + interval, true);
                 }
-                received = receiver.next() => self.deliver(received.map_err(End::Failed)?).await?,
+                received = receiver.next() => self.deliver(received.map_err(End::Dismissed)?).await?,
             }
         }
     }

@@ -61,9 +61,10 @@ async fn a_selected_message_is_pulled_again_after_a_nack_and_after_each_seek() {
     let publish_time = message.as_ref().unwrap().publish_time.filter(|time| time.seconds > 0);
     assert_eq!(message, Some(wire::Message { message_id: "0-1".into(), publish_time, ..sent }));
     b.nack(&ack_id).await;
-    b.ack(&[ack_id]).await.expect("an id whose lease has ended is ignored");
     let mut again = b.pull(false).await.unwrap();
     assert_eq!(again.delivery_attempt, 2);
+    b.nack(&again.ack_id).await;
+    again.ack_id = ack_id; // the id of an ended lease still acknowledges
     for seek in [
         wire!(SeekRequest { subscription: SUBSCRIPTION, snapshot: SNAPSHOT }),
         wire!(SeekRequest { subscription: SUBSCRIPTION, time: publish_time }),
@@ -111,6 +112,28 @@ async fn a_stream_confirms_each_id_and_its_leases_are_settled_anywhere_even_afte
     assert_eq!(b.pull(false).await.unwrap().message.unwrap().message_id, "0-1");
     let listed = b.ack(&ids).await.unwrap_err().get_details_error_info().unwrap().metadata;
     assert_eq!(listed, [(ids[0].clone(), "PERMANENT_FAILURE_INVALID_ACK_ID".into())].into());
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_order_and_exactly_once_delivery_a_stream_holds_one_message_of_each_key() {
+    let (enable_exactly_once_delivery, enable_message_ordering) = (true, true);
+    let both = wire::Subscription {
+        enable_exactly_once_delivery,
+        enable_message_ordering,
+        ..subscription()
+    };
+    let (trio, a, b) = start(both).await;
+    a.publish(["a", "a", "b"].map(|key| wire!(Message { data: "m", ordering_key: key })).into())
+        .await;
+    let (mut stream, mut held) = (a.stream(opening()).await.unwrap(), Vec::new());
+    let id = |delivery: &wire::Delivery| delivery.message.clone().unwrap().message_id;
+    while held.len() < 2 {
+        held.extend(content(&mut stream).await.received_messages);
+    }
+    assert_eq!(Vec::from_iter(held.iter().map(id)), ["0-0", "0-2"]);
+    b.ack(&[held.remove(0).ack_id]).await.unwrap();
+    assert_eq!(id(&content(&mut stream).await.received_messages[0]), "0-1");
     trio.stop().await;
 }
 

@@ -704,6 +704,24 @@ fn retention_by_time_continues_when_nothing_is_published() {
     assert_eq!(node.led_with_others(), 0, "no other replica could lead");
 }
 
+#[test]
+fn retention_cuts_a_log_of_far_more_checkpoints_than_are_kept() {
+    // Each second has a batch of about 1,100 bytes and a checkpoint.
+    let by_time = TopicSpec { retention_ms: 1_000_000, ..Default::default() };
+    let by_size = TopicSpec { retention_bytes: 1_100_000, ..Default::default() };
+    for spec in [by_time, by_size] {
+        let limits = Limits { checkpoint_bytes: 1_000, ..Limits::default() };
+        let (mut node, store, group) = start(1, &formed(1, spec), limits);
+        for second in 1..3_000 {
+            node.tick(Now { mono_ms: second * 1_000, log_ms: second * 1_000 });
+            settle(&mut node, &store);
+            publish(&mut node, second, group, 1, &[0; 1_020]);
+            let kept = second - node.group(group).unwrap().log().tail().start_offset();
+            assert!((second.min(950)..1_250).contains(&kept), "{kept} batches of {second}");
+        }
+    }
+}
+
 /// The third of three brokers; also returns the ids of the partition's replicas.
 fn third(quorum_memory: bool) -> (Node, Arc<MemStore>, RaftGroupId, Vec<u64>) {
     let meta = formed(3, TopicSpec { quorum_memory, ..Default::default() });

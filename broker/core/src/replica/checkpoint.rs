@@ -143,10 +143,10 @@ impl Replica {
         let checkpoint = self.applied.to_checkpoint(term);
         self.raft.mut_store().add_checkpoint(&checkpoint);
         ops.push(WriteOp::PutCheckpoint { group: self.id, checkpoint });
-        if self.log().checkpoints().len() > self.limits.checkpoints_max {
-            for index in self.raft.mut_store().thin_checkpoints() {
-                ops.push(WriteOp::DropCheckpoint { group: self.id, index });
-            }
+        while self.log().checkpoints().len() > self.limits.checkpoints_max
+            && let Some(index) = self.raft.mut_store().thin_checkpoints()
+        {
+            ops.push(WriteOp::DropCheckpoint { group: self.id, index });
         }
     }
 

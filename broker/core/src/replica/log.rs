@@ -244,20 +244,23 @@ impl GroupLog {
         self.checkpoints.push_back(checkpoint.into());
     }
 
-    /// Forgets every second checkpoint between the oldest and the newest; returns their indexes.
-    pub fn thin_checkpoints(&mut self) -> Vec<u64> {
-        let mut dropped = Vec::new();
-        let last = self.checkpoints.len() - 1;
-        let mut at = 0;
-        self.checkpoints.retain(|c| {
-            let keep = at == 0 || at == last || at % 2 == 0;
-            at += 1;
-            if !keep {
-                dropped.push(c.index);
-            }
-            keep
-        });
-        dropped
+    /// Forgets one checkpoint between the oldest and the newest, and returns its index. Retention
+    /// cuts only at checkpoints, so it is the one that leaves the smallest gap in bytes and time.
+    pub fn thin_checkpoints(&mut self) -> Option<u64> {
+        let all = &self.checkpoints;
+        let span = |from: usize, to: usize| {
+            let (a, b) = (all[from], all[to]);
+            [b.log_bytes.abs_diff(a.log_bytes), b.append_time_ms.abs_diff(a.append_time_ms)]
+        };
+        let last = all.len().checked_sub(1)?;
+        let whole = span(0, last);
+        // millionths of the whole log
+        let gap = |at: &usize| -> u128 {
+            let parts = span(at - 1, at + 1).into_iter().zip(whole);
+            parts.map(|(part, of)| u128::from(part) * 1_000_000 / u128::from(of.max(1))).sum()
+        };
+        let at = (1..last).min_by_key(gap)?;
+        self.checkpoints.remove(at).map(|dropped| dropped.index)
     }
 
     /// Offset of the first record that was appended at or after `time_ms`, or the start of the log

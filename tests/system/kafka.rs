@@ -39,7 +39,7 @@ struct Brokers {
 /// A running adapter, and the records that it has printed.
 struct Program {
     child: Child,
-    printed: Arc<Mutex<Vec<((u32, u64), u64)>>>,
+    printed: Arc<Mutex<Log>>,
 }
 
 impl Brokers {
@@ -60,13 +60,13 @@ impl Brokers {
         command.args([verb, &self.bootstrap, "t"]).args(more).kill_on_drop(true);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let printed = Arc::<Mutex<Vec<_>>>::default();
+        let printed = Arc::<Mutex<Log>>::default();
         let all = printed.clone();
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
                 let numbers: Vec<u64> = line.split(' ').map(|n| n.parse().expect(&line)).collect();
                 assert_eq!(numbers[2], numbers[3] % KEYS, "{line}");
-                all.lock().unwrap().push(((numbers[0] as u32, numbers[1]), numbers[3]));
+                all.lock().unwrap().insert((numbers[0] as u32, numbers[1]), numbers[3]);
             }
         });
         Program { child, printed }

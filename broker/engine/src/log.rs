@@ -3,7 +3,7 @@
 
 use crate::broker::Broker;
 use crate::engine::{Engine, check_range};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::fetch::Position;
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
@@ -56,7 +56,8 @@ impl Broker {
     }
 
     /// Deletes the records of a partition before an offset, or all of them. Returns the new start
-    /// of the log. Fails with a conflict if a subscription has not acknowledged them.
+    /// of the log. Fails with a conflict if a subscription has not acknowledged them, or if the
+    /// topic is only compacted.
     pub async fn delete_records(
         &self,
         session: &Session,
@@ -67,6 +68,10 @@ impl Broker {
         let found =
             self.engine.resolve_partition(session, Action::Manage, &of.topic, of.partition)?;
         let group = found.of_topic(of.topic_id)?.group;
+        if self.engine.view.metadata().topic_of(group).is_some_and(|t| !t.spec.has_retention()) {
+            let text = "a topic with the cleanup policy compact keeps the last record of each key";
+            return Err(Error::new(ErrorKind::Conflict, text));
+        }
         let mut partition = self.engine.led_partition(group).await?;
         let offset = before.unwrap_or_else(|| partition.tail.high_watermark());
         if offset > partition.tail.start_offset() {

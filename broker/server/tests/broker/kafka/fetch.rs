@@ -137,3 +137,28 @@ async fn a_session_reports_only_changes_and_serves_its_partitions_in_turn() {
     assert_eq!(client.call(12, &next(8, &[])).await.error_code, Code::FETCH_SESSION_ID_NOT_FOUND);
     broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_id_never_reaches_a_later_topic_of_the_same_name() {
+    let broker = single().await;
+    let mut client = with_topic(&broker, 1).await;
+    let all = MetadataRequest { topics: None, ..Default::default() };
+    let topic_id = client.call(12, &all).await.topics[0].topic_id;
+    let mut produce = super::logs::producing([(0, batch(0))]);
+    let mut fetch = FetchRequest { session_epoch: 0, ..fetching(&[(0, 0)]) };
+    (produce.topic_data[0].topic_id, fetch.topics[0].topic_id) = (topic_id, topic_id);
+    assert_eq!(client.call(13, &produce).await.responses[0].partition_responses[0].base_offset, 0);
+    let response = client.call(17, &fetch).await;
+    assert_eq!(
+        (response.responses[0].topic_id, offsets(&response)),
+        (topic_id, vec![(0, vec![0])])
+    );
+
+    delete_topic(&broker).await;
+    with_topic(&broker, 1).await.append(0, batch(1)).await;
+    let produced = client.call(13, &produce).await.responses[0].partition_responses[0].error_code;
+    let fetch = FetchRequest { session_id: response.session_id, session_epoch: 1, ..fetching(&[]) };
+    let fetched = client.call(17, &fetch).await.responses[0].partitions[0].error_code;
+    assert_eq!([produced, fetched], [Code::UNKNOWN_TOPIC_ID; 2]);
+    broker.running.stop().await;
+}

@@ -157,6 +157,13 @@ async fn deleted_records_are_not_found_and_those_of_a_subscription_are_kept() {
     AdminClient::new(broker.operator().await).apply_subscription(request).await.unwrap();
     client.append(0, batch(5)).await;
     assert_eq!(client.delete_before(5).await, (Code::POLICY_VIOLATION, -1));
+
+    let policy = v1::CleanupPolicy::Compact.into();
+    let cleanup = Some(v1::Cleanup { policy, ..Default::default() });
+    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, cleanup, ..Default::default() });
+    let topic = v1::ApplyTopicRequest { name: "t".into(), spec, ..Default::default() };
+    AdminClient::new(broker.operator().await).apply_topic(topic).await.unwrap();
+    assert_eq!(client.delete_before(4).await, (Code::POLICY_VIOLATION, -1));
     broker.running.stop().await;
 }
 

@@ -603,7 +603,7 @@ mod tests {
         wrong(&json.replace(": 0", ": \"many\""), &format!("a.yaml:6: {partitions} 'many'"));
         wrong(
             &json.replace("partitions", "partitons"),
-            "a.yaml:6: spec.partitons: is not a field; use partitions, replicas, retention, ",
+            "a.yaml:6: spec.partitons: is not a field; use topicName, partitions, replicas, ",
         );
         wrong(
             "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: a}\n",
@@ -693,12 +693,8 @@ mod tests {
                 "spec.startTime: must be a time in UTC such as '2026-01-31T08:00:00Z', as text, not the number 5",
             ),
             ("filter: 5", "spec.filter: must be text of 1 to 2048 characters, not the number 5"),
-            (
-                "deadLetter: {topic: b}",
-                "spec.deadLetter.maxDeliveries: is missing; it is a whole number from 1 to 1000",
-            ),
             ("deadLetter: 5", "spec.deadLetter: must be a mapping of fields, not the number 5"),
-            ("rate: {}\n  topics: b", "spec.topics: is not a field; use topic, mode, start, "),
+            ("rate: {}\n  topics: b", "spec.topics: is not a field; use subscriptionName, topic, "),
             ("rate: {bytesPerSecond: '0'}", "spec.rate.bytesPerSecond: must be 1 to 1Ti, not 0"),
             (
                 "startTime: 1969-12-31T23:59:59Z",

@@ -234,6 +234,10 @@ mod tests {
         for text in ["apis:", "cors:", "declare:", "declared:", "topicDefaults:", "Ms: 60000"] {
             assert!(used.contains(text) && !unused.contains(text), "{text}");
         }
+        let kafka = "listeners: [{name: grpc}, {name: kafka, port: 9092, protocol: kafka}]";
+        let kafka = yaml(&format!("{defaults}\n{kafka}")).unwrap();
+        assert!(kafka.contains("protocol: kafka") && kafka.contains("Ms: 60000"));
+        assert!(!kafka.contains("autoCreateTopics"));
     }
 
     #[test]

@@ -204,7 +204,7 @@ impl Requests<'_> {
             self.state = State::default();
         }
         if let Reply::Now(frame) = &reply {
-            self.charge(frame.own_bytes()).await;
+            self.charge(frame.own_bytes())?;
         }
         let is_last = matches!(reply, Reply::Last(_) | Reply::Close);
         let _answer = std::mem::take(&mut self.cx.held);
@@ -245,6 +245,15 @@ impl Requests<'_> {
     ) -> Result<Reply<Frame>, End> {
         let Self { input, cx, shared, state, access, .. } = self;
         let revoked = access.revoked();
+        // A request may wait for minutes, and so must not keep memory that others need.
+        let is_large = key != ProduceRequest::KEY && memory.is_held();
+        let broker = is_large.then(|| cx.broker.clone());
+        let overdue = async {
+            match &broker {
+                Some(broker) => memory::overdue(broker).await,
+                None => std::future::pending().await,
+            }
+        };
         let abandoned = async {
             // the records of a producer that awaits no acknowledgement must not be dropped
             if key == ProduceRequest::KEY || input.fill_buf().await.is_ok_and(|b| !b.is_empty()) {
@@ -259,14 +268,18 @@ impl Requests<'_> {
                 Ok(reply?)
             }
             () = abandoned => Err(End::Closed),
+            () = overdue => Err(End::Refused("a large request waits, and others need its memory")),
         }
     }
 
-    /// Takes the memory of a large answer for which its handler holds nothing.
-    async fn charge(&mut self, bytes: usize) {
+    /// Takes the memory of a large answer for which its handler holds nothing. An answer must not
+    /// wait for it, because it already exists.
+    fn charge(&mut self, bytes: usize) -> Result<(), End> {
         if bytes > UNCHARGED_BYTES_MAX && self.cx.held.is_empty() {
             let budget = self.cx.broker.budget().metadata(self.cx.connection.clone());
-            self.cx.held.push(budget.take(bytes).await);
+            let refusal = End::Refused("the broker has no memory for the answer");
+            self.cx.held.push(budget.try_take(bytes).ok_or(refusal)?);
         }
+        Ok(())
     }
 }

@@ -39,6 +39,11 @@ impl Reservation {
         Self { memory: session.map(|_| of(broker).clone()), share, permit: None, is_pipelined }
     }
 
+    /// Returns true if it has any memory of the budget.
+    pub(crate) fn is_held(&self) -> bool {
+        self.permit.is_some()
+    }
+
     /// Reserves further memory if it is free now, and within the share of the principal.
     pub(crate) fn try_add(&mut self, bytes: usize) -> bool {
         let is_small = bytes <= UNRESERVED_BYTES_MAX;

@@ -18,7 +18,9 @@ use weir_security::{Action, Resource};
 const DELAY_MAX: Duration = Duration::from_millis(250);
 /// Time after a delayed answer in which the answers of its connection are not delayed.
 const DELAY_EVERY: Duration = Duration::from_secs(2);
-/// Interval of checking whether the delay can end.
+/// Longest wait of a new listener until the metadata has its address.
+const REGISTERED_WITHIN: Duration = Duration::from_secs(2);
+/// Interval of checking whether a wait can end.
 const CHECK: Duration = Duration::from_millis(10);
 /// Limit of the topics that one request creates. Clients ask again for the others.
 const CREATED_MAX: usize = 100;
@@ -31,6 +33,10 @@ pub(crate) struct Delayed(Option<Instant>);
 
 /// Returns the addresses of the brokers that run. There are none for a caller without any grant.
 async fn endpoints(cx: &Context, cluster: &ClusterView<'_>) -> Vec<NodeEndpoint> {
+    let end = Instant::now() + REGISTERED_WITHIN;
+    while cx.endpoint(cluster.this_broker()).is_none() && Instant::now() < end {
+        sleep(CHECK).await;
+    }
     cluster.running_brokers().await.into_iter().filter_map(|id| cx.endpoint(id)).collect()
 }
 
@@ -52,6 +58,8 @@ pub(crate) async fn handle(
             cx.count_refusal(ErrorKind::TooManyTopics.reason());
             return Reply::Close;
         }
+        // An id decides alone, so that different names cannot repeat its topic.
+        asked.iter_mut().filter(|t| t.topic_id != Uuid::default()).for_each(|t| t.name = None);
         asked.sort_unstable_by(|a, b| (&a.name, a.topic_id).cmp(&(&b.name, b.topic_id)));
         asked.dedup();
     }

@@ -84,6 +84,9 @@ async fn a_topic_is_created_only_if_both_the_listener_and_the_request_allow_it()
     };
     let mut id = found.topics[0].topic_id;
     assert_eq!(names(&client.call(12, &by_id(id)).await), ["t"]);
+    let mut aliases = of_topics(&["a", "b"]);
+    aliases.topics.iter_mut().flatten().for_each(|topic| topic.topic_id = id);
+    assert_eq!(names(&client.call(12, &aliases).await), ["t"]);
     id.0[0] ^= 1; // of another cluster
     assert_eq!(client.call(12, &by_id(id)).await.topics[0].error_code, Code::UNKNOWN_TOPIC_ID);
     broker.running.stop().await;

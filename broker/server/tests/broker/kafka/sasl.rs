@@ -9,14 +9,18 @@ use crate::secured::tokens::Tokens;
 use crate::secured::{self, Secured, until};
 use weir_kafka::codec::*;
 use weir_proto::v1::revocation::Of;
+use weir_security::Subject;
 use weir_security::scram::{self, Hash};
 use weir_security::settings::{AuthorizationMode, Mechanism, TlsMode};
+
+const ACCOUNT: &str = "system:serviceaccount:shop:a";
 
 async fn start(mechanisms: &[Mechanism]) -> Secured {
     let mut settings = with_kafka(secured::settings(mechanisms));
     settings.authorization.mode = AuthorizationMode::Off;
     settings.listeners[1].tls = TlsMode::Optional;
     settings.audit_sessions = true;
+    settings.authorization.administrators.push(Subject::Principal(ACCOUNT.into()));
     Secured::start(settings).await
 }
 
@@ -125,7 +129,7 @@ async fn a_session_ends_with_its_credential_unless_the_client_authenticates_agai
     until("the session expires", async || !expired.is_served().await).await;
     assert_eq!(renewed.present(&tokens.account("shop", "a")).await.error_code, Code::NONE);
     assert!(renewed.is_served().await);
-    revoke(&broker, Of::Principal("system:serviceaccount:shop:a".into())).await;
+    revoke(&broker, Of::Principal(ACCOUNT.into())).await;
     until("the session is revoked", async || !renewed.is_served().await).await;
     broker.running.stop().await;
 }

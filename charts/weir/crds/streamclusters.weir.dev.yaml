@@ -344,11 +344,12 @@ spec:
                     protocol:
                       default: grpc
                       description: |-
-                        Protocol of its clients: `grpc`, or `http` for JSON, server-sent events, WebSocket and
-                        gRPC-Web.
+                        Protocol of its clients: `grpc`, `kafka`, or `http` for JSON, server-sent events, WebSocket
+                        and gRPC-Web.
                       enum:
                       - grpc
                       - http
+                      - kafka
                       type: string
                     tls:
                       default:

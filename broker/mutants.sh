@@ -132,6 +132,13 @@ mutate "a consumer group is answered before its records are committed" $core/rep
 mutate "a replaced coordinator reports the offsets of a consumer group" $core/replica/coordinator.rs 'matches!(request.1, GroupRequest::Read)' 'false'
 mutate "an old generation of a consumer group commits" $core/machine/coordinator/classic.rs 'caller.generation != self.head.generation' 'caller.generation > self.head.generation'
 mutate "a checkpoint forgets the consumer groups" $core/machine/coordinator/mod.rs 'self.groups.values().map(' 'self.groups.values().take(0).map('
+mutate "compaction: a rewritten batch has fewer sequences" $core/machine/partition/mod.rs 'BatchHeader::check_stored(data)' 'BatchHeader::check_shape(data)'
+mutate "compaction: the last record of a key is removed" $core/compaction/pass.rs 'last > offset' 'last >= offset'
+mutate "compaction: tombstones do not wait for the other replicas" $core/node/cleaner.rs 'reports.get(member).copied().unwrap_or(0)' 'reports.get(member).map_or(u64::MAX, |_| u64::MAX)'
+mutate "compaction: tombstones do not wait for the limit" $core/replica/compaction.rs 'tombstones_end: tombstones.offset' 'tombstones_end: records.offset'
+mutate "compaction: a pass counts before it is synced" $core/node/cleaner.rs '!self.rounds.is_synced(self.cleaner.round)' '!self.rounds.is_synced(self.cleaner.round) && false'
+mutate "compaction: a full table skips keys" $core/compaction/pass.rs 'end = offset;' 'end = end.max(offset);'
+mutate "compaction: entries return after retention" $core/node/cleaner.rs 'entry.index >= start' 'entry.index > 0'
 dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
 mutate "a selector that is UNKNOWN selects the message" broker/engine/src/subscribe/selector.rs '== Some(true)' '!= Some(false)'

@@ -91,10 +91,7 @@ pub fn cases() -> Vec<(String, &'static str)> {
             "rate.bytesPerSecond must be 1 to 1Ti",
         ),
         (subscription("bad", "topic: load, ackDeadline: 0s"), "spec.ackDeadline"),
-        (
-            subscription("bad", "topic: load, redelivery: {maxBackoff: 0s}"),
-            "spec.redelivery.maxBackoff",
-        ),
+        (subscription("bad", "topic: load, redelivery: {maxBackoff: 0s}"), "redelivery.maxBackoff"),
         (subscription("bad", "topic: load, filter: ''"), "spec.filter"),
         (subscription("bad", "topic: load, filter: a, selector: b"), "cannot be combined"),
         (subscription("mail", "topic: load"), "topic cannot change"),

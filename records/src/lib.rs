@@ -35,7 +35,7 @@ pub use decompressed_size::DecompressedSize;
 pub use encoder::{
     Builder, batch_bytes_max, encode, encoded_bytes_max, of_encoded, seal, with_stamp,
 };
-pub use keyed::{Keyed, KeyedRecord};
+pub use keyed::{Keyed, KeyedRecord, is_compacted, is_emptied, retain};
 pub use partitioner::{hash_of, partition_of};
 
 /// One record.
@@ -110,7 +110,8 @@ pub fn decode(batch: &Bytes) -> Result<Vec<Record>, String> {
 }
 
 /// Decodes a batch like [`decode`], and converts each record with `make`, which also receives the
-/// record's index in the batch.
+/// distance of the record's offset from the base offset. That is its index in the batch, unless the
+/// batch [is compacted](is_compacted).
 pub fn decode_as<T>(batch: &Bytes, make: impl FnMut(usize, Record) -> T) -> Result<Vec<T>, String> {
     decode_all(batch, READ_BYTES_MAX, HEADERS_MAX, make).map_err(|error| error.to_string())
 }
@@ -122,12 +123,18 @@ pub fn decode_within(
     decompressed_bytes_max: usize,
     headers_max: u64,
 ) -> Result<Vec<Record>, Undecodable> {
-    decode_all(
-        batch,
-        decompressed_bytes_max.min(READ_BYTES_MAX),
-        headers_max.min(HEADERS_MAX),
-        |_, record| record,
-    )
+    decode_within_as(batch, decompressed_bytes_max, headers_max, |_, record| record)
+}
+
+/// Decodes a batch like [`decode_within`], and converts its records like [`decode_as`].
+pub fn decode_within_as<T>(
+    batch: &Bytes,
+    decompressed_bytes_max: usize,
+    headers_max: u64,
+    make: impl FnMut(usize, Record) -> T,
+) -> Result<Vec<T>, Undecodable> {
+    let bytes_max = decompressed_bytes_max.min(READ_BYTES_MAX);
+    decode_all(batch, bytes_max, headers_max.min(HEADERS_MAX), make)
 }
 
 /// Reason why the records of a batch cannot be decoded.
@@ -258,10 +265,37 @@ fn decode_all<T>(
     mut make: impl FnMut(usize, Record) -> T,
 ) -> Result<Vec<T>, Undecodable> {
     let (records, count) = open(batch, decompressed_bytes_max)?;
+    if is_compacted(batch) {
+        return decode_compacted(batch, (&records, count), headers_max, &mut make);
+    }
+    decode_records(batch, (&records, count), headers_max, make)
+}
+
+#[cold]
+#[inline(never)] // keeps the decoding of other batches short
+fn decode_compacted<T>(
+    batch: &Bytes,
+    (records, count): (&Bytes, usize),
+    headers_max: u64,
+    make: &mut dyn FnMut(usize, Record) -> T,
+) -> Result<Vec<T>, Undecodable> {
+    let keyed = Keyed::check(batch, records.clone(), count)?;
+    let mut deltas = keyed.records().map(|record| record.offset_delta as usize);
+    let make = |_, record| make(deltas.next().expect("each record was checked"), record);
+    decode_records(batch, (records, count), headers_max, make)
+}
+
+#[inline(always)] // called for each batch
+fn decode_records<T>(
+    batch: &Bytes,
+    (records, count): (&Bytes, usize),
+    headers_max: u64,
+    mut make: impl FnMut(usize, Record) -> T,
+) -> Result<Vec<T>, Undecodable> {
     let base_timestamp = i64::from_be_bytes(batch[27..35].try_into().expect("eight bytes"));
     let mut out = Vec::with_capacity(count);
     let mut reader = Reader {
-        bytes: &records,
+        bytes: records,
         at: 0,
         end: records.len(),
         headers_left: headers_max,
@@ -289,12 +323,13 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    #[inline(always)] // called for each record
     fn record(&mut self, base_timestamp: i64) -> Option<Record> {
         let length = self.length()??;
         let end = std::mem::replace(&mut self.end, self.at + length);
         self.at += 1; // attributes
         let timestamp_ms = base_timestamp.wrapping_add(self.varint()?);
-        self.varint()?; // offset, which follows from the record's index
+        self.varint()?; // offset, which only `Keyed` reads
         let (key, value) = (self.part()?, self.part()?);
         let count = u64::try_from(self.varint()?).ok()?;
         // A record that declares more headers than its bytes can hold is malformed and does not

@@ -6,6 +6,7 @@
 //! excludes that it is stored.
 
 mod deliveries;
+mod keys;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::fmt::{self, Debug, Display};
@@ -113,6 +114,10 @@ pub enum Verdict<V> {
     Undelivered { value: V },
     /// A message was redelivered without a reason.
     Repeated { value: V },
+    /// A compacted log lacks the last record of a key, which is not a tombstone.
+    LostKey { of: String, value: V, at: RecordPosition },
+    /// A compacted log has a record of a deleted key, and lacks the tombstone.
+    Risen { of: String, value: V, at: RecordPosition },
 }
 
 impl<V> Verdict<V> {
@@ -121,6 +126,8 @@ impl<V> Verdict<V> {
         match self {
             Self::Lost { .. } | Self::NotStored { .. } => "lost",
             Self::Undelivered { .. } => "undelivered",
+            Self::LostKey { .. } => "lost-key",
+            Self::Risen { .. } => "risen",
             Self::Repeated { .. } => "repeated",
             Self::Duplicated { .. } => "duplicated",
             Self::Reordered { .. } => "reordered",

@@ -120,6 +120,17 @@ impl BatchHeader {
     /// bytes: for batches out of our own log, whose entries carry a checksum of their own. All
     /// versions must accept the same stored batches, because replicated state depends on them.
     pub fn check_shape(bytes: &[u8]) -> Result<Self, BatchError> {
+        Self::read(bytes, false)
+    }
+
+    /// As [`Self::check_shape`], for a batch from which compaction may have removed records. The
+    /// result is that of the batch as it was published, except for codec and timestamp.
+    pub fn check_stored(bytes: &[u8]) -> Result<Self, BatchError> {
+        Self::read(bytes, true)
+    }
+
+    #[inline(always)] // called for each batch
+    fn read(bytes: &[u8], may_be_compacted: bool) -> Result<Self, BatchError> {
         if bytes.len() < HEADER_BYTES {
             return Err(BatchError::Truncated(bytes.len()));
         }
@@ -140,7 +151,10 @@ impl BatchHeader {
             return Err(BatchError::Codec(codec));
         }
         let last_delta = i32::from_be_bytes(array(bytes, 23));
-        let count = i32::from_be_bytes(array(bytes, 57));
+        let mut count = i32::from_be_bytes(array(bytes, 57));
+        if may_be_compacted && count <= last_delta {
+            count = last_delta.saturating_add(1);
+        }
         if !(1..=RECORDS_MAX).contains(&count) {
             return Err(BatchError::Records(count));
         }
@@ -180,9 +194,9 @@ impl BatchHeader {
     }
 }
 
-/// Returns the largest record timestamp that a batch declares, or -1 if it has no header.
+/// Returns the largest record timestamp that a batch declares, or -1 if it has no records.
 pub fn max_timestamp_ms(batch: &[u8]) -> i64 {
-    if batch.len() < HEADER_BYTES { -1 } else { i64::from_be_bytes(array(batch, 35)) }
+    if batch.len() <= HEADER_BYTES { -1 } else { i64::from_be_bytes(array(batch, 35)) }
 }
 
 /// Writes the base offset and leader epoch into a batch's first bytes, for a reader that wants

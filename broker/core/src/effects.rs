@@ -44,6 +44,17 @@ pub struct DamagedReplica {
     pub replica: ReplicaId,
 }
 
+/// Reports the progress of a replica's compaction to its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CleanedReplica {
+    /// Raft group.
+    pub group: RaftGroupId,
+    /// The replica of the sender.
+    pub replica: ReplicaId,
+    /// It has durably removed all records that are superseded by one before this offset.
+    pub offset: u64,
+}
+
 /// Announces that a group is quiescent: its leader sends no heartbeats until the next proposal. All
 /// replicas have the whole log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,6 +153,8 @@ pub enum PeerMessage {
     Leaders(Vec<LeaderAnnouncement>),
     /// Damaged replicas of the sender.
     DamagedReplicas(Vec<DamagedReplica>),
+    /// Replicas of the sender in compacted partitions that the receiver leads.
+    Cleaned(Vec<CleanedReplica>),
     /// Whether the sender's disk is too full for publishers' batches.
     DiskFull(bool),
 }

@@ -10,7 +10,7 @@
 //! | 9..13 | record count |
 //! | 13..21 | append time, ms since the epoch by the leader's clock |
 
-use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_REACH, UnknownRecord};
+use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, UnknownRecord};
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
@@ -38,7 +38,7 @@ pub struct EntryContext {
     pub kind: EntryKind,
     /// Offset of the first record (for control entries: the next offset at that point).
     pub base_offset: u64,
-    /// Records in the payload; 0 for control entries.
+    /// Offsets of the payload: its records before any compaction, or 0 for control entries.
     pub count: u32,
     /// When the leader appended it, ms since the epoch.
     pub append_time_ms: u64,
@@ -107,6 +107,31 @@ pub struct Cut {
     /// Offset of the first record that is kept: the start of the log, on every replica.
     #[prost(uint64, tag = "2")]
     pub offset: u64,
+}
+
+/// An offset that moves in two steps: it is announced, and takes effect after a delay.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct DelayedLimit {
+    /// The offset in force.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// The offset that was announced last.
+    #[prost(uint64, tag = "2")]
+    pub next_offset: u64,
+    /// Time of that announcement, ms since the epoch.
+    #[prost(uint64, tag = "3")]
+    pub since_ms: u64,
+}
+
+/// The limits of a partition's compaction. The leader decides them, for all replicas alike.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct CompactionLimits {
+    /// A record before this limit supersedes the earlier records of its key.
+    #[prost(message, required, tag = "1")]
+    pub records: DelayedLimit,
+    /// A tombstone before this limit may be removed. No replica has the records that it deletes.
+    #[prost(message, required, tag = "2")]
+    pub tombstones: DelayedLimit,
 }
 
 /// A half-open range of offsets, `start..end`.
@@ -255,6 +280,9 @@ pub struct Control {
     /// Moves the start of the log; one before the present start changes nothing.
     #[prost(message, optional, tag = "2")]
     pub cut: Option<Cut>,
+    /// Moves the limits of compaction; feature level 5.
+    #[prost(message, optional, tag = "30")]
+    pub compaction: Option<CompactionLimits>,
     /// Feature level of the record; omitted for the first one.
     #[prost(uint32, tag = "15")]
     pub level: u32,
@@ -264,8 +292,12 @@ impl Control {
     /// The lowest feature level at which brokers apply this record as meant. Each new field is
     /// examined here.
     pub fn required_level(&self) -> FeatureLevel {
-        let Self { cursors, cut: None | Some(Cut { index: _, offset: _ }), level } = self;
-        cursors.iter().map(CursorUpdate::required_level).fold(FeatureLevel::new(*level), Ord::max)
+        let Self { cursors, cut: None | Some(Cut { index: _, offset: _ }), compaction, level } =
+            self;
+        let compaction =
+            compaction.map(|CompactionLimits { records: _, tombstones: _ }| LEVEL_KAFKA);
+        let levels = cursors.iter().map(CursorUpdate::required_level).chain(compaction);
+        levels.fold(FeatureLevel::new(*level), Ord::max)
     }
 
     /// Decodes a record that brokers of `supported` levels can apply.

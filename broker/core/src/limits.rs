@@ -54,6 +54,12 @@ pub struct Limits {
     pub fetch_bytes: u64,
     /// Times of consumer groups.
     pub groups: GroupLimits,
+    /// Ticks between two decisions about each compacted partition.
+    pub compaction_ticks: u64,
+    /// Keys that one pass of compaction remembers, with 32 bytes each.
+    pub compaction_keys_max: usize,
+    /// Entries that a pass of compaction reads at one time, bytes.
+    pub compaction_step_bytes: u64,
     /// Highest feature level that the node supports. Tests lower or raise it to run several
     /// versions together.
     pub feature_level_max: FeatureLevel,
@@ -100,6 +106,9 @@ impl Default for Limits {
             behind_bytes_min: BEHIND_BYTES_MIN,
             fetch_bytes: 4 << 20,
             groups: GroupLimits::default(),
+            compaction_ticks: 20,
+            compaction_keys_max: 2 << 20,
+            compaction_step_bytes: 1 << 20,
             feature_level_max: LEVEL_MAX,
         }
     }

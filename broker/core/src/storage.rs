@@ -95,6 +95,27 @@ pub struct Checkpoint {
     /// Number of the state machine's kind, a `MachineKind`.
     #[prost(uint32, tag = "12")]
     pub kind: u32,
+    /// Progress of compaction. It holds only for the replica that wrote the checkpoint.
+    #[prost(message, optional, tag = "30")]
+    pub cleaned: Option<Cleaned>,
+}
+
+/// The result of a replica's last pass of compaction, whose writes are synced.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Cleaned {
+    /// All records that are superseded by one before this offset are removed.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// No entry before this index has a record at or after `offset`.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// Offset of the first remaining tombstone before `offset` that a later pass may remove.
+    #[prost(uint64, optional, tag = "3")]
+    pub first_tombstone: Option<u64>,
+    /// Bytes by which the log is smaller than its checkpoints state, by the index of the checkpoint
+    /// that ends each part of the log.
+    #[prost(btree_map = "uint64, uint64", tag = "4")]
+    pub removed_bytes: std::collections::BTreeMap<u64, u64>,
 }
 
 impl Checkpoint {
@@ -129,6 +150,8 @@ pub enum WriteOp {
     /// Appends entries. If `replace_from` (index, offset) is set, all entries from there on are
     /// removed first.
     Append { group: RaftGroupId, entries: Vec<Entry>, replace_from: Option<(u64, u64)> },
+    /// Replaces the data of entries that the log contains. Their terms and contexts are unchanged.
+    Rewrite { group: RaftGroupId, entries: Vec<Entry> },
     /// Replaces the hard state.
     SetHardState { group: RaftGroupId, hard: HardState },
     /// Adds a checkpoint.

@@ -132,7 +132,7 @@ enum Event {
     DiskSpace(DiskSpace, u64, u64),
     Resign,
     Transfer(RaftGroupId, BrokerId),
-    Inspect(Box<dyn FnOnce(&Node) + Send>),
+    Inspect(Box<dyn FnOnce(&mut Node) + Send>),
     /// Stops the node: writes checkpoints, then ends the disk threads.
     Stop(oneshot::Sender<()>),
 }
@@ -205,8 +205,16 @@ impl Driver {
         &self,
         read: impl FnOnce(&Node) -> T + Send + 'static,
     ) -> Promise<T> {
-        let read = |to: AnswerTo<T>| move |node: &Node| drop(to.send(Ok(read(node))));
-        self.request(|to| Event::Inspect(Box::new(read(to))))
+        self.update(|node| read(node))
+    }
+
+    /// Calls the core; the effects are executed in the same turn.
+    pub(crate) fn update<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&mut Node) -> T + Send + 'static,
+    ) -> Promise<T> {
+        let call = |to: AnswerTo<T>| move |node: &mut Node| drop(to.send(Ok(call(node))));
+        self.request(|to| Event::Inspect(Box::new(call(to))))
     }
 
     /// Transfers the leadership of all groups, and accepts none again.

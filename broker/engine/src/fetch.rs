@@ -198,7 +198,7 @@ async fn read(
 ) -> Result<Fetched, Error> {
     let most = bytes_max.saturating_sub(ENVELOPE_BYTES);
     let (mut bytes, mut batches) = (0, Vec::new());
-    for batch in partition.read(offset, most).await? {
+    for batch in partition.read_records(offset, most).await? {
         bytes += batch_bytes_max(&batch);
         if !batches.is_empty() && bytes > most {
             break;

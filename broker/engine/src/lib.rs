@@ -17,6 +17,7 @@ pub mod catch_up;
 pub mod clock;
 pub mod cluster;
 mod cluster_key;
+mod compaction;
 mod demand;
 pub mod driver;
 mod engine;

@@ -121,7 +121,7 @@ impl OpenLog<'_> {
         if self.generation != self.engine.access.generation() {
             self.engine.authorize(self.session, Action::Read, Resource::Topic(&self.topic))?;
         }
-        let batches = self.partition.read(offset, bytes_max).await;
+        let batches = self.partition.read_records(offset, bytes_max).await;
         // A reader must learn that retention has removed its records meanwhile.
         self.check_offset(offset).await?;
         Ok(batches?)

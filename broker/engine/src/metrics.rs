@@ -3,6 +3,7 @@
 mod access;
 mod authentication;
 mod backlogs;
+mod compaction;
 mod credentials;
 mod gateway;
 mod groups;
@@ -74,6 +75,7 @@ pub struct Metrics {
     partitions: PartitionGauges,
     pub(crate) backlogs: backlogs::BacklogMetrics,
     groups: groups::GroupMetrics,
+    pub(crate) compaction: compaction::CompactionMetrics,
     /// Bytes of the write-ahead log's torn tail that were left out at start.
     pub torn_bytes: IntGauge,
     /// Replicas here that sleep.
@@ -214,6 +216,7 @@ impl Default for Metrics {
         r.registry.register(Box::new(process)).expect("registered once");
         let info = gauges(&r, "weir_build_info", "Always 1", &["version"]);
         info.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
+        let torn_help = "Torn tail of the write-ahead log, discarded at start";
         Self {
             traffic: Traffic::new(&r),
             tls: tls::TlsMetrics::new(&r),
@@ -260,11 +263,8 @@ impl Default for Metrics {
             partitions: PartitionGauges::new(&r),
             backlogs: backlogs::BacklogMetrics::new(&r),
             groups: groups::GroupMetrics::new(&r),
-            torn_bytes: gauge(
-                &r,
-                "weir_torn_tail_bytes",
-                "Torn tail of the write-ahead log, discarded at start",
-            ),
+            compaction: compaction::CompactionMetrics::new(&r),
+            torn_bytes: gauge(&r, "weir_torn_tail_bytes", torn_help),
             asleep: gauge(
                 &r,
                 "weir_replicas_asleep",

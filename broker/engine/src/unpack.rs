@@ -11,7 +11,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use weir_records::{self as records, Record};
+use weir_records::{self as records, Record, Undecodable};
 
 /// Limit of decoded records in one broker, in bytes.
 pub const UNPACKED_BYTES_MAX: usize = 256 << 20;
@@ -68,10 +68,29 @@ pub struct Need {
 pub struct Unpacked {
     /// The records, or the decoding error.
     pub records: Result<Vec<Record>, String>,
+    /// offset delta of each record of a compacted batch
+    deltas: Option<Vec<u32>>,
     permit: OwnedSemaphorePermit,
 }
 
 impl Unpacked {
+    /// Distance of the offset of the record at `index` from the base offset.
+    pub fn delta(&self, index: usize) -> Option<u64> {
+        match &self.deltas {
+            None => Some(index as u64),
+            Some(deltas) => deltas.get(index).copied().map(u64::from),
+        }
+    }
+
+    /// Index of the record with an offset delta. If compaction has removed it, the error is the
+    /// index of the next record.
+    pub fn index(&self, delta: u64) -> Result<usize, usize> {
+        match &self.deltas {
+            None => Ok(delta as usize),
+            Some(deltas) => deltas.binary_search_by_key(&delta, |delta| u64::from(*delta)),
+        }
+    }
+
     /// Reserved bytes.
     pub fn bytes(&self) -> usize {
         self.permit.num_permits() * 1024
@@ -95,6 +114,19 @@ impl Drop for Unpacked {
             runtime.spawn_blocking(move || drop((records, permit)));
         }
     }
+}
+
+/// Decodes the records of a batch, and their offset deltas if it is compacted.
+fn decode(batch: &Bytes, need: Need) -> Result<(Vec<Record>, Option<Vec<u32>>), Undecodable> {
+    if !records::is_compacted(batch) {
+        return Ok((records::decode_within(batch, need.bytes, need.headers)?, None));
+    }
+    let mut deltas = Vec::new();
+    let records = records::decode_within_as(batch, need.bytes, need.headers, |delta, record| {
+        deltas.push(delta as u32);
+        record
+    })?;
+    Ok((records, Some(deltas)))
 }
 
 impl Need {
@@ -159,15 +191,15 @@ impl Unpacker {
     ) -> Result<Unpacked, Need> {
         let decode = {
             let batch = batch.clone();
-            move || records::decode_within(&batch, need.bytes, need.headers)
+            move || decode(&batch, need)
         };
         let decoded = self.run(need.work, decode).await;
         match decoded {
-            Ok(records) => Ok(Unpacked { records: Ok(records), permit }),
-            Err(records::Undecodable::Headers) if need.headers < records::HEADERS_MAX => {
+            Ok((records, deltas)) => Ok(Unpacked { records: Ok(records), deltas, permit }),
+            Err(Undecodable::Headers) if need.headers < records::HEADERS_MAX => {
                 Err(Self::need_max(batch))
             }
-            Err(error) => Ok(Unpacked { records: Err(error.to_string()), permit }),
+            Err(error) => Ok(Unpacked { records: Err(error.to_string()), deltas: None, permit }),
         }
     }
 

@@ -16,6 +16,12 @@ use weir_core::node::incarnation::Standing;
 use weir_core::rate::Bucket;
 use weir_core::replica::tail::{LogBatch, Tail};
 use weir_core::storage::{Store, StoreError};
+use weir_records::{is_compacted, is_emptied};
+
+/// Limit of the reads of one request that find only batches without records.
+const EMPTIED_READS_MAX: usize = 16;
+/// Smallest size of such a read after the first one, in bytes.
+const EMPTIED_READ_BYTES: usize = 256 << 10;
 
 /// Reports damaged data that a reader found in a Raft group.
 pub type ReportDamage = Arc<dyn Fn(RaftGroupId, StoreError) + Send + Sync>;
@@ -78,6 +84,53 @@ impl PartitionReader {
             (self.report_damage)(self.group, error.clone());
         }
         read
+    }
+
+    /// As [`Self::read`], for clients, some of which move on only if they receive a record at or
+    /// after `offset`. Batches that compaction has emptied are left out. A compacted batch that
+    /// begins before `offset` is followed by the next one, even beyond `bytes_max`.
+    pub async fn read_records(
+        &self,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<LogBatch>, StoreError> {
+        let mut batches = self.read(offset, bytes_max).await?;
+        if batches.iter().any(|batch| is_compacted(&batch.data)) {
+            batches = Box::pin(self.skip_emptied(batches, bytes_max)).await?;
+            if let [only] = &batches[..]
+                && only.base_offset < offset
+                && is_compacted(&only.data)
+            {
+                let next = Box::pin(self.read(only.end_offset(), 0)).await?;
+                batches.extend(Box::pin(self.skip_emptied(next, 0)).await?);
+            }
+        }
+        Ok(batches)
+    }
+
+    /// Removes emptied batches, and reads on while there are no others. After a bounded number of
+    /// reads it returns the last emptied one.
+    async fn skip_emptied(
+        &self,
+        mut batches: Vec<LogBatch>,
+        bytes_max: usize,
+    ) -> Result<Vec<LogBatch>, StoreError> {
+        for reads in 0.. {
+            let last = batches.pop_if(|batch| is_emptied(&batch.data));
+            batches.retain(|batch| !is_emptied(&batch.data));
+            let Some(last) = last.filter(|_| batches.is_empty()) else { break };
+            if reads == EMPTIED_READS_MAX {
+                return Ok(vec![last]);
+            }
+            batches = self.read(last.end_offset(), bytes_max.max(EMPTIED_READ_BYTES)).await?;
+        }
+        let mut bytes = 0;
+        let fits = |batch: &&LogBatch| {
+            bytes += batch.data.len();
+            bytes <= bytes_max
+        };
+        batches.truncate(batches.iter().take_while(fits).count().max(1));
+        Ok(batches)
     }
 
     /// Offset of the first record appended at or after `time_ms`, or the high watermark.
@@ -229,6 +282,11 @@ impl BrokerView {
     /// is wrong, it is the time of the others.
     pub(crate) fn stamp_ms(&self) -> u64 {
         self.now().log_ms.saturating_add_signed(self.clock_correction_ms.load(Ordering::Relaxed))
+    }
+
+    /// The store of this broker, for reading.
+    pub(crate) fn store(&self) -> Arc<dyn Store> {
+        self.store.clone()
     }
 
     /// Current metadata.

@@ -330,7 +330,8 @@ async fn decode(
                 Err(larger) => need = larger,
             }
         };
-        let all = (batch.base_offset..).zip(unpacked.records.iter().flatten());
+        let offsets = (0..).map_while(|index| Some(batch.base_offset + unpacked.delta(index)?));
+        let all = offsets.zip(unpacked.records.iter().flatten());
         for (offset, record) in all.filter(|(offset, _)| *offset >= next) {
             let size = size_of::<LogRecord>()
                 + size_of_val(&record.headers[..])

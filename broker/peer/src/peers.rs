@@ -128,6 +128,7 @@ fn weight(frame: &v1::PeerFrame) -> usize {
         .map_or(0, |a| (a.members.len() + a.rolled_back.len()) / 16);
     let messages =
         frame.raft.len() + frame.asleep.len() + frame.leaders.len() + frame.damaged.len() + answer;
+    let messages = messages + frame.cleaned.len();
     frame.raft.iter().map(data).sum::<usize>() + (messages + 1) * MESSAGE_BYTES
 }
 
@@ -159,6 +160,7 @@ impl Queue {
             frame.asleep.extend(more.asleep);
             frame.leaders.extend(more.leaders);
             frame.damaged.extend(more.damaged);
+            frame.cleaned.extend(more.cleaned);
             if more.disk != v1::DiskState::Unspecified as i32 {
                 frame.disk = more.disk;
             }

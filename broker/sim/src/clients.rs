@@ -5,7 +5,7 @@ use crate::World;
 use bytes::Bytes;
 use stateright::semantics::{ConsistencyTester as _, LinearizabilityTester, SequentialSpec};
 use weir_checker::{Event, RecordPosition};
-use weir_core::batch::{BatchHeader, ProducerStamp, synthetic};
+use weir_core::batch::{BatchHeader, ProducerStamp};
 use weir_core::effects::Reply;
 use weir_core::entry::{Control, Losses, Rejected};
 use weir_core::features::LEVEL_REACH;
@@ -109,11 +109,6 @@ impl Default for Allocator {
     }
 }
 
-/// The value of a batch with one record.
-pub(crate) fn value_of(data: &[u8]) -> u64 {
-    u64::from_be_bytes(data[61..69].try_into().expect("a synthetic batch holds its value"))
-}
-
 impl World {
     /// Number of batches acknowledged to each producer.
     pub(crate) fn progress(&self) -> Vec<i32> {
@@ -155,7 +150,7 @@ impl World {
             } else {
                 ProducerStamp { id: producer.id, epoch: 0, sequence: producer.sequence }
             };
-            let data = synthetic(1, Some(stamp), &value.to_be_bytes());
+            let data = self.batch_of(value, stamp);
             if let Some(Some(limit)) = self.paces.get(&(to, group)) {
                 let wait = (data.len() as u64 * 1_000).div_ceil(*limit);
                 self.paced_until.insert(group, self.now + wait);
@@ -257,7 +252,8 @@ impl World {
             let Some(end) = batches.last().map(LogBatch::end_offset) else { continue };
             for batch in &batches {
                 let place = RecordPosition { partition, offset: batch.base_offset };
-                self.history.push(Event::Read { at: place, value: value_of(&batch.data) });
+                let Some(value) = self.value_in(&batch.data) else { continue };
+                self.history.push(Event::Read { at: place, value });
             }
             // Some messages are acknowledged out of order.
             let start = if self.dice.chance(20) { (position + 1).min(end - 1) } else { position };

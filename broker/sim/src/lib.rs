@@ -7,11 +7,13 @@
 //! | `clients.rs` | producers, consumers, and allocation of producer ids |
 //! | `groups.rs` | members of a consumer group, and what their coordinator must answer |
 //! | `faults.rs`, `versions.rs` | faults, an administrator, and upgrades |
+//! | `compaction/` | a compacted topic, its keys, and the passes of each broker |
 //! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
 //! | `oracle.rs`, `inspect.rs` | what must be true at the end, and the state of the cluster |
 //! | `specs.rs` | arbitrary topics and subscriptions on one broker |
 
 mod clients;
+mod compaction;
 mod creations;
 mod faults;
 mod groups;
@@ -96,6 +98,8 @@ pub struct World {
     /// `None` in a cluster without a coordinator.
     consumers: Option<groups::Consumers>,
     policies: policies::Policies,
+    /// `None` unless the topic is compacted.
+    compaction: Option<compaction::Cleaners>,
     joining: Vec<Joining>,
     draining: Option<BrokerId>,
     /// A copy of the data was lost and is not restored yet.
@@ -239,6 +243,7 @@ impl World {
             allocator: Allocator::default(),
             consumers: None,
             policies: Default::default(),
+            compaction: meta.topics[TOPIC].spec.compaction().map(|_| Default::default()),
             joining: Vec::new(),
             draining: None,
             injured: false,
@@ -289,6 +294,7 @@ impl World {
         );
         host.node = Some(node);
         self.policies.started(id);
+        self.compaction.iter_mut().for_each(|cleaners| cleaners.started(id));
         self.paces.retain(|(at, _), _| *at != id);
     }
 
@@ -343,6 +349,7 @@ impl World {
             node.set_disk(disk, u64::MAX, node.stored_bytes());
             node.tick(now);
         }
+        self.compact(id);
         self.pump(id);
     }
 

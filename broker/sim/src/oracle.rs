@@ -1,6 +1,6 @@
 //! Properties that must hold for a simulated cluster.
 
-use crate::clients::value_of;
+use crate::compaction::key_of;
 use crate::host::Host;
 use crate::{Faults, World};
 use weir_checker::Log;
@@ -132,7 +132,10 @@ impl World {
         let logs: Vec<Log<u64>> =
             self.hosts.iter().flat_map(|(id, host)| self.logs_of(*id, host)).collect();
         assert!(!logs.is_empty(), "no broker has a log");
-        self.history.check(&logs).assert_clean();
+        match self.compaction {
+            Some(_) => self.history.check_compacted(&logs, key_of).assert_clean(),
+            None => self.history.check(&logs).assert_clean(),
+        }
         self.check_convergence();
         let ids = self.allocator.tester.serialized_history();
         assert!(ids.is_some(), "the metadata is not linearizable: {:?}", self.allocator.tester);
@@ -153,7 +156,8 @@ impl World {
                     });
                 index += entries.len() as u64;
                 let batches = entries.iter().filter_map(weir_core::replica::tail::LogBatch::of);
-                records.extend(batches.map(|b| (b.base_offset, value_of(&b.data))));
+                records
+                    .extend(batches.filter_map(|b| Some((b.base_offset, self.value_in(&b.data)?))));
             }
             let start = log.tail().start_offset();
             Some(Log { of: id.to_string(), partition: partition as u32, start, records })

@@ -13,7 +13,11 @@ fn run(seed: u64) -> World {
     let (brokers, faults) = if seed % 4 == 3 { (3, Faults::Crashes) } else { (5, Faults::All) };
     let level = if seed % 4 == 2 { LEVEL_BASE } else { LEVEL_MAX };
     let create = if seed.is_multiple_of(3) { World::with_short_logs } else { World::at_level };
-    let mut world = create(seed, brokers, 3, level);
+    let mut world = if seed % 5 == 4 && level == LEVEL_MAX {
+        World::compacted(seed, brokers, seed.is_multiple_of(3))
+    } else {
+        create(seed, brokers, 3, level)
+    };
     world.run(20_000, faults);
     world.settle();
     world.check();
@@ -92,6 +96,8 @@ fn acknowledged_records_survive_whatever_breaks() {
             "broker behind the log of the metadata",
             "isolated replica of the metadata",
             "delayed change of a policy",
+            "removal of a superseded record",
+            "removal of a tombstone",
             "changed version",
             "stop of a broker that is too old",
         ];

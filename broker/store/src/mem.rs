@@ -122,6 +122,7 @@ fn apply(groups: &mut Groups, op: &WriteOp) {
         }
         WriteOp::Incarnation { .. } => {}
         WriteOp::Append { group, .. }
+        | WriteOp::Rewrite { group, .. }
         | WriteOp::SetHardState { group, .. }
         | WriteOp::PutCheckpoint { group, .. }
         | WriteOp::DropCheckpoint { group, .. }
@@ -142,6 +143,14 @@ fn apply_to(held: &mut MemGroup, op: &WriteOp) {
                 held.entries.split_off(index);
             }
             held.entries.extend(entries.iter().map(|e| (e.index, e.clone())));
+        }
+        WriteOp::Rewrite { entries, .. } => {
+            for entry in entries {
+                // RocksDB would store an entry that nothing removes again
+                let old =
+                    held.entries.insert(entry.index, entry.clone()).expect("it is in the log");
+                assert_eq!((old.term, &old.context), (entry.term, &entry.context));
+            }
         }
         WriteOp::SetHardState { hard, .. } => held.hard = *hard,
         WriteOp::PutCheckpoint { checkpoint, .. } => {

@@ -221,7 +221,8 @@ pub struct Batch {
     /// wrote.
     #[prost(uint64, tag = "1")]
     pub base_offset: u64,
-    /// Number of records.
+    /// Number of offsets. In a compacted topic the batch may have fewer records, or none, and the
+    /// offset of a record is `base_offset` plus its offset delta.
     #[prost(uint32, tag = "2")]
     pub count: u32,
     /// Raft term of the log entry, which corresponds to Kafka's leader epoch.
@@ -753,7 +754,7 @@ pub struct PullResponse {
     pub high_watermark: u64,
     #[prost(uint64, tag = "4")]
     pub until_offset: u64,
-    /// Single messages, instead of batches.
+    /// Single messages, instead of batches. Records of compacted batches are always delivered here.
     #[prost(message, repeated, tag = "5")]
     pub messages: ::prost::alloc::vec::Vec<ReceivedMessage>,
     /// Messages in `batches` that are delivered again.
@@ -1767,6 +1768,19 @@ pub struct PeerFrame {
     /// take this end for a failure of the sender.
     #[prost(bool, tag = "10")]
     pub continued: bool,
+    /// Progress of the sender's replicas of compacted partitions that the receiver leads.
+    #[prost(message, repeated, tag = "30")]
+    pub cleaned: ::prost::alloc::vec::Vec<CleanedReplica>,
+}
+/// States that a replica has durably removed all records that are superseded by one before `offset`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CleanedReplica {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub replica: u64,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
 }
 /// Status that a broker reports about itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -47,7 +47,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("stories", "client"),
     ("cli", "broker checker client crds proto records security tls"),
     ("e2e", "crds proto tls"),
-    ("sim", "checker core store"),
+    ("sim", "checker core records store"),
     (
         "fuzz",
         "core crds engine gateway http kafka proto pubsub records rocketmq rpc security sim \

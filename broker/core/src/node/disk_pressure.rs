@@ -96,15 +96,25 @@ impl DiskPressure {
     /// from the room. A follower accepts batches longer than a leader, because its leader has
     /// accepted them already.
     pub(super) fn admit(&mut self, message: &Message) -> bool {
-        if needs_space(message) {
-            let bytes = disk_bytes(&message.entries);
-            self.raise_if_exceeded(bytes, DiskSpace::Full);
-            if self.space >= DiskSpace::Full {
-                return false;
-            }
-            self.room -= bytes;
+        if needs_space(message) && !self.admit_bytes(disk_bytes(&message.entries)) {
+            return false;
         }
         self.space < DiskSpace::Exhausted || message.entries.iter().all(frees_space)
+    }
+
+    /// Returns true if the disk is not full with further batches, and subtracts them from the room.
+    pub(super) fn admit_bytes(&mut self, bytes: u64) -> bool {
+        self.raise_if_exceeded(bytes, DiskSpace::Full);
+        if self.is_full() {
+            return false;
+        }
+        self.room -= bytes;
+        true
+    }
+
+    /// Returns true if only small records are accepted.
+    pub(super) fn is_full(&self) -> bool {
+        self.space >= DiskSpace::Full
     }
 
     fn raise_if_exceeded(&mut self, bytes: u64, space: DiskSpace) {

@@ -66,6 +66,9 @@ impl Node {
         if is_due(RETENTION_TICKS, tick) {
             self.enforce_retention();
         }
+        if is_due(self.limits.compaction_ticks, tick) {
+            self.maintain_compaction();
+        }
     }
 
     /// What this broker reports of itself with each heartbeat.
@@ -370,8 +373,8 @@ impl Node {
         let Some(group) = self.groups.get_mut(&id).filter(decides) else { return };
         let Some(state) = group.machine().partition() else { return };
         let keep = needed_from(&self.meta, TopicId(topic.id), state, redrives);
-        let points = group.log().checkpoints();
-        let found = retention::cut(points.iter(), &topic.spec, group.total_bytes(), now_ms, keep);
+        let (points, sized) = (group.log().checkpoints(), group.sized_checkpoints());
+        let found = retention::cut(sized, &topic.spec, group.total_bytes(), now_ms, keep);
         // Records before the start of the log were deleted on request, and still take space.
         let deleted = points.iter().rfind(|c| c.next_offset <= state.cut.offset);
         let found = found.max(deleted.filter(|_| state.cut.offset > 0).map(|c| c.index));
@@ -420,7 +423,7 @@ impl Node {
 }
 
 /// The smallest position of a subscription in a partition; no record from there on is removed.
-fn needed_from(
+pub(super) fn needed_from(
     meta: &Metadata,
     topic: TopicId,
     state: &PartitionState,
@@ -434,7 +437,7 @@ fn needed_from(
 }
 
 /// Subscriptions that redrive dead letters. They do not hold back retention.
-fn redrives(meta: &MetadataState) -> BTreeSet<u64> {
+pub(super) fn redrives(meta: &MetadataState) -> BTreeSet<u64> {
     meta.subscriptions.values().filter(|s| s.redrive_of != 0).map(|s| s.id).collect()
 }
 

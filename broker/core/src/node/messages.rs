@@ -33,6 +33,7 @@ impl Node {
             PeerMessage::DamagedReplicas(list) => {
                 list.into_iter().for_each(|damaged| self.replica_damaged(damaged));
             }
+            PeerMessage::Cleaned(list) => list.iter().for_each(|r| self.take_cleaned(from, r)),
             PeerMessage::DiskFull(low) => self.recheck_all |= self.disk.peer_reported(from, low),
         }
     }

@@ -10,6 +10,7 @@
 //! | `quiescence.rs` | which replicas take part in ticks |
 //! | `disk_pressure.rs` | free space |
 //! | `catch_up.rs`, `pace.rs` | followers that are behind |
+//! | `cleaner.rs` | compaction of topics |
 //! | `controller.rs` | what the metadata leader proposes on its own |
 //! | `coordinators.rs` | requests and deadlines of consumer groups |
 //! | `incarnation.rs` | the guard against rolled-back volumes |
@@ -19,6 +20,7 @@
 //! passes, and `status.rs` reports.
 
 mod catch_up;
+mod cleaner;
 mod clocks;
 mod controller;
 mod coordinators;
@@ -43,6 +45,7 @@ use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
 use crate::machine::metadata::index::Metadata;
 use crate::node::catch_up::CatchUp;
+use crate::node::cleaner::Cleaner;
 use crate::node::clocks::Clocks;
 use crate::node::controller::Controller;
 use crate::node::disk_pressure::DiskPressure;
@@ -104,6 +107,7 @@ pub struct Node {
     resigning: bool,
 
     catch_up: CatchUp,
+    cleaner: Cleaner,
     clocks: Clocks,
     controller: Controller,
     disk: DiskPressure,
@@ -187,6 +191,7 @@ impl Node {
             recheck_all: false,
             resigning: false,
             catch_up: CatchUp::new(&limits, now.mono_ms),
+            cleaner: Cleaner::default(),
             clocks: Clocks::new(limits.clock_offset_ms_max),
             controller: Controller::default(),
             disk: DiskPressure::new(broker),

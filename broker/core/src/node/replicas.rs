@@ -224,6 +224,7 @@ impl Node {
             group.brokers.insert(replica.id, BrokerId(replica.broker));
         }
         let spec = self.meta.topic(TopicId(assignment.topic)).map(|topic| &topic.spec);
+        self.cleaner.configure(id, spec.is_some_and(|spec| spec.compaction().is_some()));
         (group.ack_on_write, group.retention_bytes) = spec
             .map(|spec| (spec.quorum_memory && !self.is_outdated, spec.retention_bytes))
             .unwrap_or_default();

@@ -32,6 +32,16 @@ impl Rounds {
         self.in_flight.len()
     }
 
+    /// Id of the round that the next writes will belong to.
+    pub(super) fn next_id(&self) -> u64 {
+        self.last_id + 1
+    }
+
+    /// Returns true if the disk has confirmed a round.
+    pub(super) fn is_synced(&self, round: u64) -> bool {
+        round < self.in_flight.front().map_or(self.next_id(), |oldest| oldest.id)
+    }
+
     /// Begins a round with the writes `ops`. `parts` are the replicas that wait for it.
     pub(super) fn begin(
         &mut self,
@@ -93,12 +103,13 @@ impl Rounds {
 /// Bytes that a write adds to a log.
 fn appended_bytes(op: &WriteOp) -> u64 {
     match op {
-        WriteOp::Append { entries, .. } => disk_bytes(entries),
+        WriteOp::Append { entries, .. } | WriteOp::Rewrite { entries, .. } => disk_bytes(entries),
         _ => 0,
     }
 }
 
-/// Returns true for a write that changes which replicas exist, or what they remember of others.
+/// Returns true for a write that changes which replicas exist, or what they remember of others,
+/// and for the writes of compaction.
 /// Entries and checkpoints are synced if a replica waits for it.
 fn needs_sync(op: &WriteOp) -> bool {
     !matches!(

@@ -24,7 +24,7 @@ fn interpolate(points: impl Iterator<Item = (u64, u64)>, x: u64) -> u64 {
 impl Replica {
     /// Offsets with the bytes of log before them.
     fn sizes(&self) -> impl Iterator<Item = (u64, u64)> {
-        let checkpoints = self.log().checkpoints().iter().map(|c| (c.next_offset, c.log_bytes));
+        let checkpoints = self.sized_checkpoints().map(|c| (c.next_offset, c.log_bytes));
         checkpoints.chain([(self.machine().next_offset(), self.total_bytes())])
     }
 

@@ -8,7 +8,7 @@ use crate::ids::RaftGroupId;
 use crate::machine::Machine;
 use crate::machine::partition::LogTotals;
 use crate::replica::Replica;
-use crate::storage::{Checkpoint, StoreError, WriteOp};
+use crate::storage::{Checkpoint, Cleaned, StoreError, WriteOp};
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::ConfState;
@@ -32,6 +32,8 @@ pub(super) struct AppliedState {
     pub(super) conf: ConfState,
     /// Index of the entry or checkpoint that set the membership.
     pub(super) conf_index: u64,
+    /// Progress of compaction. It is not a result of the entries, but is stored with it.
+    pub(super) cleaned: Option<Cleaned>,
 }
 
 impl AppliedState {
@@ -51,11 +53,12 @@ impl AppliedState {
             }),
             conf: checkpoint.map(Checkpoint::conf_state).unwrap_or_default(),
             conf_index: index,
+            cleaned: checkpoint.and_then(|c| c.cleaned.clone()),
         })
     }
 
     /// The checkpoint of this state. `term` is the term of the last applied entry.
-    fn to_checkpoint(&self, term: u64) -> Checkpoint {
+    pub(super) fn to_checkpoint(&self, term: u64) -> Checkpoint {
         let mut checkpoint = Checkpoint {
             index: self.index,
             term,
@@ -64,6 +67,7 @@ impl AppliedState {
             append_time_ms: self.log_totals.append_time_ms,
             state: self.machine.encode(),
             kind: self.machine.kind().stored(),
+            cleaned: self.cleaned.clone(),
             ..Default::default()
         };
         checkpoint.set_conf_state(&self.conf);
@@ -104,7 +108,8 @@ impl Replica {
             index: 0,
             what: e.to_string(),
         };
-        let checkpoint = Checkpoint::decode(data.clone()).map_err(damaged)?;
+        let mut checkpoint = Checkpoint::decode(data.clone()).map_err(damaged)?;
+        checkpoint.cleaned = None; // the entries that follow may come from another leader
         self.applied =
             AppliedState::restore(self.id, Some(&checkpoint), self.limits.feature_level_max)?;
         ops.push(WriteOp::Install { group: self.id, checkpoint: checkpoint.clone() });

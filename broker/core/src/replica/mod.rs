@@ -8,12 +8,13 @@
 //! | `election.rs` | election timeouts |
 //! | `checkpoint.rs` | the applied state and its checkpoints |
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
-//! | `retention.rs` | removal of old entries |
+//! | `retention.rs`, `compaction.rs` | removal of old entries, and of superseded records |
 //! | `membership.rs`, `conf_change.rs` | steps to a new membership, and how each is applied |
 //! | `quiescence.rs` | idle groups without heartbeats |
 
 mod backlog;
 mod checkpoint;
+mod compaction;
 mod conf_change;
 mod coordinator;
 mod election;
@@ -226,11 +227,6 @@ impl Replica {
     /// Number of entries that are not applied yet, committed or not.
     pub fn unapplied(&self) -> u64 {
         self.last_index() - self.applied.index
-    }
-
-    /// Bytes of log that are kept.
-    pub fn kept_bytes(&self) -> u64 {
-        self.total_bytes() - self.log().oldest().map_or(0, |c| c.log_bytes)
     }
 
     /// Bytes of log since the group was created.

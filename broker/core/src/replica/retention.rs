@@ -6,13 +6,14 @@ use crate::machine::metadata::state::TopicSpec;
 use crate::replica::Replica;
 use crate::replica::log::CheckpointInfo;
 use crate::storage::{StoreError, WriteOp};
+use std::borrow::Borrow;
 
 /// Index of the newest checkpoint before which all entries may be removed: they have expired, the
 /// log after them reaches the size limit, or they are scheduled messages that were published.
 /// `keep_from` is the smallest position of a subscription; no entry from there on is removed.
 /// Nothing expires if `now_ms` is not known.
-pub fn cut<'a>(
-    checkpoints: impl DoubleEndedIterator<Item = &'a CheckpointInfo>,
+pub fn cut(
+    checkpoints: impl DoubleEndedIterator<Item = impl Borrow<CheckpointInfo>>,
     spec: &TopicSpec,
     log_bytes: u64,
     now_ms: Option<u64>,
@@ -32,7 +33,8 @@ pub fn cut<'a>(
     // subscription shows which messages are.
     let published = !spec.schedule_for.is_empty() && keep_from.is_some();
     let read = |c: &CheckpointInfo| keep_from.is_none_or(|from| c.next_offset <= from);
-    checkpoints.rev().find(|c| (expired(c) || too_much(c) || published) && read(c)).map(|c| c.index)
+    let mut newest_first = checkpoints.rev().map(|c| *c.borrow());
+    newest_first.find(|c| (expired(c) || too_much(c) || published) && read(c)).map(|c| c.index)
 }
 
 impl Replica {

@@ -15,13 +15,13 @@ use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 pub struct LogBatch {
     /// Offset of the first record.
     pub base_offset: u64,
-    /// Number of records.
+    /// Number of offsets. After compaction, the batch has fewer records.
     pub count: u32,
     /// Raft term in which the batch was appended: Kafka's leader epoch.
     pub term: u64,
     /// Time at which the leader appended the batch, ms since the epoch.
     pub append_time_ms: u64,
-    /// The batch as it was published.
+    /// The batch as it was published, or as compaction has left it.
     pub data: Bytes,
 }
 

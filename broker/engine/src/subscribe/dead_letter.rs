@@ -166,11 +166,13 @@ pub async fn give_back(
     let compression = Compression::of_batch(&batch.data).unwrap_or_default();
     let at = (origin.offset - batch.base_offset) as usize;
     let data = batch.data.clone();
-    let decode =
-        move || records::decode(&data).ok().and_then(|records| records.into_iter().nth(at));
+    let decode = move || {
+        let chosen = records::decode_as(&data, |delta, record| (delta == at).then_some(record));
+        chosen.ok()?.into_iter().flatten().next()
+    };
     let record = engine.unpacker.run_decoding(&batch.data, decode).await;
     let mut record = record.ok_or_else(|| {
-        Error::new(ErrorKind::NotADeadLetter, "the dead letter cannot be decoded")
+        Error::new(ErrorKind::NotADeadLetter, "the dead letter is removed or cannot be decoded")
     })?;
     if record.header(BATCH).is_some() {
         let text = "the dead letter contains a batch that cannot be decoded and would fail again";
@@ -197,6 +199,10 @@ pub async fn give_back(
         let text = "not a dead letter of this topic: the subscription in its headers has another \
                     dead-letter topic, or does not read the topic in its headers";
         return Err(Error::new(ErrorKind::NotADeadLetter, text));
+    }
+    if meta.topics.get(&topic).is_some_and(|t| t.spec.compaction().is_some()) {
+        let text = "the topic of the dead letter is compacted, so it would replace newer values";
+        return Err(Error::new(ErrorKind::InvalidRecords, text));
     }
     record.headers.retain(|(name, _)| !name.starts_with(PREFIX));
     record.set_header(ONLY_FOR, subscription);

@@ -1,6 +1,7 @@
 //! Messages between brokers in their wire form.
 
 use super::*;
+use weir_core::effects::CleanedReplica;
 
 pub(super) fn pulse_to_wire(pulse: Pulse) -> v1::BrokerPulse {
     let Pulse { incarnation, log_ms, sync_ms, slow } = pulse;
@@ -30,6 +31,14 @@ pub(super) fn direct_to_wire(message: PeerMessage) -> v1::PeerFrame {
                 rolled_back: a.rolled_back.iter().map(|b| b.0).collect(),
                 log_ms: a.log_ms,
             });
+        }
+        PeerMessage::Cleaned(list) => {
+            let report = |CleanedReplica { group, replica, offset }| v1::CleanedReplica {
+                group: group.0,
+                replica: replica.0,
+                offset,
+            };
+            frame.cleaned = list.into_iter().map(report).collect();
         }
         // all other kinds are sent to all brokers or by group
         _ => {}
@@ -99,6 +108,14 @@ pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
             replica: ReplicaId(d.replica),
         };
         out.push(PeerMessage::DamagedReplicas(damaged.iter().map(replica).collect()));
+    }
+    if !frame.cleaned.is_empty() {
+        let report = |v1::CleanedReplica { group, replica, offset }| CleanedReplica {
+            group: RaftGroupId(group),
+            replica: ReplicaId(replica),
+            offset,
+        };
+        out.push(PeerMessage::Cleaned(frame.cleaned.into_iter().map(report).collect()));
     }
     out.extend(disk);
     out

@@ -9,7 +9,7 @@
 //! | 12 | entry type: 0 normal, 1 membership change, 2 membership change v2 |
 //! | 13 | length of the context, n |
 //! | 14..14+n | context (see `weir_core::entry`) |
-//! | 14+n.. | data: the record batch as it was published |
+//! | 14+n.. | data: the record batch as it was published, or as compaction has left it |
 
 use super::{key16, u64_at};
 use bytes::Bytes;

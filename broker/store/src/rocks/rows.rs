@@ -32,7 +32,7 @@ impl RocksStore {
         options: &WriteOptions,
     ) -> Result<(), rocksdb::Error> {
         let data = |op: &WriteOp| match op {
-            WriteOp::Append { entries, .. } => {
+            WriteOp::Append { entries, .. } | WriteOp::Rewrite { entries, .. } => {
                 entries.iter().map(|e| e.data.len() + ENTRY_BYTES_MORE).sum()
             }
             _ => ENTRY_BYTES_MORE,
@@ -83,11 +83,8 @@ impl RocksStore {
             }
             WriteOp::Append { group, entries, replace_from } => {
                 if let Some((index, offset)) = replace_from {
-                    batch.delete_range_cf(
-                        self.family(LOG),
-                        log::key(group.0, *index),
-                        log::key(group.0, u64::MAX),
-                    );
+                    let (from, to) = (log::key(group.0, *index), log::key(group.0, u64::MAX));
+                    batch.delete_range_cf(self.family(LOG), from, to);
                     let from = offsets::key(group.0, *offset);
                     batch.delete_range_cf(
                         self.family(OFFSETS),
@@ -95,6 +92,9 @@ impl RocksStore {
                         offsets::key(group.0, u64::MAX),
                     );
                 }
+                entries.iter().for_each(|e| self.put_entry(batch, *group, e, buffer));
+            }
+            WriteOp::Rewrite { group, entries } => {
                 entries.iter().for_each(|e| self.put_entry(batch, *group, e, buffer));
             }
             WriteOp::SetHardState { group, hard } => {

@@ -1,12 +1,13 @@
 //! State machine of a partition: its producers, the cursors of its subscriptions, and the start of
 //! its log.
 
+mod compaction;
 pub mod cursor;
 pub mod message_ids;
 pub mod producer;
 
 use crate::batch::BatchHeader;
-use crate::entry::{Control, Cut, EntryContext, EntryKind, entry_bytes};
+use crate::entry::{CompactionLimits, Control, Cut, EntryContext, EntryKind, entry_bytes};
 use crate::features::{FeatureLevel, LEVEL_REACH, UnknownRecord};
 use crate::machine::StateMachine;
 use crate::machine::partition::cursor::{CursorRecord, Cursors};
@@ -26,6 +27,8 @@ pub struct PartitionState {
     pub cursors: Cursors,
     /// Start of the log.
     pub cut: Cut,
+    /// Offsets before which compaction may remove records.
+    pub compaction: CompactionLimits,
     /// Highest feature level of the records applied; 0 for the first level.
     pub level: u32,
 }
@@ -38,6 +41,8 @@ struct Encoded {
     cursors: Vec<CursorRecord>,
     #[prost(message, optional, tag = "3")]
     cut: Option<Cut>,
+    #[prost(message, optional, tag = "30")]
+    compaction: Option<CompactionLimits>,
     #[prost(message, repeated, tag = "50")]
     message_ids: Vec<message_ids::Remembered>,
     #[prost(uint32, tag = "15")]
@@ -61,6 +66,9 @@ impl StateMachine for PartitionState {
                 self.level = self.level.max(control.required_level().stored());
                 control.cursors.iter().for_each(|update| self.cursors.apply(update));
                 control.cut.iter().for_each(|cut| self.move_start(cut, entry.index));
+                if let Some(limits) = &control.compaction {
+                    self.compaction.advance(limits, self.next_offset);
+                }
             }
             EntryKind::Metadata | EntryKind::Coordinator => return Err(UnknownRecord::Kind),
         }
@@ -74,8 +82,14 @@ impl StateMachine for PartitionState {
     fn encode(&self) -> Bytes {
         let (producers, cursors) = (self.producers.to_records(), self.cursors.to_records());
         let message_ids = self.producers.message_ids.to_records();
-        let encoded =
-            Encoded { producers, message_ids, cursors, cut: Some(self.cut), level: self.level };
+        let encoded = Encoded {
+            producers,
+            message_ids,
+            cursors,
+            cut: Some(self.cut),
+            compaction: Some(self.compaction).filter(|c| *c != CompactionLimits::default()),
+            level: self.level,
+        };
         encoded.encode_to_vec().into()
     }
 
@@ -88,6 +102,7 @@ impl StateMachine for PartitionState {
             producers,
             cursors: Cursors::from_records(&encoded.cursors),
             cut: encoded.cut.unwrap_or_default(),
+            compaction: encoded.compaction.unwrap_or_default(),
             level: encoded.level,
         })
     }
@@ -107,7 +122,8 @@ impl PartitionState {
         data: &[u8],
         supported: FeatureLevel,
     ) -> Result<(), UnknownRecord> {
-        if let Ok(BatchHeader { producer: Some(stamp), count, .. }) = BatchHeader::check_shape(data)
+        if let Ok(BatchHeader { producer: Some(stamp), count, .. }) =
+            BatchHeader::check_stored(data)
         {
             if stamp.is_message_id() {
                 LEVEL_REACH.check(supported)?;

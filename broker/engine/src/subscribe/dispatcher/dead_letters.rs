@@ -114,8 +114,10 @@ impl Dispatcher {
             }
             let (engine, source) = (self.engine.clone(), self.source());
             let Some(letter) = self.build_dead_letter(&source, failed) else {
-                if partition.tail.start_offset() > failed.offset {
-                    // removed by retention
+                if partition.tail.start_offset() > failed.offset
+                    || self.is_superseded(failed.offset)
+                {
+                    // removed by retention or by compaction
                     self.unwritten.extend(self.delivery.dead_letter(failed.offset));
                 } else {
                     self.dead_letters.back_off(); // it could not be read just now

@@ -1,6 +1,7 @@
 //! Delivery of messages to consumers, and announcements of batches that cannot be decoded.
 
 use super::consumers::{Consumer, Out};
+use super::read_ahead::Ahead;
 use super::{Dispatcher, KEPT_BYTES_MAX, READ_BYTES, Release, TURN_MESSAGES};
 use crate::budget::ANSWER_BYTES_MAX;
 use crate::error::Error;
@@ -30,6 +31,8 @@ pub(super) struct Outgoing {
     pub(super) unreadable: Vec<Grant>,
     /// offsets of messages that have expired
     expired: Vec<u64>,
+    /// offsets of messages that compaction has removed since they were first read
+    superseded: Vec<u64>,
     /// bytes of the batches that the messages keep in memory
     pub(super) pinned: usize,
     pub(super) last_batch: Option<u64>,
@@ -146,28 +149,7 @@ impl Dispatcher {
             Some(Out::Calls { .. }) => true,
             None => return Ok(()),
         };
-        let begun = Instant::now();
-        let before = self.bytes_ahead();
-        let mut outgoing = Outgoing::default();
-        let mut count = grants.len();
-        for (at, grant) in grants.iter().enumerate() {
-            if !by_message {
-                self.ensure_loaded(grant.offset, partition).await?;
-            } else if self.ensure_unpacked(grant.offset, partition).await? {
-                self.add_message(grant, &mut outgoing);
-            } else {
-                count = at; // retried when there is memory to decode it
-                break;
-            }
-            // redelivered messages may each be in another batch: the rest waits for a turn
-            if at % 16 == 15
-                && (self.bytes_ahead() > before + RELOADED_BYTES_MAX
-                    || begun.elapsed() > DELIVERY_TIME_MAX)
-            {
-                count = at + 1;
-                break;
-            }
-        }
+        let (count, by_message, outgoing) = self.load(grants, by_message, partition).await?;
         self.withdraw(id, &grants[count..]);
         let grants = &grants[..count];
         self.charge(grants);
@@ -181,6 +163,11 @@ impl Dispatcher {
             self.delivery.remove_leased(OffsetRange::one(*offset), &Cause::Expired);
             self.delivery.credit(id, 1);
             self.taken.notify_one(); // another turn uses the credit
+        }
+        for offset in &outgoing.superseded {
+            self.unwritten.extend(self.delivery.skip(OffsetRange::one(*offset)));
+            self.delivery.credit(id, 1);
+            self.taken.notify_one();
         }
         let passed_over = self.pass_over_leased(&outgoing.unreadable);
         if !passed_over.is_empty() {
@@ -204,6 +191,46 @@ impl Dispatcher {
         Ok(())
     }
 
+    /// Reads the batches of as many grants as one delivery may have. Returns their number, whether
+    /// they are delivered as single messages, and those messages. A compacted batch is not
+    /// delivered whole, because a response would repeat it after each gap.
+    async fn load(
+        &mut self,
+        grants: &[Grant],
+        mut by_message: bool,
+        partition: &PartitionReader,
+    ) -> Result<(usize, bool, Outgoing), Error> {
+        let (begun, before) = (Instant::now(), self.bytes_ahead());
+        let (mut count, mut outgoing) = (0, Outgoing::default());
+        // the offsets of the last batch that was found to be whole
+        let mut whole = 0..0;
+        while let Some(grant) = grants.get(count) {
+            if by_message {
+                if !self.ensure_unpacked(grant.offset, partition).await? {
+                    break; // retried when there is memory to decode it
+                }
+                self.add_message(grant, &mut outgoing);
+            } else if !whole.contains(&grant.offset) {
+                self.ensure_loaded(grant.offset, partition).await?;
+                let ahead = self.find(grant.offset).map(|at| &self.ahead[at]);
+                if ahead.is_some_and(Ahead::is_compacted) {
+                    (count, by_message) = (0, true);
+                    continue;
+                }
+                whole = ahead.map_or(0..0, |a| a.batch.base_offset..a.batch.end_offset());
+            }
+            count += 1;
+            // redelivered messages may each be in another batch: the rest waits for a turn
+            if count % 16 == 0
+                && (self.bytes_ahead() > before + RELOADED_BYTES_MAX
+                    || begun.elapsed() > DELIVERY_TIME_MAX)
+            {
+                break;
+            }
+        }
+        Ok((count, by_message, outgoing))
+    }
+
     /// Limit of the next response to a consumer, in bytes.
     pub(super) fn response_bytes(&self, id: ConsumerId) -> usize {
         match self.consumers.get(&id).map(|m| &m.out) {
@@ -219,7 +246,11 @@ impl Dispatcher {
         if ahead.is_unreadable() {
             return outgoing.unreadable.push(*grant);
         }
-        let Some(record) = ahead.record(grant.offset) else { return };
+        let Some(record) = ahead.record(grant.offset) else {
+            return outgoing
+                .superseded
+                .extend(ahead.index(grant.offset).err().map(|_| grant.offset));
+        };
         // the exclusive and failover modes may lease a message before they decode it
         let expiry_ms = self.expiry_ms(record, ahead.batch.append_time_ms);
         if expiry_ms != NEVER && expiry_ms <= self.engine.view.stamp_ms() {

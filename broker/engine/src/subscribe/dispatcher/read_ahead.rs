@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use weir_core::delivery::{Arrival, NEVER};
+use weir_core::entry::OffsetRange;
 use weir_core::replica::tail::LogBatch;
 use weir_records as records;
 use weir_records::Record;
@@ -55,8 +56,27 @@ impl Ahead {
 
     /// The decoded record at an offset.
     pub(super) fn record(&self, offset: u64) -> Option<&Record> {
-        let inside = usize::try_from(offset.checked_sub(self.batch.base_offset)?).ok()?;
-        self.records()?.ok()?.get(inside)
+        let (unpacked, delta) =
+            (self.unpacked.as_ref()?, offset.checked_sub(self.batch.base_offset)?);
+        unpacked.records.as_ref().ok()?.get(unpacked.index(delta).ok()?)
+    }
+
+    /// Index of the record at an offset of the batch. If the batch is decoded and compaction has
+    /// removed that record, the error is the index of the next one.
+    pub(super) fn index(&self, offset: u64) -> Result<usize, usize> {
+        let delta = offset - self.batch.base_offset;
+        self.unpacked.as_ref().map_or(Ok(delta as usize), |unpacked| unpacked.index(delta))
+    }
+
+    /// Offset of the decoded record at an index, or the end of the batch.
+    fn offset(&self, index: usize) -> u64 {
+        let delta = self.unpacked.as_ref().and_then(|unpacked| unpacked.delta(index));
+        delta.map_or(self.batch.end_offset(), |delta| self.batch.base_offset + delta)
+    }
+
+    /// Returns true if only decoding shows which offsets of the batch have a record.
+    pub(super) fn is_compacted(&self) -> bool {
+        records::is_compacted(&self.batch.data)
     }
 
     /// Size in memory, in bytes.
@@ -112,15 +132,16 @@ impl Dispatcher {
                 bytes += self.ahead.back().map_or(0, |a| a.batch.data.len());
                 continue;
             };
-            if !self.wants_records() {
+            if !self.wants_records() && !self.ahead[at].is_compacted() {
                 self.feed(at);
                 continue;
             }
             if !self.unpack(at).await {
                 return Ok(false);
             }
-            let inside = (next - self.ahead[at].batch.base_offset) as usize;
-            let is_over = self.ahead[at].judged.len() <= inside && self.judge(at).await;
+            let (Ok(inside) | Err(inside)) = self.ahead[at].index(next);
+            let is_open = self.wants_records() && self.ahead[at].judged.len() <= inside;
+            let is_over = is_open && self.judge(at).await;
             self.reads.progressed(); // a costly filter may need longer for a batch than `IDLE`
             self.feed(at);
             if is_over {
@@ -285,9 +306,19 @@ impl Dispatcher {
             if next >= end {
                 return;
             }
-            let record = ahead.record(next);
-            let judged =
-                if by_record { ahead.judged.get((next - base) as usize) } else { Some(&true) };
+            let inside = match ahead.index(next) {
+                Ok(inside) => inside,
+                Err(following) => {
+                    let gap = OffsetRange { start: next, end: ahead.offset(following) };
+                    self.delivery
+                        .skip(gap)
+                        .into_iter()
+                        .for_each(|r| r.push_to(&mut self.unwritten));
+                    continue;
+                }
+            };
+            let record = ahead.records().and_then(|records| records.ok()?.get(inside));
+            let judged = if by_record { ahead.judged.get(inside) } else { Some(&true) };
             let Some(is_wanted) = judged else { return };
             if !is_wanted {
                 if let Some(passed) = self.delivery.skip_next() {
@@ -335,6 +366,11 @@ impl Dispatcher {
             Some(at) => Ok(self.unpack(at).await),
             None => Ok(true), // removed by retention
         }
+    }
+
+    /// Returns true if the batch of an offset is decoded, and compaction has removed the message.
+    pub(super) fn is_superseded(&self, offset: u64) -> bool {
+        self.find(offset).is_some_and(|at| self.ahead[at].index(offset).is_err())
     }
 
     /// Size of the batches in memory, in bytes.

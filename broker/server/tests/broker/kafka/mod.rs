@@ -1,6 +1,7 @@
 //! The listener for Kafka's protocol, tested with a client that sends single requests.
 
 mod access;
+mod compaction;
 mod fetch;
 mod frames;
 mod groups;

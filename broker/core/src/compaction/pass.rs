@@ -1,0 +1,219 @@
+//! One pass over the log of a replica, in steps of bounded size.
+//!
+//! | phase | reads | result |
+//! |---|---|---|
+//! | scan | the records that no earlier pass has scanned, until the table is full | last offsets |
+//! | sweep | the log from its start | entries without the superseded records |
+//!
+//! A record is removed only if the scan has found a later one with its key, or if it is a tombstone
+//! before the replicated limit. Records without a key, and batches that cannot be read, remain.
+
+use super::key_map::KeyMap;
+use crate::entry::{EntryContext, EntryKind, entry_bytes};
+use crate::ids::{RaftGroupId, ReplicaId};
+use crate::storage::{Cleaned, Store, StoreError};
+use bytes::Bytes;
+use raft::eraftpb::Entry;
+use std::hash::BuildHasher;
+
+/// Calls a function with the offset delta and the key of each record of a batch, and with true for
+/// a tombstone. Returns the batch without the records for which it returns false, if there are any.
+/// Fails without a call if the batch cannot be read. This is `weir_records::retain`.
+pub type Retain =
+    fn(&Bytes, &mut dyn FnMut(u32, Option<&[u8]>, bool) -> bool) -> Result<Option<Bytes>, String>;
+
+/// The task of a pass.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// Raft group.
+    pub group: RaftGroupId,
+    /// The replica whose entries are rewritten.
+    pub replica: ReplicaId,
+    /// Index and bytes of log of each checkpoint, from the start of the log to the end of the pass.
+    pub checkpoints: Vec<(u64, u64)>,
+    /// Result of the previous pass.
+    pub cleaned: Cleaned,
+    /// Records before this offset supersede others.
+    pub records_end: u64,
+    /// Tombstones before this offset may be removed.
+    pub tombstones_end: u64,
+    /// Limit of the keys in memory.
+    pub keys_max: usize,
+    /// Bytes to read in each step, but at least one entry.
+    pub step_bytes: u64,
+}
+
+/// The work of one step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Bytes of the entries that were read.
+    pub read_bytes: u64,
+    /// Bytes of the entries that replace others.
+    pub written_bytes: u64,
+    /// Records that were removed because their key has a later one.
+    pub superseded: u64,
+    /// Tombstones that were removed because their time was over.
+    pub tombstones: u64,
+    /// Records that remain because they have no key.
+    pub keyless: u64,
+    /// Batches that remain because they cannot be read.
+    pub unreadable: u64,
+}
+
+/// The result of one step, for `Node::rewrite`.
+#[derive(Debug)]
+pub struct Step {
+    /// Raft group.
+    pub group: RaftGroupId,
+    /// The replica of the plan.
+    pub replica: ReplicaId,
+    /// Index from which the step has read.
+    pub first_index: u64,
+    /// The entries that replace those of the same indexes.
+    pub entries: Result<Vec<Entry>, StoreError>,
+    /// The result of the pass, if this is its last step.
+    pub cleaned: Option<Cleaned>,
+    /// For metrics and pacing.
+    pub counts: Counts,
+}
+
+/// See the module.
+pub struct Pass<S> {
+    plan: Plan,
+    retain: Retain,
+    keys: KeyMap<S>,
+    /// Index of the next entry to read.
+    next: u64,
+    /// The result so far; `None` during the scan.
+    result: Option<Cleaned>,
+    /// Bytes of the swept entries before each checkpoint of the plan, back to the previous one.
+    stored_bytes: Vec<u64>,
+    /// Whether the sweep has met a batch that cannot be read. Other readers may find a key in it,
+    /// so the tombstones after it remain.
+    keeps_tombstones: bool,
+}
+
+impl<S: BuildHasher> Pass<S> {
+    /// Begins a pass. Publishers must not be able to predict the hashes of `hasher`.
+    pub fn new(plan: Plan, retain: Retain, hasher: S) -> Self {
+        let dirty = plan.records_end.saturating_sub(plan.cleaned.offset);
+        Self {
+            keys: KeyMap::new(hasher, dirty.min(plan.keys_max as u64) as usize),
+            next: plan.cleaned.index.max(plan.checkpoints[0].0 + 1),
+            result: None,
+            stored_bytes: vec![0; plan.checkpoints.len()],
+            keeps_tombstones: false,
+            retain,
+            plan,
+        }
+    }
+
+    /// Continues at the start of the log if retention has removed the next entries.
+    pub fn skip_to(&mut self, first_index: u64) {
+        self.next = self.next.max(first_index);
+    }
+
+    /// Reads and handles the next entries. After an error, the next step reads them again.
+    pub fn step(&mut self, store: &dyn Store) -> Step {
+        let Plan { group, replica, step_bytes, .. } = self.plan;
+        let (first_index, end) = (self.next, self.end_index());
+        let mut counts = Counts::default();
+        let read = if first_index < end {
+            store.entries(group, first_index, end, step_bytes)
+        } else {
+            Ok(Vec::new())
+        };
+        let entries = read.map(|entries| {
+            counts.read_bytes = entries.iter().map(entry_bytes).sum();
+            self.next += entries.len() as u64;
+            if self.result.is_none() {
+                self.scan(&entries);
+                return Vec::new();
+            }
+            entries.iter().filter_map(|entry| self.sweep(entry, &mut counts)).collect()
+        });
+        let cleaned = self.result.clone().filter(|_| self.next >= end).map(|c| self.with_sizes(c));
+        Step { group, replica, first_index, entries, cleaned, counts }
+    }
+
+    /// Index after the last entry of the pass.
+    fn end_index(&self) -> u64 {
+        self.plan.checkpoints.last().map_or(0, |(index, _)| index + 1)
+    }
+
+    /// Adds the keys of entries to the table, and begins the sweep at the end of the scan.
+    fn scan(&mut self, entries: &[Entry]) {
+        let end = entries.iter().find_map(|entry| Some((self.scan_entry(entry)?, entry.index)));
+        let is_over = self.next >= self.end_index();
+        let end = end.or(is_over.then_some((self.plan.records_end, self.end_index())));
+        if let Some((offset, index)) = end {
+            self.result = Some(Cleaned { offset, index, ..Default::default() });
+            self.next = self.plan.checkpoints[0].0 + 1;
+        }
+    }
+
+    /// Returns the first offset that is not scanned, if the scan ends in this entry.
+    fn scan_entry(&mut self, entry: &Entry) -> Option<u64> {
+        let context = batch_context(entry)?;
+        let (start, mut end) = (self.plan.cleaned.offset, self.plan.records_end);
+        // The sweep counts a batch that cannot be read.
+        let _ = (self.retain)(&entry.data, &mut |delta, key, _| {
+            let offset = context.base_offset + u64::from(delta);
+            if (start..end).contains(&offset) && key.is_some_and(|k| !self.keys.insert(k, offset)) {
+                end = offset;
+            }
+            true
+        });
+        (end <= context.end_offset()).then_some(end)
+    }
+
+    /// Returns the entry that replaces this one, if it loses records.
+    fn sweep(&mut self, entry: &Entry, counts: &mut Counts) -> Option<Entry> {
+        let data = self.sweep_batch(entry, counts);
+        let rewritten = data.map(|data| Entry { data, ..entry.clone() });
+        counts.written_bytes += rewritten.as_ref().map_or(0, entry_bytes);
+        let part = self.plan.checkpoints.partition_point(|(index, _)| *index < entry.index);
+        self.stored_bytes[part] += entry_bytes(rewritten.as_ref().unwrap_or(entry));
+        rewritten
+    }
+
+    fn sweep_batch(&mut self, entry: &Entry, counts: &mut Counts) -> Option<Bytes> {
+        let result = self.result.as_mut()?;
+        let context = batch_context(entry).filter(|c| c.base_offset < result.offset)?;
+        let rewritten = (self.retain)(&entry.data, &mut |delta, key, is_tombstone| {
+            let offset = context.base_offset + u64::from(delta);
+            let Some(key) = key else {
+                counts.keyless += 1;
+                return true;
+            };
+            if self.keys.get(key).is_some_and(|last| last > offset) {
+                counts.superseded += 1;
+                return false;
+            }
+            if is_tombstone && offset < result.offset && !self.keeps_tombstones {
+                if offset < self.plan.tombstones_end {
+                    counts.tombstones += 1;
+                    return false;
+                }
+                result.first_tombstone.get_or_insert(offset);
+            }
+            true
+        });
+        counts.unreadable += u64::from(rewritten.is_err());
+        self.keeps_tombstones |= rewritten.is_err();
+        rewritten.ok().flatten()
+    }
+
+    fn with_sizes(&self, cleaned: Cleaned) -> Cleaned {
+        let parts = self.plan.checkpoints.windows(2).zip(&self.stored_bytes[1..]);
+        let removed = parts.map(|(ends, stored)| {
+            let ((_, before), (index, after)) = (ends[0], ends[1]);
+            (index, after.saturating_sub(before).saturating_sub(*stored))
+        });
+        Cleaned { removed_bytes: removed.filter(|(_, bytes)| *bytes > 0).collect(), ..cleaned }
+    }
+}
+
+fn batch_context(entry: &Entry) -> Option<EntryContext> {
+    EntryContext::of(entry).filter(|context| context.kind == EntryKind::Batch)
+}

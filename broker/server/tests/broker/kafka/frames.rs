@@ -1,7 +1,9 @@
 //! The negotiation of versions, and frames that are not requests.
 
-use super::{Client, single};
+use super::{Client, single, with_kafka};
+use crate::secured::{self, Secured};
 use weir_kafka::codec::*;
+use weir_security::settings::Mechanism;
 
 fn named(name: &str) -> ApiVersionsRequest {
     ApiVersionsRequest { client_software_name: name.into(), client_software_version: "1.0".into() }
@@ -67,4 +69,27 @@ async fn a_large_answer_is_not_kept_without_its_memory() {
     drop(all);
     assert_eq!(Client::of(&broker.running).await.call(1, &request).await.results.len(), 1_000);
     broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "waits for deadlines of 10 s and 20 s"]
+async fn a_stranger_and_a_large_request_that_waits_are_disconnected_after_their_time() {
+    let broker = single().await;
+    let (mut waiting, mut idle) =
+        (Client::of(&broker.running).await, Client::of(&broker.running).await);
+    idle.call(0, &named("")).await;
+    let creation = super::topics::creation("t", (1, 1), &[]);
+    assert_eq!(waiting.call(7, &creation).await.topics[0].error_code, Code::NONE);
+    let partitions = vec![FetchPartition { partition_max_bytes: 1_000, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
+    let (rack_id, max_wait_ms) = ("x".repeat(30_000).into(), 60_000);
+    let fetch = FetchRequest { topics, rack_id, max_wait_ms, min_bytes: 1, ..Default::default() };
+    waiting.send(11, &fetch).await;
+    assert!(broker.running.api().budget().requests.streams.try_take(usize::MAX).is_none());
+    let secured = Secured::start(with_kafka(secured::settings(&[Mechanism::Scram]))).await;
+    let mut stranger = super::sasl::connect(&secured).await;
+    stranger.call(0, &named("")).await;
+    assert_eq!(tokio::join!(stranger.frame(), waiting.frame()), (None, None));
+    assert_eq!(idle.call(9, &MetadataRequest::default()).await.topics.len(), 1);
+    tokio::join!(broker.running.stop(), secured.running.stop());
 }

@@ -17,7 +17,7 @@ use weir_core::machine::metadata::state::TopicSpec;
 const GROUP: &str = "default/g";
 /// Number of clients. The first is a static member.
 const CLIENTS: usize = 3;
-const SESSION_MS: u32 = 1_000;
+const SESSION_MS: u32 = 600;
 
 /// The next request of a client.
 #[derive(Clone, Debug, Default)]
@@ -102,7 +102,7 @@ impl World {
             let claims = self.claims_of(id);
             let Some((_, to)) = self.dice.pick(&claims) else { continue };
             let Some(request) = self.next_request(client, faults) else { continue };
-            let due_ms = self.now + 2 * u64::from(SESSION_MS);
+            let due_ms = self.now + u64::from(SESSION_MS);
             let Consumers { clients, committed, newest, .. } = self.members();
             let Client { serial, caller, .. } = &mut clients[client];
             *serial += 1;
@@ -128,16 +128,16 @@ impl World {
         let caller = client.caller.clone();
         let is_faulty = !matches!(faults, Faults::None);
         Some(match (&client.stage, roll) {
-            (_, 0..=1) if is_faulty => {
-                client.due_ms = now + 300 * shift as u64; // it hangs
+            (_, 0) if is_faulty => {
+                client.due_ms = now + 150 * shift as u64; // it hangs
                 return None;
             }
-            (_, 2) if is_faulty => {
+            (_, 1) if is_faulty => {
                 *client = Client { serial: client.serial + 1, ..Default::default() }; // it restarts
                 return None;
             }
-            (_, 3) if is_faulty => GroupRequest::Leave(vec![caller]),
-            (Stage::Join, _) | (_, 4) => {
+            (_, 2..=3) if is_faulty => GroupRequest::Leave(vec![caller]),
+            (Stage::Join, _) | (_, 4..=6) => {
                 let Caller { member_id: id, instance_id, .. } = caller;
                 let protocols = vec![Protocol { name: "range".into(), metadata: Bytes::new() }];
                 let member = Member {

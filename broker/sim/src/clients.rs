@@ -59,7 +59,7 @@ pub(crate) enum Asked {
 pub(crate) const SHARED: usize = 4;
 
 /// A request of a member of the consumer group, with what was acknowledged before it was sent.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Sent {
     pub(crate) client: usize,
     pub(crate) serial: u64,

@@ -94,6 +94,7 @@ impl World {
         let Some(id) = self.consumers.as_ref().map(|consumers| consumers.coordinator) else {
             return;
         };
+        self.read_at_replaced_leader(id);
         for client in 0..CLIENTS {
             if self.members().clients[client].due_ms > self.now || self.now < self.lull_until {
                 continue;
@@ -118,6 +119,17 @@ impl World {
             self.node(to).expect("it leads").coordinate(ticket, id, GROUP, request);
             self.pump(to);
         }
+    }
+
+    /// A tool reads the offsets at a leader that does not know its successor yet.
+    fn read_at_replaced_leader(&mut self, id: RaftGroupId) {
+        let claims = self.claims_of(id);
+        let Some(&(_, to)) = claims.iter().min().filter(|_| claims.len() > 1) else { return };
+        let sent =
+            Sent { serial: u64::MAX, committed: self.members().committed, ..Default::default() };
+        let ticket = self.ticket(to, Asked::Group(sent));
+        self.node(to).expect("it leads").coordinate(ticket, id, GROUP, GroupRequest::Read);
+        self.pump(to);
     }
 
     fn next_request(&mut self, at: usize, faults: Faults) -> Option<GroupRequest> {

@@ -389,7 +389,8 @@ impl Classic {
         }
         if phase == GroupPhase::CompletingRebalance && caller.member_id == self.head.leader {
             let bytes: usize = assignments.iter().map(|(_, assignment)| assignment.len()).sum();
-            if bytes > MEMBERSHIP_BYTES_MAX.min(step.room) {
+            // Small assignments always fit, so that a full coordinator breaks no running group.
+            if bytes > MEMBERSHIP_BYTES_MAX.min(step.room + self.seats.len() * MEMBER_BYTES) {
                 return Err(GroupError::TooManyMembers);
             }
             for (id, assignment) in assignments {

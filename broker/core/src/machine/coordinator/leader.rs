@@ -6,9 +6,11 @@ use super::classic::{Classic, Step};
 use super::consumer_protocol::{CONSUMER, subscribed_topics};
 use super::records::{self, *};
 use super::requests::*;
+use super::shares::Shares;
 use crate::hash::mix;
 use crate::ids::{Now, Ticket};
 use crate::limits::GroupLimits;
+use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -48,7 +50,7 @@ pub struct GroupSummary {
     pub stored: Option<Arc<Group>>,
 }
 
-/// A group that is not idle, with its [`Classic::bytes`] and [`Classic::deadline_ms`].
+/// A group that is not idle, with its size and its [`Classic::deadline_ms`].
 struct Active {
     group: Classic,
     bytes: usize,
@@ -60,7 +62,7 @@ pub(crate) struct Coordinator {
     /// The applied state with all proposed records.
     state: CoordinatorState,
     active: BTreeMap<String, Active>,
-    active_bytes: usize,
+    active_bytes: Shares,
     limits: GroupLimits,
     /// Source of member ids.
     seed: u64,
@@ -69,7 +71,8 @@ pub(crate) struct Coordinator {
 impl Coordinator {
     /// Continues from a state that contains the whole log. Each leader needs another `seed`.
     pub(crate) fn new(state: CoordinatorState, limits: GroupLimits, seed: u64, now: Now) -> Self {
-        let mut new = Self { state, active: BTreeMap::new(), active_bytes: 0, limits, seed };
+        let (active, active_bytes) = Default::default();
+        let mut new = Self { state, active, active_bytes, limits, seed };
         for stored in new.state.groups.clone().into_values() {
             new.keep(stored.name.clone(), Classic::restore(&stored.membership, now.mono_ms));
         }
@@ -155,8 +158,10 @@ impl Coordinator {
 
     fn keep(&mut self, name: String, group: Classic) {
         if !group.is_idle() {
-            let (bytes, deadline_ms) = (group.bytes(), group.deadline_ms());
-            self.active_bytes += bytes;
+            // Members that have left remain in the state until the next generation.
+            let stored = self.state.group(&name).map_or(0, |g| g.membership.encoded_len());
+            let (bytes, deadline_ms) = (group.bytes().max(stored), group.deadline_ms());
+            self.active_bytes.replace(&name, 0, bytes);
             self.active.insert(name, Active { group, bytes, deadline_ms });
         }
     }
@@ -169,9 +174,9 @@ impl Coordinator {
         out: &mut Output,
         change: impl FnOnce(&mut Classic, &mut Step<'_>) -> T,
     ) -> T {
-        let room = ACTIVE_BYTES_MAX.saturating_sub(self.active_bytes);
+        let room = self.active_bytes.room(name, ACTIVE_BYTES_MAX);
         let mut group = if let Some(active) = self.active.remove(name) {
-            self.active_bytes -= active.bytes;
+            self.active_bytes.replace(name, active.bytes, 0);
             active.group
         } else {
             let stored = self.state.group(name).map(|group| &group.membership);
@@ -196,7 +201,7 @@ impl Coordinator {
         now: Now,
         out: &mut Output,
     ) -> Result<(), GroupError> {
-        if self.state.bytes >= STATE_BYTES_MAX && self.state.group(name).is_none() {
+        if self.state.bytes.room(name, STATE_BYTES_MAX) == 0 && self.state.group(name).is_none() {
             return Err(GroupError::TooManyMembers);
         }
         // Assignors sort by id, so that of a static member begins with its instance id.
@@ -250,7 +255,8 @@ impl Coordinator {
         let growth = records::bytes_of(&offsets).saturating_sub(replaced.map(Offset::bytes).sum());
         let had = || stored.map_or(0, |group| records::bytes_of(&group.offsets));
         if growth > 0
-            && (self.state.bytes + growth > STATE_BYTES_MAX || had() + growth > OFFSETS_BYTES_MAX)
+            && (growth > self.state.bytes.room(name, STATE_BYTES_MAX)
+                || had() + growth > OFFSETS_BYTES_MAX)
         {
             return Err(GroupError::TooManyOffsets);
         }

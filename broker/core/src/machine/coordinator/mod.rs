@@ -7,6 +7,7 @@
 //! | `records.rs` | what the log and the checkpoints contain |
 //! | `requests.rs` | requests of clients, their answers, and their limits |
 //! | `leader.rs` | what only the leader knows; commits, retention and the size of the shard |
+//! | `shares.rs` | how namespaces divide the size of the shard |
 //! | `classic.rs` | one group of Kafka's classic protocol: joins, rebalances and sessions |
 //! | `consumer_protocol.rs` | the topics in a consumer's metadata and assignment |
 
@@ -15,6 +16,7 @@ pub mod consumer_protocol;
 pub mod leader;
 pub mod records;
 pub mod requests;
+mod shares;
 
 #[cfg(test)]
 mod tests;
@@ -26,6 +28,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::Entry;
 use records::{Change, Group, Offset, Record};
+use shares::Shares;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -34,8 +37,8 @@ use std::sync::Arc;
 pub struct CoordinatorState {
     /// Groups by full name.
     groups: BTreeMap<String, Arc<Group>>,
-    /// Sum of the sizes of the groups, which is at least the size of the checkpoint.
-    bytes: usize,
+    /// Sizes of the groups. Their sum is at least the size of the checkpoint.
+    bytes: Shares,
 }
 
 /// Encoding of [`CoordinatorState`].
@@ -56,11 +59,11 @@ impl CoordinatorState {
         match change {
             Change::Members(membership) => {
                 let before = std::mem::replace(&mut self.edit(name).membership, membership.clone());
-                self.bytes = self.bytes + membership.encoded_len() - before.encoded_len();
+                self.bytes.replace(name, before.encoded_len(), membership.encoded_len());
             }
             Change::Commit(commit) => {
                 let replaced = put(&mut self.edit(name).offsets, &commit.offsets);
-                self.bytes = self.bytes + records::bytes_of(&commit.offsets) - replaced;
+                self.bytes.replace(name, replaced, records::bytes_of(&commit.offsets));
             }
             Change::Remove(removal) => {
                 let mut keys: Vec<_> = removal.offsets.iter().map(Offset::key).collect();
@@ -68,10 +71,11 @@ impl CoordinatorState {
                 let is_removed = |offset: &mut Offset| keys.binary_search(&offset.key()).is_ok();
                 let removed = self.edit(name).offsets.extract_if(.., is_removed);
                 let freed: usize = removed.map(|offset| offset.bytes()).sum();
-                self.bytes -= freed;
+                self.bytes.replace(name, freed, 0);
             }
             Change::Delete(()) => {
-                self.bytes -= self.groups.remove(name).map_or(0, |group| group.bytes());
+                let freed = self.groups.remove(name).map_or(0, |group| group.bytes());
+                self.bytes.replace(name, freed, 0);
             }
         }
     }
@@ -85,7 +89,7 @@ impl CoordinatorState {
     }
 
     fn insert(&mut self, group: Group) {
-        self.bytes += group.bytes();
+        self.bytes.replace(&group.name, 0, group.bytes());
         self.groups.insert(group.name.clone(), Arc::new(group));
     }
 }

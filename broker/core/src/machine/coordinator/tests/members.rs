@@ -199,18 +199,37 @@ fn a_failover_removes_nobody_and_continues_the_generation() {
     assert_eq!((shard.describe().phase(), shard.describe().generation), (GroupPhase::Empty, 3));
 }
 
-#[test]
-fn the_members_of_all_groups_are_limited_until_they_expire() {
-    let mut shard = Shard::new();
-    let mut large = dynamic("");
+/// Returns true if a member with 1 MB of metadata may join a group.
+fn takes_large_member(shard: &mut Shard, group: &str) -> bool {
+    let mut large = consumer("", Some("large"), &["range"]);
     large.member.protocols[0].metadata = vec![0; 1_000_000].into();
-    let is_taken = |shard: &mut Shard, number: u32| {
-        let ticket =
-            shard.send_to(&format!("default/{number}"), GroupRequest::Join(large.clone().into()));
-        shard.refusal(ticket).is_none()
-    };
-    assert_eq!((0..20).filter(|number| is_taken(&mut shard, *number)).count(), 16);
+    let ticket = shard.send_to(group, GroupRequest::Join(large.into()));
+    shard.refusal(ticket).is_none()
+}
+
+#[test]
+fn the_members_of_a_namespace_are_limited_and_leave_room_for_others() {
+    let mut shard = Shard::new();
+    let ids = shard.form([dynamic("")]);
+    let taken = (0..20).filter(|n| takes_large_member(&mut shard, &format!("default/{n}")));
+    assert_eq!(taken.count(), 8);
+    assert!(takes_large_member(&mut shard, "other/g"));
+    shard.join(dynamic(&ids[0]));
+    let sync = shard.sync(caller(&ids[0], 2), &ids);
+    assert_eq!(shard.refusal(sync), None, "a running group continues");
     shard.wait(500);
     shard.wait(SESSION_MS);
-    assert!(is_taken(&mut shard, 20));
+    assert!(takes_large_member(&mut shard, "default/20"));
+}
+
+#[test]
+fn a_member_that_has_left_counts_while_it_is_replicated() {
+    let mut shard = Shard::new();
+    for group in (0..9).map(|number| format!("default/{number}")) {
+        assert_eq!(takes_large_member(&mut shard, &group), group != "default/8");
+        shard.send_to(&group, GroupRequest::Join(dynamic("").into()));
+        shard.wait(500);
+        let large = Caller { instance_id: Some("large".into()), ..caller("", -1) };
+        shard.send_to(&group, GroupRequest::Leave(vec![large]));
+    }
 }

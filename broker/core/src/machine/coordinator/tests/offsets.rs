@@ -51,7 +51,7 @@ fn offsets_expire_a_week_after_the_last_member_or_commit_and_with_their_topic() 
     shard.wait(WEEK_MS);
     shard.act(|leader, _, out| leader.enforce_retention(None, |_| false, out));
     assert!(shard.follower.group(GROUP).is_some(), "nothing expires without a confirmed clock");
-    assert_eq!((shard.kept(0), shard.follower.bytes), (None, 0));
+    assert_eq!((shard.kept(0), shard.follower), (None, CoordinatorState::default()));
 }
 
 #[test]
@@ -76,16 +76,17 @@ fn what_members_use_is_not_deleted() {
 }
 
 #[test]
-fn a_full_group_or_coordinator_accepts_only_commits_that_need_no_more_room() {
+fn a_full_group_or_namespace_accepts_only_commits_that_need_no_more_room() {
     let mut shard = Shard::new();
-    let mut commit = |group: u32, topic: u64| {
+    let mut commit = |group: &str, topic: u64| {
         let metadata = "x".repeat(3 << 20);
         let offsets = vec![Offset { topic, metadata, ..Default::default() }];
         let request = GroupRequest::Commit(caller("", -1), offsets);
-        let ticket = shard.send_to(&format!("default/{group}"), request);
+        let ticket = shard.send_to(group, request);
         shard.refusal(ticket)
     };
-    assert_eq!([commit(0, 1), commit(0, 2)], [None, Some(TooManyOffsets)]);
-    assert_eq!((1..20).filter(|group| commit(*group, 1).is_none()).count(), 9);
-    assert_eq!(commit(0, 1), None);
+    assert_eq!([commit(GROUP, 1), commit(GROUP, 2)], [None, Some(TooManyOffsets)]);
+    assert_eq!((1..20).filter(|group| commit(&format!("default/{group}"), 1).is_none()).count(), 4);
+    assert_eq!(commit("other/g", 1), None);
+    assert_eq!(commit(GROUP, 1), None);
 }

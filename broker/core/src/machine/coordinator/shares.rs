@@ -1,0 +1,36 @@
+//! Bytes that the namespaces use of a limit. A namespace may use as much as remains free, so one
+//! alone takes half of the limit, and it never leaves the others without room.
+
+use std::collections::BTreeMap;
+
+/// Bytes in use, together and by namespace.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Shares {
+    total: usize,
+    by_namespace: BTreeMap<String, usize>,
+}
+
+fn namespace(group: &str) -> &str {
+    group.split_once('/').map_or("", |(namespace, _)| namespace)
+}
+
+impl Shares {
+    /// Records that a part of the group with a full name has changed its size.
+    pub(super) fn replace(&mut self, group: &str, before: usize, after: usize) {
+        if before == after {
+            return;
+        }
+        self.total = self.total + after - before;
+        let own = self.by_namespace.entry(namespace(group).to_owned()).or_default();
+        *own = *own + after - before;
+        if *own == 0 {
+            self.by_namespace.remove(namespace(group));
+        }
+    }
+
+    /// Bytes by which the group with a full name may grow.
+    pub(super) fn room(&self, group: &str, bytes_max: usize) -> usize {
+        let own = self.by_namespace.get(namespace(group)).copied().unwrap_or(0);
+        bytes_max.saturating_sub(self.total + own) / 2
+    }
+}

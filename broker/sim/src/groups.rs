@@ -94,6 +94,12 @@ impl World {
         let Some(id) = self.consumers.as_ref().map(|consumers| consumers.coordinator) else {
             return;
         };
+        if !matches!(faults, Faults::None)
+            && self.dice.roll(1_500) == 0
+            && let Some(leader) = self.leader_of(id)
+        {
+            self.hosts.get_mut(&leader).expect("it leads").paused_until = self.now + 2_000;
+        }
         self.read_at_replaced_leader(id);
         for client in 0..CLIENTS {
             if self.members().clients[client].due_ms > self.now || self.now < self.lull_until {
@@ -265,6 +271,7 @@ impl World {
         }
         let committed = self.members().committed;
         self.run(500, Faults::None);
+        self.become_whole();
         let all = self.consumers.as_ref().expect("the cluster has a consumer group");
         let controller = self.controller().and_then(|at| self.hosts[&at].node.as_ref());
         let assigned = controller.and_then(|node| node.metadata().assignment(all.coordinator));

@@ -71,7 +71,7 @@ impl World {
         self.become_whole(); // leadership may be on its way to the preferred replicas
     }
 
-    fn become_whole(&mut self) {
+    pub(crate) fn become_whole(&mut self) {
         let begun = self.now;
         self.heal();
         while !(self.is_whole() && self.joining.is_empty() && self.draining.is_none()) {

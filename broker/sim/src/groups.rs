@@ -105,11 +105,10 @@ impl World {
             if self.members().clients[client].due_ms > self.now || self.now < self.lull_until {
                 continue;
             }
-            // A client with outdated metadata may find a leader that has been replaced. In odd
-            // terms it does not: its records would delay the answers to reads there.
+            // A client with outdated metadata may find a leader that has been replaced. It avoids
+            // a suspended one, where its records would delay the answers to reads.
             let mut claims = self.claims_of(id);
-            let newest = claims.iter().max().copied();
-            claims.retain(|claim| claim.0 % 2 == 0 || Some(*claim) == newest);
+            claims.retain(|(_, at)| self.hosts[at].paused_until <= self.now);
             let Some((_, to)) = self.dice.pick(&claims) else { continue };
             let Some(request) = self.next_request(client, faults) else { continue };
             let due_ms = self.now + u64::from(SESSION_MS);

@@ -194,7 +194,8 @@ fn summary(group: &v1::Group, rows: &[Row]) -> (String, Value) {
     let (records, seconds) = lag.map(|lag| (lag.records, lag.seconds)).unzip();
     (
         text,
-        json!({"name": name, "state": state, "memberCount": members, "lag": records, "lagSeconds": seconds}),
+        json!({"name": name, "state": state, "memberCount": members,
+            "lag": records, "lagSeconds": seconds}),
     )
 }
 
@@ -244,7 +245,8 @@ async fn describe(client: &Client, name: String, output: Output) -> anyhow::Resu
             id.escape_debug(),
             assigned.join(" ").escape_debug()
         );
-        members.push(json!({"id": id, "instanceId": instance_id, "clientId": client_id, "host": host, "assigned": assigned}));
+        members.push(json!({"id": id, "instanceId": instance_id, "clientId": client_id,
+            "host": host, "assigned": assigned}));
     }
     for Row { topic, at: v1::GroupOffset { partition, offset }, lag } in rows {
         text += &format!("\n  {topic}/{partition}\toffset {offset}\t{}", lag_text(lag));

@@ -168,7 +168,7 @@ impl Groups {
             return Err(unexpected().into());
         };
         let meta = self.engine.view.metadata();
-        // A consumer that finds no offset may skip records, so a lack of metadata must not hide one.
+        // A consumer that finds no offset may skip records, so old metadata must not hide one.
         if stored.iter().flat_map(|group| &group.offsets).any(|o| o.topic > meta.last_id) {
             return Err(GroupError::Starting.into());
         }

@@ -54,7 +54,7 @@ fn is_led(view: &BrokerView) -> bool {
 }
 
 /// Describes what this broker lacks, for health probes; `None` if it has caught up.
-pub fn what_is_lacking(view: &BrokerView) -> Option<String> {
+pub(crate) fn what_is_lacking(view: &BrokerView) -> Option<String> {
     match view.lacking.load(Ordering::Relaxed) {
         0 => None,
         usize::MAX => Some("asking the leaders for their commit indexes".to_owned()),

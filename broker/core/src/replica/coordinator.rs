@@ -99,7 +99,7 @@ impl Replica {
     fn carry_out(&mut self, Output { records, mut answers }: Output, now: Now) {
         let mut records = records.into_iter().map(|record| record.encode_to_vec().into());
         if records.any(|data| self.propose_in_order(EntryKind::Coordinator, data, now).is_err()) {
-            // The coordinator is ahead of the log now, so it starts again like that of a new leader.
+            // The coordinator is ahead of the log now, so it starts again as in a new term.
             let tickets =
                 answers.into_iter().map(|(ticket, _)| ticket).chain(self.end_coordinator());
             answers = tickets.map(|ticket| (ticket, Err(GroupError::Starting))).collect();

@@ -1,4 +1,4 @@
-//! Request and reply: the stream of an [inbox](weir_engine::inbox), and replies to it.
+//! Request and reply: the stream of an [inbox](weir_engine::Inbox), and replies to it.
 
 use crate::GrpcContext;
 use crate::publisher::record;
@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
 use weir_engine::budget::Answers;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::inbox;
+use weir_engine::inbox_closed;
 use weir_proto::v1;
 use weir_proto::v1::requester_server::Requester;
 use weir_records::Record;
@@ -78,7 +78,7 @@ fn enqueue(to: &mpsc::Sender<EncodedAnswer>, budget: &Answers, reply: Record) ->
     let held = budget.try_take(answer::wire_bytes(&message));
     match held.map(|held| to.try_send(EncodedAnswer::new(&message, held))) {
         Some(Ok(())) => Ok(()),
-        Some(Err(mpsc::error::TrySendError::Closed(_))) => Err(inbox::closed()),
+        Some(Err(mpsc::error::TrySendError::Closed(_))) => Err(inbox_closed()),
         None | Some(Err(mpsc::error::TrySendError::Full(_))) => {
             Err(Error::new(ErrorKind::InboxFull, "the requester does not read its replies"))
         }

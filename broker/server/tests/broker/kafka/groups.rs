@@ -173,7 +173,8 @@ async fn members_rebalance_leave_and_are_shown_to_tools() {
     let member = describe(all, 5).await.members.remove(0);
     assert_eq!((&*member.client_id, &member.member_assignment[..]), ("test", ASSIGNMENT));
     assert_eq!((list(all, "stable").await, list(all, "Empty").await), (vec![GROUP.into()], vec![]));
-    let series = r#"weir_group_committed_offset{group="default/billing%2F%231",partition="0",topic="default/t"}"#;
+    let labels = r#"group="default/billing%2F%231",partition="0",topic="default/t""#;
+    let series = &format!("weir_group_committed_offset{{{labels}}}");
     assert_eq!((broker.metric(series).await, broker.metric("weir_groups").await), (5.0, 1.0));
 
     let mut groups = v1::groups_client::GroupsClient::new(broker.channel().await);

@@ -72,7 +72,10 @@ pub(crate) async fn group(client: &Client, command: Group, output: Output) -> an
             };
             let lines: String = topic.offsets.iter().map(line).collect();
             let result = if dry_run { "is unchanged (dry run)" } else { "moved" };
-            let row = |o: &v1::GroupOffset| json!({"topic": topic.name, "partition": o.partition, "offset": o.offset});
+            let row = |o: &v1::GroupOffset| {
+                json!({"topic": topic.name,
+                "partition": o.partition, "offset": o.offset})
+            };
             let rows: Vec<_> = topic.offsets.iter().map(row).collect();
             let json =
                 json!({"name": client.full_name(&name), "moved": !dry_run, "partitions": rows});

@@ -205,7 +205,7 @@ impl Gateway {
             match self.offsets(session, topic, partition as u32, None).await {
                 Ok(Offsets { start, .. }) if offsets[partition] < start => {
                     let text = format!(
-                        "retention has removed the position in partition {partition}; read from a new one"
+                        "retention has removed the position in partition {partition}; use a new one"
                     );
                     Err(Error::new(ErrorKind::OffsetOutOfRange, text))
                 }

@@ -122,7 +122,7 @@ impl Client {
         self.has_task.then_some(due)
     }
 
-    /// `outcome` is `None` if the whole call has failed.
+    /// There is no outcome if the whole call has failed.
     fn on_renewal(&mut self, id: AckId, outcome: Option<Result<(), Error>>, at: Instant) {
         let Some(lease) = self.leases.get_mut(&id) else { return };
         lease.is_being_renewed = false;

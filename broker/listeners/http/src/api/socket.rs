@@ -233,7 +233,7 @@ impl Consumer<'_> {
                     self.write(Message::Ping(Bytes::new())).await?;
                     (ping_at, is_pinged) = (Instant::now() + interval, true);
                 }
-                received = receiver.next() => self.deliver(received.map_err(End::Dismissed)?).await?,
+                next = receiver.next() => self.deliver(next.map_err(End::Dismissed)?).await?,
             }
         }
     }

@@ -103,8 +103,15 @@ impl Brokers {
 
     /// Returns the codecs of the stored batches of the first partition from an offset on.
     async fn codecs(&self, offset: u64) -> Vec<Compression> {
-        let request = v1::FetchRequest { topic: "t".into(), offset, ..Default::default() };
+        let request = v1::FetchRequest {
+            topic: "t".into(),
+            partition: Some(0),
+            offset,
+            ..Default::default()
+        };
+        let end = std::time::Instant::now() + PATIENCE;
         loop {
+            assert!(std::time::Instant::now() < end, "no broker serves the partition");
             for server in self.cluster.servers.split(',') {
                 let log = v1::log_client::LogClient::connect(format!("http://{server}")).await;
                 if let Ok(fetched) = log.unwrap().fetch(request.clone()).await {

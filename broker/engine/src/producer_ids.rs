@@ -84,7 +84,10 @@ impl Engine {
         } else {
             return Ok(());
         };
-        Err(Error::new(kind, format!("producer id {id} {why}; use ids from AllocateProducerIds")))
+        let text = format!("producer id {id} {why}; use ids from AllocateProducerIds");
+        // a broker that is not ready may not know the allocation yet
+        let is_unknown = kind == ErrorKind::InvalidProducer;
+        Err(if is_unknown { self.not_found(kind, text) } else { Error::new(kind, text) })
     }
 
     async fn is_allocated(&self, id: u64) -> bool {

@@ -13,6 +13,10 @@ use weir_core::storage::{BatchTime, StoreError};
 /// Batches of a span. A billion batches need 6 MB of spans.
 const SPAN_BATCHES: usize = if cfg!(test) { 4 } else { 4_096 };
 
+/// Limit of the batches that a search decodes without finding the record that their headers
+/// promise. It then answers with the next such batch, so a reader still skips nothing.
+const MISSES_MAX: usize = 64;
+
 /// A record that was found by its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timed {
@@ -90,10 +94,16 @@ pub(crate) async fn timestamp(
     let spans = spans(log).await?;
     let largest = spans.iter().map(|span| span.max_timestamp_ms).max();
     let Some(wanted) = wanted.or(largest) else { return Ok(None) };
+    let mut misses = 0;
     for span in spans.iter().filter(|span| span.max_timestamp_ms >= wanted) {
         let times = batch_times(log, span.offsets.start).await?;
         for time in times.iter().filter(|time| time.max_timestamp_ms >= wanted) {
             let Some(batch) = batch_at(log, time.end_offset - 1).await? else { continue };
+            if misses == MISSES_MAX {
+                let (offset, timestamp_ms) = (batch.base_offset, time.max_timestamp_ms);
+                return Ok(Some(Timed { offset, timestamp_ms, term: batch.term }));
+            }
+            misses += 1;
             let found = first_in(batch, unpacker, log.tail.start_offset(), wanted).await;
             if found.is_some() {
                 return Ok(found);
@@ -127,6 +137,23 @@ mod tests {
     use crate::{forward, testing};
     use weir_core::hash::mix;
     use weir_records::{Compression, Record};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn headers_with_false_timestamps_do_not_make_a_search_read_the_whole_log() {
+        let engine = testing::start().await;
+        let log = engine.view.partition(engine.create_topic(1).await[0]).unwrap();
+        let honest = weir_records::encode(&[Record::default()], Compression::None, None);
+        let mut batch = honest.unwrap().to_vec();
+        batch[35..43].copy_from_slice(&i64::MAX.to_be_bytes());
+        weir_records::seal(&mut batch);
+        for batch in vec![batch; MISSES_MAX + 2] {
+            forward::append(&engine, "default/t", 0, batch.into(), forward::Limit::Topic)
+                .await
+                .unwrap();
+        }
+        let found = timestamp(&log, &engine.unpacker, Some(1)).await.unwrap();
+        assert_eq!(found.map(|found| found.offset), Some(MISSES_MAX as u64));
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn timestamps_without_an_order_are_found_as_by_reading_every_record() {

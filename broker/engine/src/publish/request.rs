@@ -41,6 +41,13 @@ impl Refused {
         *oldest = stamp.sequence.min(*oldest);
     }
 
+    /// Forgets a producer that the partition knows again.
+    fn remove(&mut self, group: RaftGroupId, stamp: ProducerStamp) {
+        if !self.0.is_empty() {
+            self.0.remove(&(group, stamp.id, stamp.epoch));
+        }
+    }
+
     /// Returns true if a batch repeats the oldest refused one, and none before it was sent since.
     fn is_repeated(&mut self, group: RaftGroupId, stamp: ProducerStamp) -> bool {
         let key = (group, stamp.id, stamp.epoch);
@@ -155,7 +162,10 @@ impl Submitted {
                 let Waiting { topic, group, header, bytes, outcome } = batch?;
                 let mut outcome = outcome.await.unwrap_or_else(|_| Err(Error::stopping()));
                 match (&mut outcome, header.producer) {
-                    (Ok(_), _) => engine.metrics.published(&topic, header.count, bytes, since),
+                    (Ok(_), stamp) => {
+                        engine.metrics.published(&topic, header.count, bytes, since);
+                        stamp.inspect(|stamp| lock(&refused).remove(group, *stamp));
+                    }
                     (Err(error), Some(stamp)) if error.kind == ErrorKind::UnknownProducer => {
                         if header.resumes {
                             // The producer is known, but not this earlier batch of it.
@@ -188,6 +198,9 @@ mod tests {
         assert_eq!([10, 5, 5].map(|s| refused.is_repeated(group, stamp(s))), [false, true, false]);
         refused.add(group, stamp(5));
         assert_eq!([0, 5].map(|s| refused.is_repeated(group, stamp(s))), [false, false]);
+        refused.remove(group, stamp(0));
+        refused.add(group, stamp(90));
+        assert!(refused.is_repeated(group, stamp(90)), "it is forgotten again later");
         for id in 0..2 * REFUSED_MAX as u64 {
             refused.add(group, ProducerStamp { id, ..stamp(1) });
         }

@@ -4,7 +4,7 @@
 use crate::codec::*;
 use crate::context::{Context, Reply};
 use crate::fetch_session::{FetchSession, Key, Sessions};
-use crate::partition::{self, code, epoch, leader_hint, throttle_time};
+use crate::partition::{self, PARTITIONS_MAX, code, epoch, leader_hint, throttle_time};
 use bytes::{BufMut as _, BytesMut};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -20,6 +20,8 @@ const TOPIC_IDS_FROM: i16 = 13;
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Memory of a partition in an answer beside its batches, in bytes.
 const PARTITION_BYTES: usize = 256;
+/// Longest name of a topic, in bytes.
+const NAME_BYTES_MAX: usize = 249;
 /// Longest wait for records.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Partitions that are opened at the same time. Each may wait briefly for a new leader.
@@ -63,7 +65,13 @@ pub(crate) async fn fetch(
     kept: &mut Option<FetchSession>,
     request: FetchRequest,
 ) -> Reply<FetchResponse> {
-    if partition::is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
+    let fetched = request.topics.iter().map(|t| (&t.topic, t.partitions.len()));
+    let forgotten = request.forgotten_topics_data.iter().map(|t| (&t.topic, t.partitions.len()));
+    // A session keeps names, and hashes them for each partition.
+    let count = |(name, count): (&Text, _)| {
+        if name.len() > NAME_BYTES_MAX { PARTITIONS_MAX + 1 } else { count }
+    };
+    if partition::is_excessive(cx, fetched.chain(forgotten).map(count)) {
         return Reply::Close;
     }
     let wait = Duration::from_millis(size(request.max_wait_ms) as u64).min(WAIT_MAX);
@@ -76,6 +84,9 @@ pub(crate) async fn fetch(
     let bytes_max = size(request.max_bytes).min(ANSWER_BYTES_MAX).min(quota_bytes_max);
     let bytes_min = size(request.min_bytes).min(bytes_max.max(1));
     let mut partitions = wait_for(cx, &mut session, bytes_min, deadline).await;
+    if request.session_epoch == 0 && partitions.values().all(|partition| partition.log.is_err()) {
+        session.id = 0; // a caller without grants takes no room from others
+    }
     let held = read(cx, &mut partitions, bytes_max).await;
     let response = respond(cx, &mut session, partitions);
     cx.held.extend(held);
@@ -181,7 +192,7 @@ async fn read(cx: &Context, partitions: &mut Partitions<'_>, bytes_max: usize) -
 /// Reads whole batches within the limits. The first one may exceed them, so that the client makes
 /// progress (KIP-74). Returns their bytes.
 async fn read_within(partitions: &mut Partitions<'_>, bytes_max: usize) -> usize {
-    let mut total = 0;
+    let (mut total, mut dropped) = (0, 0);
     for partition in partitions.values_mut() {
         let Some(log) = partition.unread() else { continue };
         let room = bytes_max.saturating_sub(total);
@@ -191,8 +202,10 @@ async fn read_within(partitions: &mut Partitions<'_>, bytes_max: usize) -> usize
                 let bytes: usize = batches.iter().map(|batch| batch.data.len()).sum();
                 if total == 0 || bytes <= limit {
                     (partition.batches, total) = (batches, total + bytes);
+                } else {
+                    dropped += bytes;
                 }
-                if bytes >= room && total > 0 {
+                if total > 0 && (bytes >= room || dropped >= bytes_max) {
                     break;
                 }
             }

@@ -18,8 +18,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// Limit of the partitions in all sessions of a broker. Each takes about 600 bytes. Further clients
 /// fetch without a session.
 const ALL_PARTITIONS_MAX: usize = 200_000;
-/// Longest name of a topic that a session keeps, in bytes.
-const NAME_BYTES_MAX: usize = 249;
 /// Epoch of a request that begins a session.
 const INITIAL: i32 = 0;
 /// Epoch of a request without a session. It also ends the session that it names.
@@ -82,7 +80,7 @@ impl Sessions {
             kept.take_if(|kept| epoch == INITIAL || kept.id == request.session_id);
             let mut session = FetchSession { has_topic_ids, epoch: 1, ..Default::default() };
             session.apply(request);
-            if epoch == INITIAL && self.make_room(&mut session, request) {
+            if epoch == INITIAL && self.make_room(&mut session) {
                 let number = self.last_id.fetch_add(1, Ordering::Relaxed) % i32::MAX as u32;
                 session.id = number as i32 + 1;
             }
@@ -98,19 +96,18 @@ impl Sessions {
         let mut session = kept.take().expect("it was found");
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
         session.apply(request);
-        let has_room = self.make_room(&mut session, request);
+        let has_room = self.make_room(&mut session);
         has_room.then_some(session).ok_or(Code::FETCH_SESSION_ID_NOT_FOUND)
     }
 
-    fn make_room(&self, session: &mut FetchSession, request: &FetchRequest) -> bool {
+    fn make_room(&self, session: &mut FetchSession) -> bool {
         // The maps keep their memory when partitions are removed, so the room never shrinks.
         let count = session.partitions.len();
         if session.room.as_ref().is_none_or(|room| room.num_permits() < count) {
             session.room = None;
             session.room = self.room.clone().try_acquire_many_owned(count as u32).ok();
         }
-        let has_short_names = request.topics.iter().all(|t| t.topic.len() <= NAME_BYTES_MAX);
-        session.room.is_some() && count <= PARTITIONS_MAX && has_short_names
+        session.room.is_some() && count <= PARTITIONS_MAX
     }
 }
 

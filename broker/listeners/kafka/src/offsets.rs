@@ -4,6 +4,7 @@ use crate::codec::*;
 use crate::context::{Context, Reply};
 use crate::partition::{self, code, epoch, is_excessive, throttle_time};
 use futures::future::join_all;
+use std::collections::HashSet;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -21,13 +22,13 @@ pub(crate) async fn list_offsets(
         return Reply::Close;
     }
     cx.broker.admit_reads(&cx.session).await;
-    let mut topics = Vec::new();
+    let (mut topics, mut searched) = (Vec::new(), HashSet::new());
     for ListOffsetsTopic { name, partitions: wanted } in request.topics {
         let mut partitions = Vec::with_capacity(wanted.len());
         for wanted in &wanted {
             let refused =
                 |error_code| ListOffsetsPartitionResponse { error_code, ..Default::default() };
-            let found = list_offset(cx, &name, wanted).await.unwrap_or_else(refused);
+            let found = list_offset(cx, &name, wanted, &mut searched).await.unwrap_or_else(refused);
             let partition_index = wanted.partition_index;
             partitions.push(ListOffsetsPartitionResponse { partition_index, ..found });
         }
@@ -41,9 +42,13 @@ async fn list_offset(
     cx: &Context,
     topic: &str,
     wanted: &ListOffsetsPartition,
+    searched: &mut HashSet<(String, u32)>,
 ) -> Result<ListOffsetsPartitionResponse, Code> {
     let at = partition::find(cx, topic, None, wanted.partition_index)?;
     let log = partition::open(cx, &at, wanted.current_leader_epoch).await?;
+    if !searched.insert((at.topic, at.partition)) {
+        return Err(Code::INVALID_REQUEST); // a search is too expensive to be repeated
+    }
     let found = match wanted.timestamp {
         // Without transactions, the last stable offset is the high watermark.
         LATEST => Some((log.high_watermark(), -1, log.term)),

@@ -5,9 +5,10 @@ use crate::codec::{Code, LeaderIdAndEpoch, NodeEndpoint, Uuid};
 use crate::context::Context;
 use crate::errors;
 use std::cmp::Ordering;
-use weir_engine::error::Error;
+use weir_engine::error::{Error, ErrorKind};
 use weir_engine::fetch::Position;
 use weir_engine::log::OpenLog;
+use weir_security::{Action, Resource};
 
 /// Limit of the partitions in one request, and in one fetch session.
 pub(crate) const PARTITIONS_MAX: usize = 20_000;
@@ -48,11 +49,21 @@ pub(crate) fn find(
     partition: i32,
 ) -> Result<Position, Code> {
     let (topic, topic_id) = match id {
-        Some(id) => cx.topic_by_uuid(id).ok_or(Code::UNKNOWN_TOPIC_ID)?,
+        Some(id) => visible_by_id(cx, id)?,
         None => (cx.topic_name(name).map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION)?, 0),
     };
     let partition = partition.try_into().map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION)?;
     Ok(Position { topic, topic_id, partition, offset: 0 })
+}
+
+/// A caller that may not describe a topic learns neither its name nor that its id exists.
+fn visible_by_id(cx: &Context, id: Uuid) -> Result<(String, u64), Code> {
+    let (name, id) = cx.topic_by_uuid(id).ok_or(Code::UNKNOWN_TOPIC_ID)?;
+    match cx.broker.check_visible(&cx.session, Action::Describe, Resource::Topic(&name)) {
+        Ok(()) => Ok((name, id)),
+        Err(error) if error.kind == ErrorKind::NotFound => Err(Code::UNKNOWN_TOPIC_ID),
+        Err(error) => Err(code(&error)),
+    }
 }
 
 /// Opens a partition that is led here in the epoch that the client expects; -1 accepts any.
@@ -78,7 +89,7 @@ pub(crate) fn leader_hint(
 ) -> LeaderIdAndEpoch {
     let mut hint = || {
         matches!(refusal, Code::NOT_LEADER_OR_FOLLOWER | Code::FENCED_LEADER_EPOCH).then_some(())?;
-        cx.broker.topic_route(&cx.session, weir_security::Action::Describe, &at.topic).ok()?;
+        cx.broker.topic_route(&cx.session, Action::Describe, &at.topic).ok()?;
         let (leader, term) = cx.broker.partition_route(&at.topic, at.partition)?.leader?;
         let endpoint = cx.endpoint(leader)?;
         let hint = LeaderIdAndEpoch { leader_id: endpoint.node_id, leader_epoch: epoch(term) };

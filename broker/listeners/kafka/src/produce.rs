@@ -42,7 +42,8 @@ pub(crate) async fn produce(
     };
     let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     let outcomes = cx.broker.budget().outcomes(cx.connection.clone());
-    cx.held.push(outcomes.take(count * OUTCOME_BYTES).await);
+    // A large request takes only a share, so that other publishers need not wait for its reader.
+    cx.held.push(outcomes.take(outcomes.answer_bytes_max().min(count * OUTCOME_BYTES)).await);
     let mut sent: Vec<Sent> = Vec::with_capacity(count);
     for topic in &request.topic_data {
         let id = (cx.version >= TOPIC_IDS_FROM).then_some(topic.topic_id);

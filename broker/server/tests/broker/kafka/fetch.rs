@@ -162,3 +162,22 @@ async fn a_topic_id_never_reaches_a_later_topic_of_the_same_name() {
     assert_eq!([produced, fetched], [Code::UNKNOWN_TOPIC_ID; 2]);
     broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_that_would_multiply_the_work_of_the_broker_are_refused() {
+    let broker = single().await;
+    let partitions = vec![ListOffsetsPartition::default(); 2];
+    let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
+    let twice = ListOffsetsRequest { topics, ..Default::default() };
+    let found = with_topic(&broker, 1).await.call(7, &twice).await.topics.remove(0).partitions;
+    assert_eq!([found[0].error_code, found[1].error_code], [Code::NONE, Code::INVALID_REQUEST]);
+    for (name_bytes, count) in [(250, 1), (1, 20_001)] {
+        let (topic, partitions) = ("x".repeat(name_bytes).into(), vec![0; count]);
+        let forgotten_topics_data =
+            vec![ForgottenTopic { topic, partitions, ..Default::default() }];
+        let mut client = Client::of(&broker.running).await;
+        client.send(12, &FetchRequest { forgotten_topics_data, ..fetching(&[]) }).await;
+        assert_eq!(client.frame().await, None);
+    }
+    broker.running.stop().await;
+}

@@ -221,6 +221,9 @@ async fn no_request_about_a_partition_succeeds_once_the_grants_have_ended() {
     let broker = single().await;
     let mut client = with_topic(&broker, 1).await;
     assert_eq!(client.append(0, batch(1)).await.error_code, Code::NONE);
+    let all = MetadataRequest { topics: None, ..Default::default() };
+    let mut by_id = producing([(0, batch(1))]);
+    by_id.topic_data[0].topic_id = client.call(12, &all).await.topics[0].topic_id;
     broker.change(|settings| settings.authorization.mode = AuthorizationMode::Enforce).await;
     let denied = Code::TOPIC_AUTHORIZATION_FAILED;
     until("it is denied", async || client.append(0, batch(1)).await.error_code == denied).await;
@@ -231,6 +234,10 @@ async fn no_request_about_a_partition_succeeds_once_the_grants_have_ended() {
         client.delete_before(1).await.0,
     ];
     assert_eq!(codes, [denied; 4]);
+    let hidden = &client.call(13, &by_id).await.responses[0].partition_responses[0];
+    assert_eq!((hidden.error_code, &hidden.error_message), (Code::UNKNOWN_TOPIC_ID, &None));
+    let session = FetchRequest { session_epoch: 0, ..fetching(&[(0, 0)]) };
+    assert_eq!(client.call(12, &session).await.session_id, 0);
     let id = client.call(5, &InitProducerIdRequest::default()).await;
     assert_eq!(id.error_code, Code::CLUSTER_AUTHORIZATION_FAILED);
     broker.running.stop().await;

@@ -234,7 +234,7 @@ fn within_the_engine_only_the_requests_of_the_facade_depend_on_it() {
     let above: Vec<_> = graph.keys().filter(|m| reachable(&graph, m).contains("broker")).collect();
     assert_eq!(
         above,
-        ["admin", "cluster", "fetch", "grants", "lookup", "messages", "publish", "routes"]
+        ["admin", "cluster", "fetch", "grants", "log", "lookup", "messages", "publish", "routes"]
     );
 }
 

@@ -18,7 +18,7 @@ pub(crate) fn epoch(term: u64) -> i32 {
     term.try_into().unwrap_or(-1)
 }
 
-/// A pause for a quota as `throttle_time_ms`. It is short enough for clients to keep their sessions.
+/// A pause for a quota as `throttle_time_ms`, short enough for a member to stay in its group.
 pub(crate) fn throttle_time(pause_ms: u64) -> i32 {
     pause_ms.min(5_000) as i32
 }

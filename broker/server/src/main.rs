@@ -32,7 +32,7 @@ struct Program {
     #[command(flatten)]
     config: Option<Config>,
     /// Folder whose files, such as WEIR_PEERS, hold the values of variables that are not set.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "FOLDER", allow_negative_numbers = true)]
     variables: Option<PathBuf>,
 }
 

@@ -24,12 +24,13 @@ fn each_invalid_value_of_an_option_is_refused_with_the_valid_ones() {
         ("--name", NAMES),
         ("--data", &path),
         ("--settings", &path),
+        ("--variables", &path),
         ("--client-socket", &path),
         ("--cluster-id", &[""]),
         ("--rack", &text),
     ];
     // (a socket cannot have the name of a folder that an earlier test run created)
-    let ends = ["cannot listen on ", "File name too long", "at most 107"];
+    let ends = ["cannot listen on ", "File name too long", "at most 107", "--variables "];
     broker.refuses_wrong_values(&taken, &ends);
     broker.ends_with(&[
         (&["--name", "a", "--name", "b"], 2, "cannot be used multiple times"),

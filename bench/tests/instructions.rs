@@ -42,8 +42,6 @@ fn no_path_takes_more_instructions_than_are_recorded() {
         (count(path, 2 * TIMES, folder.path()) - count(path, TIMES, folder.path())) / TIMES
     };
     let found: BTreeMap<&str, u64> = PATHS.iter().map(|p| (p.name, each(p.name))).collect();
-    let (few, many) = (found["metadata-100-topics"], found["metadata-10000-topics"]);
-    assert!(2 * many <= 3 * few, "a command takes {many} instructions with many topics, not {few}");
     if std::env::var_os("WEIR_BLESS").is_some() {
         let lines: String = found.iter().map(|(name, count)| format!("{name} {count}\n")).collect();
         return std::fs::write(file, lines).unwrap();

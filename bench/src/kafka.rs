@@ -1,7 +1,8 @@
-//! Kafka: three brokers by KRaft, driven by its own tools.
+//! Kafka: three brokers by KRaft, driven by its own tools, which can also drive Weir.
 
+use crate::report::{spread, written};
 use crate::run::{Stage, free_port, jars, java, loopback, number_after, number_before, run};
-use crate::{Figures, Load};
+use crate::{Args, Figures, Load, weir};
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,18 +16,22 @@ pub(crate) const SETTINGS: &str = "4.3.1, three brokers by KRaft with a heap of 
     linger 5 ms, batches of 128 KiB; its ProducerPerformance, ConsumerPerformance and \
     EndToEndLatency";
 
-struct Kafka {
-    stage: Stage,
+/// Kafka's tools, and the brokers that they use.
+struct Tools {
     jars: PathBuf,
     servers: String,
 }
 
-pub(crate) fn figures(cache: &Path, load: &Load) -> anyhow::Result<Figures> {
+fn download(cache: &Path) -> anyhow::Result<PathBuf> {
     let jars_at = cache.join(format!("kafka-{VERSION}"));
     let artifacts =
         ["kafka_2.13", "kafka-tools"].map(|a| format!("org.apache.kafka:{a}:{VERSION}"));
     jars(&jars_at, &artifacts.each_ref().map(String::as_str))?;
-    let kafka = start(jars_at)?;
+    Ok(jars_at)
+}
+
+pub(crate) fn figures(cache: &Path, load: &Load) -> anyhow::Result<Figures> {
+    let (stage, kafka) = start(download(cache)?)?;
     let mut out = Figures::default();
     for (name, bytes, records) in load.sizes() {
         let topic = format!("three-{bytes}");
@@ -42,12 +47,55 @@ pub(crate) fn figures(cache: &Path, load: &Load) -> anyhow::Result<Figures> {
         kafka.topic(&topic, 1, 1)?;
         out.put(&format!("one {name}"), kafka.produce(&topic, bytes, records)?);
     }
-    out.put("memory MiB", kafka.stage.memory_mib());
-    out.put("leader killed ms", kafka.failover("latency")?);
+    out.put("memory MiB", stage.memory_mib());
+    out.put("leader killed ms", kafka.failover("latency", |id| pid(&stage, id))?);
     Ok(out)
 }
 
-fn start(jars: PathBuf) -> anyhow::Result<Kafka> {
+/// Prints what Kafka's tools measure with Weir and with Kafka, in turns.
+pub(crate) fn compare_tools(args: &Args, load: &Load, machine: &str) -> anyhow::Result<()> {
+    let jars = download(&args.cache)?;
+    let weir = weir::start(&args.weir, 3, &["--kafka=0".as_ref()], String::new())?;
+    let (stage, kafka) = start(jars.clone())?;
+    let both = [Tools { jars, servers: weir.kafka_servers.clone() }, kafka];
+    println!("On {machine}:\n\n| records/s | Weir | Kafka {VERSION} | ratio |\n|---|---|---|---|");
+    for (name, bytes, records) in load.sizes() {
+        let mut pairs = Vec::new();
+        for round in 0..=args.rounds {
+            let (topic, mut pair) = (format!("load-{bytes}-{round}"), [[0.0; 2]; 2]);
+            // the order alternates, because the second run finds a busier disk
+            for at in [round % 2, 1 - round % 2] {
+                let tools = &both[at];
+                tools.topic(&topic, 6, 3)?;
+                pair[at] =
+                    [tools.produce(&topic, bytes, records)?, tools.consume(&topic, records)?];
+            }
+            pairs.extend((round > 0).then_some(pair)); // the first round warms up the JVMs
+        }
+        for (at, work) in ["produce", "consume"].into_iter().enumerate() {
+            let of = |value: fn(f64, f64) -> f64| {
+                let values = pairs.iter().map(|[a, b]| value(a[at], b[at]));
+                spread(values.collect()).context("--rounds must be at least 1")
+            };
+            let (ours, theirs) = (written(of(|a, _| a)?.0), written(of(|_, b| b)?.0));
+            let (median, least, most) = of(|a, b| a / b)?;
+            let ratio = format!("{median:.2} ({least:.2} to {most:.2})");
+            println!("| {work} {name} | {ours} | {theirs} | {ratio} |");
+        }
+    }
+    both.iter().try_for_each(|tools| tools.topic("failover", 1, 3))?;
+    let ours = both[0].failover("failover", |id| weir.pid_of(id))?;
+    let theirs = both[1].failover("failover", |id| pid(&stage, id))?;
+    println!("\nA killed leader, once: {ours:.0} ms with Weir, {theirs:.0} ms with Kafka.");
+    Ok(())
+}
+
+/// Returns the process of the broker with an id.
+fn pid(stage: &Stage, id: u64) -> Option<u32> {
+    stage.pid(&format!("kafka-{}", id - 1))
+}
+
+fn start(jars: PathBuf) -> anyhow::Result<(Stage, Tools)> {
     let mut stage = Stage::new()?;
     let ports: Vec<(u16, u16)> =
         (0..BROKERS).map(|_| Ok((free_port()?, free_port()?))).collect::<anyhow::Result<_>>()?;
@@ -87,10 +135,10 @@ fn start(jars: PathBuf) -> anyhow::Result<Kafka> {
         .map(|(clients, _)| format!("127.0.0.1:{clients}"))
         .collect::<Vec<_>>()
         .join(",");
-    Ok(Kafka { stage, jars, servers })
+    Ok((stage, Tools { jars, servers }))
 }
 
-impl Kafka {
+impl Tools {
     fn tool(&self, class: &str) -> Command {
         let mut command = java(&self.jars, "-Xmx512m");
         command.arg(format!("org.apache.kafka.tools.{class}"));
@@ -171,7 +219,7 @@ impl Kafka {
 
     /// Kills the leader of a topic's partition during publishing, and returns the longest wait for
     /// an acknowledgement, ms.
-    fn failover(&self, topic: &str) -> anyhow::Result<f64> {
+    fn failover(&self, topic: &str, pid_of: impl Fn(u64) -> Option<u32>) -> anyhow::Result<f64> {
         let mut command = self.tool("TopicCommand");
         let text = run(command.args([
             "--bootstrap-server",
@@ -181,8 +229,8 @@ impl Kafka {
             topic,
         ]))?;
         let leader = number_after(&text, "Leader: ")
-            .with_context(|| format!("no leader in: {text}"))? as usize;
-        let pid = self.stage.pid(&format!("kafka-{}", leader - 1)).context("a broker that runs")?;
+            .with_context(|| format!("no leader in: {text}"))? as u64;
+        let pid = pid_of(leader).context("a broker that runs")?;
         let killer = std::thread::spawn(move || {
             std::thread::sleep(Duration::from_secs(8)); // by then the producer's JVM is warm
             Command::new("kill").args(["-9", &pid.to_string()]).status()

@@ -52,6 +52,9 @@ struct Args {
     /// Only compare Weir with RocketMQ through RocketMQ's gRPC client, in about two minutes.
     #[arg(long)]
     rocketmq_client: bool,
+    /// Only compare Weir's Kafka listener with Kafka, through Kafka's own tools.
+    #[arg(long)]
+    kafka_tools: bool,
     /// Factor for the usual number of records.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
@@ -178,6 +181,9 @@ fn main() -> anyhow::Result<()> {
     let machine = machine() + &part;
     if args.tls {
         return tls::run(&args, &load, &machine);
+    }
+    if args.kafka_tools {
+        return kafka::compare_tools(&args, &load, &machine);
     }
     let begun = Instant::now();
     let mut runs: BTreeMap<&'static str, Vec<Figures>> = BTreeMap::new();

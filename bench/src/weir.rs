@@ -25,6 +25,8 @@ pub(crate) struct Weir<'a> {
     program: &'a Path,
     pub(crate) stage: Stage,
     pub(crate) servers: String,
+    /// With `--kafka`, the addresses for Kafka's clients.
+    pub(crate) kafka_servers: String,
     /// With `--secure`, the files of the CA and of the administrator's token.
     pub(crate) credentials: Option<(String, String)>,
     /// Names and process ids of the brokers.
@@ -178,6 +180,7 @@ pub(crate) fn start_in<'a>(
         program,
         stage,
         servers: String::new(),
+        kafka_servers: String::new(),
         credentials: None,
         pids: Vec::new(),
         metrics: Vec::new(),
@@ -218,6 +221,8 @@ impl Weir<'_> {
         let file = |name: &str| described[name].as_str().map(str::to_owned);
         self.credentials = file("ca_file").zip(file("admin_token_file"));
         let brokers = described["brokers"].as_array().context("brokers")?;
+        self.kafka_servers =
+            brokers.iter().filter_map(|b| b["kafka"].as_str()).collect::<Vec<_>>().join(",");
         self.servers =
             brokers.iter().filter_map(|b| b["client"].as_str()).collect::<Vec<_>>().join(",");
         loop {
@@ -287,6 +292,12 @@ impl Weir<'_> {
     /// Process ids of the brokers.
     pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
         self.pids.iter().map(|(_, pid)| *pid)
+    }
+
+    /// Returns the first process of the broker with an id.
+    pub(crate) fn pid_of(&self, id: u64) -> Option<u32> {
+        let found = self.pids.iter().find(|(name, _)| self.id(name).is_ok_and(|own| own == id));
+        found.map(|(_, pid)| *pid)
     }
 
     /// Sum of a metric over all brokers.

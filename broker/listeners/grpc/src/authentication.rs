@@ -131,7 +131,7 @@ async fn call(
         let Ok(response) = guarded.await.map_err(|error| reported(error, can_renew))?;
         Ok(response.map(|body| {
             // the streams of weir.v1 have tasks of their own, which end with the session
-            let is_unguarded = method.is_stream && !can_renew;
+            let is_unguarded = method.is_stream && !can_renew && !body.is_end_stream();
             let body = if is_unguarded { Revocable::until(body, login.end()) } else { body };
             Body::new(Responses { body: Some(body), end, broker, can_renew, _counted })
         }))

@@ -177,3 +177,16 @@ async fn a_consumer_that_reads_nothing_is_detached_when_its_token_expires() {
     let _unread = expiring(&broker, &tokens).await;
     expiring(&broker, &tokens).await;
 }
+
+/// Official clients ignore a status in headers that do not end their stream.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_refusal_of_a_stream_ends_with_its_headers() {
+    use tonic::codegen::{Body as _, Service as _};
+    let broker = Secured::start(with_pubsub(Settings::open())).await;
+    let request =
+        http::Request::post(path("StreamingPull")).header("content-type", "application/grpc");
+    let mut channel = broker.channel().await;
+    std::future::poll_fn(|cx| channel.poll_ready(cx)).await.unwrap();
+    let response = channel.call(request.body(tonic::body::Body::empty()).unwrap()).await.unwrap();
+    assert!(response.headers().contains_key("grpc-status") && response.body().is_end_stream());
+}

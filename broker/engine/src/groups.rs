@@ -271,7 +271,9 @@ impl Groups {
     }
 
     fn authorize(&self, session: &Session, action: Action, group: &GroupName) -> Result<(), Error> {
-        self.engine.authorize(session, action, Resource::Subscription(&group.0))
+        self.engine.authorize(session, action, Resource::Subscription(&group.0))?;
+        // A group is not declared, so the grant of a namespace without objects must not suffice.
+        self.engine.authorize(session, Action::Describe, Resource::Cluster)
     }
 
     async fn pass(

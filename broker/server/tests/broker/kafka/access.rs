@@ -116,3 +116,15 @@ async fn no_api_serves_a_caller_without_a_session_or_without_a_grant() {
     assert_eq!(broker.running.view.metadata().topics, before);
     broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_grant_of_a_namespace_without_objects_reaches_no_coordinator() {
+    let mut settings = with_kafka(secured::settings(&[Mechanism::ServiceAccount]));
+    settings.authorization.same_namespace = vec![weir_security::Action::Consume];
+    let broker = Secured::start(settings).await;
+    let (tokens, mut stranger) = (Tokens::kubernetes(&broker).await, connect(&broker).await);
+    assert_eq!(stranger.present(&tokens.account("empty", "a")).await.error_code, Code::NONE);
+    let response = call(&mut stranger, FindCoordinatorRequest::KEY).await.unwrap();
+    assert!(response.contains("Code(30)") && !response.contains("127.0.0.1"), "{response}");
+    broker.running.stop().await;
+}

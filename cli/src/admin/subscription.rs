@@ -234,8 +234,8 @@ fn limit_lines(
             quota.bytes.map(|n| indicatif::HumanBytes(n).to_string()),
         ];
         let limits = limits.into_iter().flatten().collect::<Vec<_>>().join(" or ");
-        let full = sum(|s| s.backlog_full.into());
-        format!("{limits} in each partition, then {}; full in {full}", when_full(quota))
+        let full = counted(sum(|s| s.backlog_full.into()), "partition");
+        format!("{limits} in each partition, then {}; {full} full", when_full(quota))
     });
     let (expired, overflowed) = (sum(|s| s.expired), sum(|s| s.overflowed));
     let removed = format!("{expired} expired, {overflowed} from a full backlog");

@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log"
@@ -21,7 +22,7 @@ func must[T any](value T, err error) T {
 
 func main() {
 	ctx, plain := context.Background(), grpc.WithTransportCredentials(insecure.NewCredentials())
-	channel := must(grpc.NewClient(os.Getenv("WEIR_SERVER"), plain))
+	channel := must(grpc.NewClient(cmp.Or(os.Getenv("WEIR_SERVER"), "127.0.0.1:7420"), plain))
 	publisher, subscriber := weirv1.NewPublisherClient(channel), weirv1.NewSubscriberClient(channel)
 	order := &weirv1.Message{Key: []byte("customer-7"), Value: []byte("two coffees")}
 	must(publisher.Publish(ctx, &weirv1.PublishRequest{

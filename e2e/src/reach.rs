@@ -7,8 +7,8 @@ use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
-use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -26,6 +26,8 @@ struct Caller {
     authorization: String,
     rounds: Cell<u32>,
     retries: Cell<u32>,
+    /// partition and offset of each published message, with true once it is acknowledged
+    published: RefCell<BTreeMap<(String, String), bool>>,
 }
 
 /// Uses each broker through a port-forward, and the ClusterIP, also while leaders are killed.
@@ -35,8 +37,8 @@ pub async fn run(k: &Kubernetes, home: &Path) -> anyhow::Result<()> {
     k.topic_ready("reach").await?;
     k.ready::<Subscription>("reach").await?;
     let authorization = format!("authorization: Bearer {}", k.token(NAMESPACE, "default").await?);
-    let caller =
-        Caller { ca: home.join("ca.crt"), authorization, rounds: 0.into(), retries: 0.into() };
+    let (rounds, retries, published) = Default::default();
+    let caller = Caller { ca: home.join("ca.crt"), authorization, rounds, retries, published };
     std::fs::write(&caller.ca, k.published_ca().await?)?;
     let service = k.api::<Service>().get("default").await?.spec;
     let ip = service.and_then(|spec| spec.cluster_ip).context("a ClusterIP")?;
@@ -57,6 +59,8 @@ pub async fn run(k: &Kubernetes, home: &Path) -> anyhow::Result<()> {
         k.restarted(victim).await?;
         k.settled(3, LONG).await?;
     }
+    let open = caller.published.borrow().values().filter(|is_acked| !**is_acked).count();
+    ensure!(open <= 3 * KEYS, "three kills do not explain {open} failed acknowledgements");
     println!(
         "grpcurl published, pulled and acknowledged {} times {KEYS} keys with three kills and {} \
          retries",
@@ -115,9 +119,10 @@ impl Caller {
         let stored: BTreeSet<_> = list(&published["positions"]).iter().map(place).collect();
         let partitions: BTreeSet<_> = stored.iter().map(|(partition, _)| partition).collect();
         assert_eq!((stored.len(), partitions.len()), (KEYS, 3), "{published}");
-        let (begun, mut missing) = (Instant::now(), stored.clone());
+        self.published.borrow_mut().extend(stored.iter().map(|at| (at.clone(), false)));
+        let (begun, mut missing) = (Instant::now(), stored);
         while !missing.is_empty() {
-            ensure!(begun.elapsed() < LONG, "{missing:?} were not delivered and acknowledged");
+            ensure!(begun.elapsed() < LONG, "{missing:?} were not delivered");
             let pull = json!({"subscription": "reach", "messagesMax": 100, "waitMs": 2_000});
             let pulled = list(&self.call(address, "Subscriber/Pull", pull).await?["messages"]);
             let ids: Vec<_> = pulled.iter().map(|message| &message["ackId"]).collect();
@@ -126,12 +131,15 @@ impl Caller {
             }
             let ack = json!({"subscription": "reach", "ackIds": ids});
             let acked = self.call(address, "Subscriber/AcknowledgeIds", ack).await?;
-            for message in &pulled {
-                ensure!(stored.contains(&place(message)), "{message} came twice");
-                // A lease ends with its leader, and the message is delivered again.
-                if list(&acked["failures"]).iter().all(|one| one["ackId"] != message["ackId"]) {
-                    missing.remove(&place(message));
-                }
+            let (failures, mut published) = (list(&acked["failures"]), self.published.borrow_mut());
+            for (index, message) in pulled.iter().enumerate() {
+                let known = published.get_mut(&place(message));
+                let is_acked = known.with_context(|| format!("{message} was stored twice"))?;
+                ensure!(!*is_acked, "{message} came again after its acknowledgement");
+                // A lease ends with its leader. The message then returns in a later round, unless
+                // the acknowledgement took effect just before.
+                *is_acked = failures.iter().all(|failure| failure["index"] != index);
+                missing.remove(&place(message));
             }
         }
         Ok(())

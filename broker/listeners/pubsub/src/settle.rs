@@ -29,13 +29,19 @@ pub(crate) fn deadline(seconds: i32) -> Result<Settlement> {
     })
 }
 
-/// The error for failed ids. Clients take every id that it does not list for settled, unless it
-/// lists none. So it lists all failed acknowledgements or none.
+/// The error for failed ids. Some clients take every id that it does not list for settled, unless
+/// it lists none. So it lists all failed acknowledgements or none.
 fn failure(outcomes: wire::AckOutcomes, is_ack: bool) -> Refusal {
     let (invalid, temporary) = (outcomes.invalid_ack_ids, outcomes.temporary_failed_ack_ids);
     let (ended, open) = (invalid.len(), temporary.len());
     let text = format!("the leases of {ended} ack ids have ended, and {open} can be retried");
-    let code = if open == 0 { Code::InvalidArgument } else { Code::Unavailable };
+    let code = match open {
+        // Some clients apply the code to the ids that are not listed. After a final code they drop
+        // messages whose leases were just extended; after this one they repeat the extension.
+        0 if !is_ack && !outcomes.ack_ids.is_empty() => Code::Aborted,
+        0 => Code::InvalidArgument,
+        _ => Code::Unavailable,
+    };
     let lists_none = (is_ack || open > 0) && ended + open > REPORTED_MAX;
     let invalid = invalid.into_iter().map(|id| (id, "PERMANENT_FAILURE_INVALID_ACK_ID".into()));
     let all = invalid.chain(temporary.into_iter().map(|id| (id, "TRANSIENT_FAILURE".into())));
@@ -116,5 +122,12 @@ mod tests {
             assert_eq!(status.get_details_error_info().unwrap().metadata.len(), listed);
             assert!(status.details().len() < 5 << 10);
         }
+    }
+
+    #[test]
+    fn an_ended_lease_makes_no_client_drop_the_other_messages_of_its_call() {
+        let (ack_ids, invalid_ack_ids) = (vec!["extended".into()], vec!["ended".into()]);
+        let outcomes = wire::AckOutcomes { ack_ids, invalid_ack_ids, ..Default::default() };
+        assert_eq!(failure(outcomes, false).0.code(), Code::Aborted);
     }
 }

@@ -19,7 +19,7 @@ public class Adapter {
   static final String SUBSCRIPTIONS = "projects/default/subscriptions/";
   static final CredentialsProvider ANONYMOUS = NoCredentialsProvider.create();
   static final Gson JSON = new Gson();
-  static final Map<String, Publisher> publishers = new HashMap<>();
+  static final Map<String, Publisher> publishers = new ConcurrentHashMap<>();
   static final Map<String, Consumer> consumers = new ConcurrentHashMap<>();
 
   static class Request {
@@ -92,27 +92,27 @@ public class Adapter {
 
   static synchronized Publisher publisher(Request r) throws IOException {
     var name = r.client + " " + r.topic;
-    if (!publishers.containsKey(name)) {
+    var publisher = publishers.get(name);
+    if (publisher == null) {
       var builder = Publisher.newBuilder(TOPICS + r.topic).setEnableMessageOrdering(true);
       builder.setChannelProvider(channel(r)).setCredentialsProvider(ANONYMOUS);
-      publishers.put(name, builder.build());
+      publishers.put(name, publisher = builder.build());
     }
-    return publishers.get(name);
+    return publisher;
   }
 
   static Object publish(Request r) throws Exception {
     var key = Objects.toString(r.key, "");
     var message = PubsubMessage.newBuilder().setData(ByteString.copyFromUtf8(r.value));
-    while (true) {
-      publisher(r).resumePublish(key);
-      try {
-        var id = publisher(r).publish(message.setOrderingKey(key).build()).get().split("-");
-        return Map.of("partition", Long.valueOf(id[0]), "offset", Long.valueOf(id[1]));
-      } catch (ExecutionException error) {
-        // The library reports an error before it pauses the key, so resuming can come too early.
-        // It then cancels the next message without sending it.
-        if (!(error.getCause() instanceof CancellationException)) throw error;
-      }
+    var publisher = publisher(r);
+    try {
+      var id = publisher.publish(message.setOrderingKey(key).build()).get().split("-");
+      return Map.of("partition", Long.valueOf(id[0]), "offset", Long.valueOf(id[1]));
+    } catch (ExecutionException error) {
+      // The library reports an error before it has paused the key. A message that follows an early
+      // resumePublish may never be answered, so the next one uses a new publisher.
+      publishers.values().remove(publisher);
+      throw error;
     }
   }
 

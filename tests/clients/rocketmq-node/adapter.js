@@ -9,7 +9,7 @@ const clients = new Map();
 let numbers = 0;
 
 const emit = (line) => console.log(JSON.stringify(line));
-const logger = { info() {}, warn() {}, error() {} };
+const logger = { debug() {}, info() {}, warn() {}, error() {} };
 const options = ({ address }) =>
   ({ endpoints: address, namespace: '', requestTimeout: 15000, logger });
 

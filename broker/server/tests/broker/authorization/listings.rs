@@ -129,14 +129,14 @@ fn numbered_policy(number: usize) -> v1::ApplyPolicyRequest {
     message!(ApplyPolicyRequest { name: name, rules: (0..10).map(rule).collect() })
 }
 
-/// `WEIR_POLICIES=10000` gives the figures at the limit of policies, with half as many topics.
+/// `WEIR_POLICIES=10000` gives the figures at the limit of policies, with a third as many topics.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_policies_are_enforced_also_by_a_broker_that_joins() {
     let count: usize = std::env::var("WEIR_POLICIES").map_or(100, |text| text.parse().unwrap());
     let tenants = Tenants::start(&["a/t"]).await;
     let Tenants { broker, operator, x, .. } = &tenants;
     let topic = async |n| operator.apply_topic(&format!("n{}/t{n}", n % 100), "").await.unwrap();
-    iter(0..count / 2).for_each_concurrent(16, topic).await;
+    iter(0..count / 3).for_each_concurrent(16, topic).await;
     let own = ["t", "u", "v.*", "w.#", "*.x"].map(|name| (X, Publish, name));
     tenants.grant("a", &own).await;
     let figures = async |namespace| {

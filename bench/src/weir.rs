@@ -294,10 +294,14 @@ impl Weir<'_> {
         self.pids.iter().map(|(_, pid)| *pid)
     }
 
-    /// Returns the first process of the broker with an id.
+    /// Returns the process of the broker with an id.
     pub(crate) fn pid_of(&self, id: u64) -> Option<u32> {
         let found = self.pids.iter().find(|(name, _)| self.id(name).is_ok_and(|own| own == id));
-        found.map(|(_, pid)| *pid)
+        let (name, first) = found?;
+        // a restarted broker has another process id
+        let (again, log) = (format!("weir: broker {name} has pid "), self.stage.log("weir"));
+        let restarted = log.lines().rev().find_map(|l| l.strip_prefix(&again)?.trim().parse().ok());
+        Some(restarted.unwrap_or(*first))
     }
 
     /// Sum of a metric over all brokers.
@@ -381,16 +385,7 @@ impl Weir<'_> {
             .into_iter()
             .find(|(name, _)| name.ends_with(topic))
             .context("a leader")?;
-        let named = |(name, _): &&(String, u32)| self.id(name).is_ok_and(|id| id == leader);
-        let (name, first) = self.pids.iter().find(named).context("a known broker")?;
-        // a restarted broker has another process id
-        let again = format!("weir: broker {name} has pid ");
-        let log = self.stage.log("weir");
-        let pid = log
-            .lines()
-            .rev()
-            .find_map(|l| l.strip_prefix(&again)?.trim().parse().ok())
-            .unwrap_or(*first);
+        let pid = self.pid_of(leader).context("a known broker")?;
         let killer = std::thread::spawn(move || {
             std::thread::sleep(Duration::from_secs(3));
             Command::new("kill").args(["-9", &pid.to_string()]).status()

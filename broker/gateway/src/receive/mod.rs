@@ -177,11 +177,11 @@ impl Consumer {
         });
     }
 
-    async fn run(self: Arc<Self>, first: Vec<(Arc<Source>, Option<Attachment>)>, room: Taken) {
+    async fn run(self: Arc<Self>, first: Vec<(Arc<Source>, Option<Attachment>)>, mut room: Taken) {
         let mut open: HashSet<Key> = first.iter().map(|(source, _)| key(&source.place)).collect();
         let mut all: FuturesUnordered<_> =
             first.into_iter().map(|(source, attached)| self.follow(source, attached)).collect();
-        let (mut seen, mut room) = (None, room);
+        let mut seen = None;
         loop {
             tokio::select! {
                 () = self.out.closed() => break,
@@ -198,9 +198,8 @@ impl Consumer {
             }
             let version = Some(self.caller.broker().routes_version());
             match (seen != version).then(|| self.partitions()) {
-                Some(Ok(places)) => {
+                Some(Ok(mut new)) => {
                     seen = version;
-                    let mut new = places;
                     new.retain(|place| open.insert(key(place)));
                     if let Err(error) = self.caller.enlarge(&mut room, open.len()) {
                         let _ = self.out.send(Err(error));

@@ -13,7 +13,7 @@ use weir_engine::names::check_not_internal;
 use weir_security::Session;
 
 /// Longest name of a topic in Kafka, in bytes.
-const NAME_BYTES_MAX: usize = 249;
+pub(crate) const NAME_BYTES_MAX: usize = 249;
 
 /// A connection and its current request.
 pub(crate) struct Context {

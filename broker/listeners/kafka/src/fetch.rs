@@ -2,7 +2,7 @@
 //! sent as they are, behind 16 new bytes with their offset and leader epoch.
 
 use crate::codec::*;
-use crate::context::{Context, Reply};
+use crate::context::{Context, NAME_BYTES_MAX, Reply};
 use crate::fetch_session::{FetchSession, Key, Sessions};
 use crate::partition::{self, PARTITIONS_MAX, code, epoch, leader_hint, throttle_time};
 use bytes::{BufMut as _, BytesMut};
@@ -20,8 +20,6 @@ const TOPIC_IDS_FROM: i16 = 13;
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Memory of a partition in an answer beside its batches, in bytes.
 const PARTITION_BYTES: usize = 256;
-/// Longest name of a topic, in bytes.
-const NAME_BYTES_MAX: usize = 249;
 /// Longest wait for records.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Partitions that are opened at the same time. Each may wait briefly for a new leader.

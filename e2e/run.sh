@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Runs the end-to-end tests: on the cluster of $KUBECONFIG with the image $WEIR_IMAGE (which must exist there), or on local
 # clusters that are started here and removed afterwards. `make e2e` builds everything before.
-# The tests mostly wait, so each group has its own cluster and all run at once. ONLY=NAME runs the tests with NAME in theirs.
+# Each group has its own cluster, and the groups run at once. ONLY=NAME runs the tests with NAME in theirs.
 set -euo pipefail
 export RUST_LIB_BACKTRACE=0 # errors say what was expected; where they were made helps nobody
 root=$(cd "$(dirname "$0")/.." && pwd) begun=$SECONDS
 cargo=(cargo test --release --offline --locked --workspace) options=(-- --ignored --nocapture --test-threads=1)
-groups=(local_outage a_cluster_from "an_open_cluster local_clients")
+# The first two tests start pods all the time. On two cores they are many times slower if they run at once, or beside two more clusters.
+groups=("a_cluster_from an_open_cluster" "local_clients local_outage")
 
 on_own_cluster() ( # FOLDER NAME…
   mkdir "$1"; cp -al "$home/images" "$1"

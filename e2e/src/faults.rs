@@ -1,6 +1,7 @@
 //! Faults in the cluster that `make e2e` started. The cluster's script carries out the files that
 //! are put into `commands/`.
 
+use crate::LONG;
 use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::process::Command;
@@ -12,7 +13,7 @@ pub async fn command(home: &Path, name: &str) -> anyhow::Result<()> {
     std::fs::write(&file, "")?;
     let begun = Instant::now();
     while file.exists() {
-        ensure!(begun.elapsed() < Duration::from_secs(60), "{name} was not carried out");
+        ensure!(begun.elapsed() < LONG, "{name} was not carried out");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(())

@@ -78,9 +78,7 @@ impl Kubernetes {
             }}},
         }))?;
         self.api::<Job>().create(&PostParams::default(), &job).await?;
-        // After an outage of the API server, its clients reconnect one after the other, with pauses
-        // of up to a minute.
-        self.until(&format!("job {name} started"), Duration::from_secs(240), async || {
+        self.until(&format!("job {name} started"), LONG, async || {
             let phase = self.pod_of(name).await?.status?.phase?;
             (phase != "Pending").then_some(())
         })

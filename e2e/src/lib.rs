@@ -30,8 +30,8 @@ pub const NAMESPACE: &str = "weir";
 /// Audience of tokens for the default cluster.
 const AUDIENCE: &str = "weir.dev/weir/default";
 
-/// Time limit of one step of a test.
-pub const LONG: Duration = Duration::from_secs(180);
+/// Time limit of one step of a test. On two saturated cores, a step has taken three minutes.
+pub const LONG: Duration = Duration::from_secs(480);
 
 /// Returns the status of the only container of a pod.
 pub fn container(pod: &Pod) -> Option<&ContainerStatus> {

@@ -45,17 +45,24 @@ pub async fn run(k: &Kubernetes, home: &Path) -> anyhow::Result<()> {
     over_http(k, &caller, &ip).await?;
     let brokers = k.brokers().await?;
     for (at, victim) in brokers.iter().enumerate() {
-        let (_forward, forwarded) = forward(&brokers[(at + 1) % 3].name_any()).await?;
+        let pod = brokers[(at + 1) % 3].name_any();
+        let (kubectl, forwarded) = forward(&pod, "").await?;
         let both = async || {
             caller.round(&forwarded).await?;
             caller.round(&format!("{ip}:7420")).await
         };
-        both().await?;
         let kill = async {
             tokio::time::sleep(Duration::from_millis(100 * at as u64)).await;
             faults::kill_in_pod(&victim.uid().context("a uid")?, "weir-broker")
         };
-        tokio::try_join!(both(), kill)?;
+        let rounds = async {
+            both().await?;
+            tokio::try_join!(both(), kill).map(drop)
+        };
+        tokio::select! {
+            done = rounds => done?,
+            failed = keep_forwarding(kubectl, &pod, &forwarded) => failed?,
+        }
         k.restarted(victim).await?;
         k.settled(3, LONG).await?;
     }
@@ -95,10 +102,20 @@ async fn over_http(k: &Kubernetes, caller: &Caller, ip: &str) -> anyhow::Result<
     k.settings_are_loaded().await.map(drop)
 }
 
-/// Runs `kubectl port-forward`, and returns its local address.
-async fn forward(pod: &str) -> anyhow::Result<(Child, String)> {
+/// Starts kubectl again on its address. It ends whenever the pod resets one of its connections.
+async fn keep_forwarding(mut kubectl: Child, pod: &str, address: &str) -> anyhow::Result<()> {
+    let (_, port) = address.split_once(':').context("a port")?;
+    loop {
+        kubectl.wait().await?;
+        kubectl = forward(pod, port).await?.0;
+    }
+}
+
+/// Runs `kubectl port-forward`, on a free port if `port` is empty. Also returns its local address.
+async fn forward(pod: &str, port: &str) -> anyhow::Result<(Child, String)> {
     let mut kubectl = Command::new(tool("kubectl"));
-    kubectl.args(["port-forward", "-n", NAMESPACE, "--address=127.0.0.1", pod, ":7420"]);
+    kubectl.args(["port-forward", "-n", NAMESPACE, "--address=127.0.0.1", pod]);
+    kubectl.arg(format!("{port}:7420"));
     let mut child = kubectl.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
     let mut line = String::new();
     BufReader::new(child.stdout.as_mut().context("a pipe")?).read_line(&mut line).await?;

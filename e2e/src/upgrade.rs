@@ -197,13 +197,15 @@ async fn start_clients(k: &Kubernetes) -> anyhow::Result<Load> {
 /// The delay is about as long as a roll, so that one version accepts it and the other publishes it.
 async fn schedule(k: &Kubernetes, is_rolled: &Cell<bool>) -> anyhow::Result<usize> {
     let mut count = 0;
-    while !is_rolled.get() {
-        let job = format!("{SCHEDULED}{count}");
+    for number in (0_u32..).take_while(|_| !is_rolled.get()) {
+        let job = format!("{SCHEDULED}{number}");
         k.start(&job, &["publish", "weir/upgrade", "--file=/etc/hostname", "--delay=15s"]).await?;
         let (accepted, log) = k.finish(&job, LONG).await?;
-        ensure!(accepted, "{job}: {log}");
-        count += 1;
+        // While a majority is missing, the Service has no ready broker, and the Job sends nothing.
+        ensure!(accepted || log.contains("no broker was reached"), "{job}: {log}");
+        count += usize::from(accepted);
     }
+    ensure!(count > 0, "no message was scheduled");
     Ok(count)
 }
 

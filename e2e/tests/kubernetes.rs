@@ -85,7 +85,8 @@ async fn local_outage_of_the_api_server() -> anyhow::Result<()> {
     outage::run(&k, &home).await
 }
 
-/// Installs Weir in the cluster that `make e2e` has started, and returns the folder of that.
+/// Installs Weir in the cluster that `make e2e` has started, or continues with the installation of
+/// the previous test. Also returns the folder of that cluster.
 async fn local() -> anyhow::Result<(Kubernetes, std::path::PathBuf)> {
     let k = Kubernetes::connect().await?;
     let home = k.home.clone().context("this test needs the cluster of `make e2e`")?;
@@ -344,7 +345,7 @@ async fn drift(k: &Kubernetes) -> anyhow::Result<()> {
             && budgets.get("default-broker").await.is_ok();
         both.then_some(())
     };
-    let took = k.until("what was deleted is back", Duration::from_secs(30), back).await?;
+    let took = k.until("what was deleted is back", LONG, back).await?;
     println!("drift put right after {:.1} s", took.as_secs_f64());
     Ok(())
 }
@@ -480,14 +481,16 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
     let allowed = async || {
         (budgets.get("default-broker").await.ok()?.status?.disruptions_allowed == 1).then_some(())
     };
-    k.until("the budget allows a drain", LONG, &allowed).await?;
+    // the budget refuses again whenever a replica lags for a moment
+    let evict = async || once.evict("default-broker-1", &EvictParams::default()).await.ok();
+    k.until("the budget allows a drain", LONG, allowed).await?;
     let before = id().await;
     under_load(k, "two nodes drained, the first one's disk lost", async || {
         let node =
             pods.get("default-broker-1").await?.spec.and_then(|s| s.node_name).context("a node")?;
         nodes.cordon(&node).await?;
+        k.until("the first drain is allowed", LONG, &evict).await?;
         let begun = Instant::now();
-        once.evict("default-broker-1", &EvictParams::default()).await.context("the first drain")?;
         // its volume remains on the node
         k.api::<PersistentVolumeClaim>()
             .delete("data-default-broker-1", &DeleteParams::default())
@@ -528,8 +531,7 @@ async fn drain_two(k: &Kubernetes) -> anyhow::Result<()> {
         pods.get("default-broker-1").await?.spec.and_then(|s| s.node_name).context("a node")?;
     let replacement = id().await;
     nodes.cordon(&shared).await?;
-    k.until("the budget allows a drain", LONG, &allowed).await?;
-    once.evict("default-broker-1", &EvictParams::default()).await?;
+    k.until("the third drain is allowed", LONG, &evict).await?;
     k.api::<PersistentVolumeClaim>()
         .delete("data-default-broker-1", &DeleteParams::default())
         .await?;

@@ -54,7 +54,9 @@ pub async fn replace_ca(k: &Kubernetes, home: &Path) -> anyhow::Result<()> {
 async fn install(k: &Kubernetes, home: &Path) -> anyhow::Result<Child> {
     let folder = crate::tool("cert-manager");
     k.kubectl(&["apply", "--server-side", "-f", &folder.join("crds").to_string_lossy()]).await?;
-    k.kubectl(&["wait", "--for=condition=Established", "crd", "--all"]).await?;
+    // kubectl fails at once while a definition has no conditions
+    let wait = async || k.kubectl(&["wait", "--for=condition=Established", "crd", "--all"]).await;
+    k.until("the definitions are established", LONG, async || wait().await.ok()).await?;
     let log = File::create(home.join("cert-manager.log"))?;
     Command::new(folder.join("controller")).stderr(log).kill_on_drop(true).spawn().context("start")
 }

@@ -1,11 +1,12 @@
 //! Routes for the gateway: the partitions of topics, and their leaders.
 
 use crate::broker::Broker;
-use crate::engine::{BATCH_BYTES_DEFAULT, Engine, check_topic_id, no_partition};
+use crate::engine::{BATCH_BYTES_DEFAULT, Engine, check_topic_id, no_key, no_partition};
 use crate::error::{Error, ErrorKind};
 use std::time::Duration;
 use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
 use weir_core::machine::metadata::names;
+use weir_records::Record;
 use weir_security::{Action, Resource, Session};
 
 /// Interval of checking whether the metadata has caught up.
@@ -20,12 +21,19 @@ pub struct TopicRoute {
     pub partitions: u32,
     /// Largest accepted batch, in bytes.
     pub batch_bytes_max: usize,
+    needs_keys: bool,
 }
 
 impl TopicRoute {
     /// Name of the internal topic that stores its scheduled messages.
     pub fn schedule(&self) -> String {
         names::scheduled(self.id)
+    }
+
+    /// Refuses records without a key if the topic is compacted, as its leaders do.
+    pub fn check_keys(&self, topic: &str, records: &[Record]) -> Result<(), Error> {
+        let keyless = records.iter().position(|record| self.needs_keys && record.key.is_none());
+        keyless.map_or(Ok(()), |at| Err(no_key(topic, at)))
     }
 
     /// Checks the id that a request expects, unless it is 0, and the partition that it names.
@@ -90,7 +98,9 @@ impl Broker {
         let route = self.engine.view.metadata.borrow().topics.get(topic).map(|found| {
             let limit = found.spec.message_bytes_max;
             let batch_bytes_max = if limit == 0 { BATCH_BYTES_DEFAULT } else { limit } as usize;
-            TopicRoute { id: found.id, partitions: found.groups.len() as u32, batch_bytes_max }
+            let (id, partitions) = (found.id, found.groups.len() as u32);
+            let needs_keys = found.spec.compaction().is_some();
+            TopicRoute { id, partitions, batch_bytes_max, needs_keys }
         });
         let text = || format!("topic {topic} does not exist");
         route.ok_or_else(|| self.engine.not_found(ErrorKind::UnknownTopic, text()))

@@ -1,8 +1,10 @@
 //! The state of the gateway, and the requests that are one call to each leader.
 
 use crate::allowance::Allowance;
+use crate::combine::Combiner;
 use crate::links::{Caller, Node, from_peer, once_known};
 use crate::producers::Producers;
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +29,7 @@ pub(crate) const CALLS_MAX: usize = 256;
 pub struct Gateway {
     node: Arc<Node>,
     pub(crate) producers: Arc<Producers>,
+    pub(crate) combiner: Combiner,
 }
 
 impl Gateway {
@@ -34,7 +37,7 @@ impl Gateway {
     pub fn new(broker: Broker, connector: Connector) -> Self {
         let (partitions, undecoded) = (Allowance::of_partitions(), Allowance::of_undecoded_bytes());
         let node = Arc::new(Node { broker, connector, partitions, undecoded });
-        Self { node, producers: Producers::start() }
+        Self { node, producers: Producers::start(), combiner: Combiner::default() }
     }
 
     /// The facade, for administration and metadata.
@@ -65,35 +68,47 @@ impl Gateway {
     }
 
     /// Cancels the scheduled message at a position that [`Self::publish`] returned.
-    pub async fn cancel_scheduled(&self, session: &Session, at: &Position) -> Result<(), Error> {
-        let &Position { ref topic, topic_id, partition, offset } = at;
-        let schedule = self.broker().topic_route(session, Action::Publish, topic)?.schedule();
-        let call = |peer| async move {
-            let Some(peer) = peer else {
-                let schedules = &self.broker().schedules;
-                return schedules.cancel(session, topic, topic_id, partition, offset).await;
+    pub fn cancel_scheduled<'a>(
+        &'a self,
+        session: &'a Session,
+        at: &'a Position,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let &Position { ref topic, topic_id, partition, offset } = at;
+            let schedule = self.broker().topic_route(session, Action::Publish, topic)?.schedule();
+            let call = |peer| async move {
+                let Some(peer) = peer else {
+                    let schedules = &self.broker().schedules;
+                    return schedules.cancel(session, topic, topic_id, partition, offset).await;
+                };
+                let (topic, partition, offset) = (topic.clone(), Some(partition), Some(offset));
+                let request = v1::CancelScheduledRequest { topic, partition, offset, topic_id };
+                PublisherClient::new(peer)
+                    .cancel_scheduled(request)
+                    .await
+                    .map(drop)
+                    .map_err(from_peer)
             };
-            let (topic, partition, offset) = (topic.clone(), Some(partition), Some(offset));
-            let request = v1::CancelScheduledRequest { topic, partition, offset, topic_id };
-            PublisherClient::new(peer).cancel_scheduled(request).await.map(drop).map_err(from_peer)
-        };
-        self.at_leader(session, &schedule, partition, call).await
+            self.at_leader(session, &schedule, partition, call).await
+        })
     }
 
     /// Moves the position of a subscription in one partition of its topics, or in all. After an
     /// error, some positions may have moved.
-    pub async fn seek(
-        &self,
-        session: &Session,
-        subscription: &str,
+    pub fn seek<'a>(
+        &'a self,
+        session: &'a Session,
+        subscription: &'a str,
         partition: Option<u32>,
         to: Target,
-    ) -> Result<(), Error> {
-        let subscriptions = &self.broker().subscriptions;
-        let find =
-            || subscriptions.partitions(session, Action::Seek, subscription, None, partition);
-        let places = futures::stream::iter(once_known(find).await?).map(Ok);
-        places.try_for_each_concurrent(CALLS_MAX, |at| self.seek_one(session, at, &to)).await
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let subscriptions = &self.broker().subscriptions;
+            let find =
+                || subscriptions.partitions(session, Action::Seek, subscription, None, partition);
+            let places = futures::stream::iter(once_known(find).await?).map(Ok);
+            places.try_for_each_concurrent(CALLS_MAX, |at| self.seek_one(session, at, &to)).await
+        })
     }
 
     async fn seek_one(

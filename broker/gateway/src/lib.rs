@@ -9,6 +9,7 @@
 
 mod ack_id;
 mod allowance;
+mod combine;
 mod gateway;
 mod links;
 pub mod message;

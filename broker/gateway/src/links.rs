@@ -4,6 +4,7 @@
 use crate::allowance::{Allowance, Taken};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -20,7 +21,7 @@ use weir_proto::v1::publisher_client::PublisherClient;
 use weir_proto::v1::{self, publish_ack::Outcome};
 use weir_rpc::forwarded::{Connector, ForwardChannel};
 use weir_rpc::status;
-use weir_security::Session;
+use weir_security::{Principal, Session};
 
 /// Time for which a request waits for a leader.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
@@ -28,6 +29,10 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time to wait for the metadata of an object that was just created at another broker.
 const KNOWN_WITHIN: Duration = Duration::from_millis(100);
+
+/// The parts of a session by which a leader authorizes and audits: its principal, protocol,
+/// listener, address and method of authentication.
+pub(crate) type ClientKey = (Principal, &'static str, Arc<str>, Option<IpAddr>, &'static str);
 
 /// This broker and its ways to the others.
 pub(crate) struct Node {
@@ -98,6 +103,12 @@ impl Caller {
 
     pub(crate) fn metrics(&self) -> &GatewayMetrics {
         &self.broker().metrics().gateway
+    }
+
+    /// Identifies the callers whose messages may share a batch.
+    pub(crate) fn client(&self) -> ClientKey {
+        let Session { principal, origin, method, .. } = &self.session;
+        (principal.clone(), origin.protocol, origin.listener.clone(), origin.peer, method)
     }
 
     pub(crate) fn is_forwarded(&self) -> bool {

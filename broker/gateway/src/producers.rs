@@ -2,9 +2,8 @@
 //! all calls of a principal from one address share a producer for each partition. Concurrent calls
 //! therefore share batches, and single calls do not fill the partition's table of producers.
 
-use crate::links::{Caller, PATIENCE, from_link};
+use crate::links::{Caller, ClientKey, PATIENCE, from_link};
 use std::collections::HashMap;
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -12,7 +11,6 @@ use weir_client::follow::{PartitionBuffer, PartitionSender, ProducerIds};
 use weir_client::producer::Options;
 use weir_engine::Messages;
 use weir_engine::error::{Error, ErrorKind};
-use weir_security::Principal;
 
 /// Limit of the unacknowledged records of one client, in bytes.
 const CLIENT_BYTES_MAX: usize = 8 << 20;
@@ -22,10 +20,6 @@ const PRODUCERS_MAX: usize = 10_000;
 const IDLE_MAX: Duration = Duration::from_secs(300);
 /// Number of producer ids that are allocated at a time.
 const IDS: u32 = 32;
-
-/// The parts of a session by which a leader authorizes and audits: its principal, protocol,
-/// listener, address and method of authentication.
-type ClientKey = (Principal, &'static str, Arc<str>, Option<IpAddr>, &'static str);
 
 struct Client {
     memory: Arc<Semaphore>,
@@ -120,12 +114,9 @@ impl Producers {
         to: &Messages,
         options: &Options,
     ) -> (Arc<Producer>, Arc<Semaphore>) {
-        let (session, origin) = (&caller.session, &caller.session.origin);
-        let (principal, listener) = (session.principal.clone(), origin.listener.clone());
-        let key = (principal, origin.protocol, listener, origin.peer, session.method);
         let (table, now) = (&mut *self.table(), Instant::now());
         table.make_room();
-        let client = table.clients.entry(key).or_insert_with(|| Client {
+        let client = table.clients.entry(caller.client()).or_insert_with(|| Client {
             memory: Arc::new(Semaphore::new(CLIENT_BYTES_MAX)),
             ids: Arc::new(ProducerIds::for_partitions(IDS)),
             producers: HashMap::new(),

@@ -5,13 +5,13 @@ use crate::gateway::{CALLS_MAX, Gateway};
 use crate::links::{Caller, from_peer, once_known};
 use crate::message;
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use std::time::Duration;
 use weir_engine::TopicRoute;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::publish::Batch;
 use weir_engine::{Identity, MESSAGE_ID_BYTES_MAX, Messages};
 use weir_proto::v1::{self, publisher_client::PublisherClient};
-use weir_records::{self as records, Compression, Record, Stamp};
+use weir_records::{self as records, Record, Stamp};
 use weir_security::{Action, Session};
 
 /// A request to publish.
@@ -176,40 +176,44 @@ impl Gateway {
     /// # Errors
     /// If the call as a whole fails, nothing is stored. A message that fails with
     /// `LeaderUnreachable` or `LeadershipLost` may be stored.
-    pub async fn publish(
-        &self,
-        session: &Session,
+    pub fn publish<'a>(
+        &'a self,
+        session: &'a Session,
         mut request: Publish,
-    ) -> Result<Vec<Result<Published, Error>>, Error> {
-        let (identity, broker) = (request.check()?, self.broker());
-        weir_engine::names::check_not_internal(&request.topic)?;
-        let to =
-            once_known(|| broker.topic_route(session, Action::Publish, &request.topic)).await?;
-        to.check(&request.topic, request.topic_id, request.partition)?;
-        // a forwarded message may be one of several in its call
-        if let (Identity::MessageId(id), [Outgoing { record, .. }], None) =
-            (&identity, &mut request.messages[..], &session.via)
-            && record.header(message::MESSAGE_ID).is_none()
-        {
-            record.set_header(message::MESSAGE_ID, id.clone());
-        }
-        let caller = self.admit(session).await?;
-        let mut results = Vec::with_capacity(request.messages.len());
-        let mut partitions = request.divide(identity, to, |topic| broker.nearest_partition(topic));
-        if partitions.len() == 1 {
-            let add = |_, result| results.push(result);
-            self.publish_parts(&caller, to, partitions.remove(0), add).await;
-            return Ok(results);
-        }
-        let each = futures::stream::iter(partitions).map(|parts| async {
-            let mut results = Vec::new();
-            self.publish_parts(&caller, to, parts, |at, result| results.push((at, result))).await;
-            results
-        });
-        let mut all = each.buffer_unordered(CALLS_MAX).concat().await;
-        all.sort_unstable_by_key(|(index, _)| *index);
-        results.extend(all.into_iter().map(|(_, result)| result));
-        Ok(results)
+    ) -> BoxFuture<'a, Result<Vec<Result<Published, Error>>, Error>> {
+        Box::pin(async move {
+            let (identity, broker) = (request.check()?, self.broker());
+            weir_engine::names::check_not_internal(&request.topic)?;
+            let to =
+                once_known(|| broker.topic_route(session, Action::Publish, &request.topic)).await?;
+            to.check(&request.topic, request.topic_id, request.partition)?;
+            // a forwarded message may be one of several in its call
+            if let (Identity::MessageId(id), [Outgoing { record, .. }], None) =
+                (&identity, &mut request.messages[..], &session.via)
+                && record.header(message::MESSAGE_ID).is_none()
+            {
+                record.set_header(message::MESSAGE_ID, id.clone());
+            }
+            let caller = self.admit(session).await?;
+            let mut results = Vec::with_capacity(request.messages.len());
+            let mut partitions =
+                request.divide(identity, to, |topic| broker.nearest_partition(topic));
+            if partitions.len() == 1 {
+                let add = |_, result| results.push(result);
+                self.publish_parts(&caller, to, partitions.remove(0), add).await;
+                return Ok(results);
+            }
+            let each = futures::stream::iter(partitions).map(|parts| async {
+                let mut results = Vec::new();
+                self.publish_parts(&caller, to, parts, |at, result| results.push((at, result)))
+                    .await;
+                results
+            });
+            let mut all = each.buffer_unordered(CALLS_MAX).concat().await;
+            all.sort_unstable_by_key(|(index, _)| *index);
+            results.extend(all.into_iter().map(|(_, result)| result));
+            Ok(results)
+        })
     }
 
     async fn publish_parts(
@@ -243,13 +247,15 @@ impl Gateway {
     ) -> Result<u64, Error> {
         let (broker, session) = (self.broker(), &caller.session);
         if caller.is_forwarded() || !messages.due_ms.is_empty() {
-            let appended = Box::pin(broker.publish_messages(session, messages)).await;
+            let appended = broker.publish_messages(session, messages).await;
             return Ok(appended.map_err(|error| caller.without_redirection(error))?.base_offset);
         }
         if messages.identity != Identity::None {
             return Box::pin(publish_identified(caller, &messages)).await;
         }
-        let Messages { ref topic, topic_id, partition, ref records, .. } = messages;
+        let Messages { ref topic, partition, ref records, .. } = messages;
+        // checked here too, because the leader would refuse a batch with the records of other calls
+        to.check_keys(topic, records)?;
         let leader = broker.partition_route(topic, partition).and_then(|route| route.leader);
         let headers = || records.iter().map(|record| record.headers.len() as u64).sum::<u64>();
         // Any broker refuses a batch that is too large, which would interrupt a shared producer,
@@ -258,12 +264,9 @@ impl Gateway {
             || records::batch_bytes_max(records) > to.batch_bytes_max
             || headers() > records::HEADERS_MAX
         {
-            let data = records::encode(records, Compression::None, None)
-                .map_err(|why| Error::new(ErrorKind::InvalidRecords, why))?;
-            let batch = Batch { topic: topic.clone(), topic_id, partition, data };
-            match broker.publish(session, batch).await {
+            match self.combiner.publish(caller, &messages, to.batch_bytes_max).await {
                 Err(error) if error.kind == ErrorKind::NotLeader => {} // nothing is stored
-                appended => return Ok(appended?.base_offset),
+                outcome => return outcome,
             }
         }
         Box::pin(self.producers.publish(caller, messages, to.batch_bytes_max)).await

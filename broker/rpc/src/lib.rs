@@ -10,6 +10,7 @@ pub mod forwarded;
 pub mod names;
 mod request_body;
 mod request_size;
+pub mod small_buffers;
 pub mod status;
 
 pub use request_body::Reservation;

@@ -15,9 +15,9 @@ use weir_engine::model::{self, BrokerId, Outstanding};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::response::Content;
 use weir_engine::subscribe::{Consumer, Receives};
-use weir_proto::v1::subscriber_client::SubscriberClient;
 use weir_proto::v1::{self, lease_duration::Kind};
 use weir_rpc::forwarded::ForwardChannel;
+use weir_rpc::small_buffers::streaming_pull;
 
 /// Duration of the leases of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -186,9 +186,7 @@ async fn open_at(
     };
     let _ = requests.try_send(Box::new(first));
     let queued = ReceiverStream::new(queued).map(|request| *request);
-    let mut leader =
-        SubscriberClient::new(peer).max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-    let responses = leader.streaming_pull(queued).await.map_err(from_peer)?.into_inner();
+    let responses = streaming_pull(peer, queued).await.map_err(from_peer)?;
     let open = source.caller.metrics().open_stream();
     let events = responses.map_err(from_peer).try_filter_map(move |response| {
         let (source, _until_the_end) = (source.clone(), &open);

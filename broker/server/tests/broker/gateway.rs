@@ -2,10 +2,12 @@
 
 use crate::secured::until;
 use crate::trio::Trio;
+use futures::FutureExt as _;
 use futures::future::join_all;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::task::unconstrained;
 use tokio::time::timeout;
 use tonic::Code::Unavailable;
 use weir_checker::{Event, History, Log, RecordPosition};
@@ -20,7 +22,8 @@ use weir_gateway::{
 };
 use weir_proto::v1::{self, SubscriptionMode};
 use weir_records::{Record, partition_of};
-use weir_security::Session;
+use weir_security::settings::Settings;
+use weir_security::{Principal, Session};
 
 const TOPIC: &str = "default/t.a";
 const SUBSCRIPTION: &str = "default/s";
@@ -234,6 +237,74 @@ async fn keys_reach_their_partitions_and_a_message_that_is_too_large_fails_alone
     }
     assert_eq!(positions, [positions[0]; 6]);
     assert_eq!(trio.brokers[0].view.metadata().next_producer_id, ids, "calls share producers");
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_calls_at_a_leader_share_batches_also_if_some_are_cancelled() {
+    let (trio, clients) = start(1, 1, SubscriptionMode::Shared).await;
+    let leader = trio.leader(TOPIC, 0).await;
+    let call = |n: u64| clients[leader].publish(TOPIC, (3 * n..=3 * n + n % 3).map(keyed));
+    let mut calls = Vec::new();
+    for mut call in (0..60).map(call).map(Box::pin) {
+        calls.push(unconstrained(&mut call).now_or_never().is_none().then_some(call));
+    }
+    (calls[0], calls[1]) = (None, None); // the one in flight, and the first that waits
+    let mut expected = Vec::new();
+    for (n, call) in (0..).zip(calls) {
+        let Some(call) = call else { continue };
+        let results = timeout(PATIENCE, call).await.unwrap();
+        expected.extend(results.into_iter().map(|result| result.unwrap().offset).zip(3 * n..));
+    }
+    let log = clients[leader].log(0).await;
+    assert!(!expected.is_empty() && expected.iter().all(|at| log.contains(at)), "{log:?}");
+    assert_eq!(BTreeSet::from_iter(log.iter().map(|(_, key)| key)).len(), log.len());
+    let batches = trio.metric(leader, "weir_publish_seconds_count").await;
+    assert!((1.0..30.0).contains(&batches), "{batches} batches");
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_is_not_refused_for_the_records_of_a_concurrent_one() {
+    let (trio, clients) = start(1, 1, SubscriptionMode::Shared).await;
+    let policy = v1::CleanupPolicy::Compact.into();
+    let cleanup = Some(v1::Cleanup { policy, ..Default::default() });
+    trio.topic_of("c", v1::TopicSpec { partitions: 1, replicas: 1, cleanup, ..Default::default() })
+        .await;
+    for client in &clients {
+        let messages = [keyed(1), keyed(2), Outgoing::default(), keyed(3)];
+        let results = join_all(messages.map(|one| client.publish("default/c", [one]))).await;
+        let kinds = results.concat().into_iter().map(|result| result.err().map(|e| e.kind));
+        assert_eq!(Vec::from_iter(kinds), [None, None, Some(ErrorKind::InvalidRecords), None]);
+    }
+    let backlog_quota =
+        Some(v1::BacklogQuota { messages: Some(10), bytes: None, refuse_publish: true });
+    let spec = v1::SubscriptionSpec { topic: TOPIC.into(), backlog_quota, ..Default::default() };
+    trio.subscribe("default/bounded", spec).await;
+    let leader = &clients[trio.leader(TOPIC, 0).await];
+    let results = join_all((0..30).map(|key| leader.publish(TOPIC, [keyed(key)]))).await;
+    let refusals = results.concat().into_iter().filter_map(|result| Some(result.err()?.kind));
+    assert_eq!(Vec::from_iter(refusals), [ErrorKind::BacklogFull; 20]);
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_principal_does_not_publish_on_the_quota_of_a_concurrent_one() {
+    let mut settings = Settings::open();
+    settings.quotas.default.publish_bytes_per_second = Some(1);
+    let trio = Trio::start(settings).await;
+    trio.topic_with(TOPIC, 1, 1).await;
+    let gateway = trio.brokers[trio.leader(TOPIC, 0).await].gateway();
+    let publish = async |user: &str| {
+        let session = Session::new(Principal::user("default", user), Default::default());
+        let messages =
+            vec![Record { value: Some(vec![0; 9_000].into()), ..keyed(0).record }.into()];
+        let request = Publish { topic: TOPIC.into(), messages, ..Default::default() };
+        gateway.publish(&session, request).await.unwrap().remove(0).err().map(|error| error.kind)
+    };
+    assert_eq!(publish("a").await, None);
+    let refusals = tokio::join!(biased; publish("b"), publish("c"), publish("a"));
+    assert_eq!(refusals, (None, None, Some(ErrorKind::Throttled)));
     trio.stop().await;
 }
 

@@ -1,0 +1,153 @@
+//! Group commit of small calls for partitions that are led here. A call that is alone is published
+//! at once. The calls of the same client that arrive before its commit become one batch, and so one
+//! Raft entry. A call therefore waits for at most one earlier batch, and never for a timer.
+
+use crate::links::{Caller, ClientKey};
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::oneshot;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::publish::Batch;
+use weir_engine::{Broker, Messages};
+use weir_records::{self as records, Builder, Compression};
+use weir_security::Session;
+
+/// Largest call that is combined with others, in bytes.
+const CALL_BYTES_MAX: usize = 16 << 10;
+/// Limit of a combined batch, in bytes. Calls that do not fit are published alone.
+const BATCH_BYTES_MAX: usize = 128 << 10;
+
+/// A client, the id of a topic, and a partition.
+type Key = (ClientKey, u64, u32);
+type Outcome = Result<u64, Error>;
+
+/// Calls that wait for the batch in flight.
+struct Waiting {
+    broker: Broker,
+    /// of the first call; authorization and quotas are the same for all
+    session: Session,
+    topic: String,
+    builder: Builder,
+    /// each with the index of its first record
+    calls: Vec<(u32, oneshot::Sender<Outcome>)>,
+}
+
+/// Has an entry for each client and partition with a batch in flight.
+#[derive(Clone, Default)]
+pub(crate) struct Combiner(Arc<Mutex<HashMap<Key, Option<Waiting>>>>);
+
+/// The right to have a batch in flight. Dropping it publishes the calls that have waited.
+struct Turn(Combiner, Key);
+
+enum Place {
+    First(Turn),
+    Behind(oneshot::Receiver<Outcome>),
+    Alone,
+}
+
+impl Combiner {
+    fn table(&self) -> MutexGuard<'_, HashMap<Key, Option<Waiting>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Publishes records at this broker in one batch, and returns the first offset. The call must
+    /// be authorized, because another one may represent it at the facade.
+    pub(crate) async fn publish(
+        &self,
+        caller: &Caller,
+        messages: &Messages,
+        batch_bytes_max: usize,
+    ) -> Outcome {
+        use ErrorKind::{BacklogFull, InvalidRecords, TooLarge};
+        let _turn = match self.enter(caller, messages, batch_bytes_max.min(BATCH_BYTES_MAX)) {
+            Place::First(turn) => Some(turn),
+            Place::Alone => None,
+            Place::Behind(outcome) => match outcome.await.map_err(|_| Error::stopping())? {
+                // nothing is stored, and the cause may be the records of another call
+                Err(Error { kind: BacklogFull | InvalidRecords | TooLarge, .. }) => None,
+                outcome => return outcome,
+            },
+        };
+        let Messages { ref topic, topic_id, partition, ref records, .. } = *messages;
+        let data = records::encode(records, Compression::None, None).map_err(invalid)?;
+        let batch = Batch { topic: topic.clone(), topic_id, partition, data };
+        Ok(caller.broker().publish(&caller.session, batch).await?.base_offset)
+    }
+
+    fn enter(&self, caller: &Caller, messages: &Messages, bytes_max: usize) -> Place {
+        let bytes = records::batch_bytes_max(&messages.records);
+        if bytes > CALL_BYTES_MAX.min(bytes_max) {
+            return Place::Alone;
+        }
+        let mut table = self.table();
+        let waiting = match table.entry((caller.client(), messages.topic_id, messages.partition)) {
+            Entry::Vacant(free) => {
+                let key = free.key().clone();
+                free.insert(None);
+                return Place::First(Turn(self.clone(), key));
+            }
+            Entry::Occupied(busy) => busy.into_mut().get_or_insert_with(|| Waiting {
+                broker: caller.broker().clone(),
+                session: caller.session.clone(),
+                topic: messages.topic.clone(),
+                builder: Builder::new(Compression::None, bytes),
+                calls: Vec::new(),
+            }),
+        };
+        if !waiting.calls.is_empty() && waiting.builder.bytes() + bytes > bytes_max {
+            return Place::Alone;
+        }
+        let (to, outcome) = oneshot::channel();
+        waiting.calls.push((waiting.builder.count(), to));
+        messages.records.iter().for_each(|record| waiting.builder.push(record));
+        Place::Behind(outcome)
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let Self(combiner, key) = &*self;
+        let waiting = {
+            let mut table = combiner.table();
+            let waiting = table.get_mut(key).and_then(Option::take);
+            if waiting.is_none() {
+                table.remove(key);
+            }
+            waiting
+        };
+        if let Some(waiting) = waiting {
+            // a task, because any of the calls may be cancelled
+            tokio::spawn(waiting.publish(Self(combiner.clone(), key.clone())));
+        }
+    }
+}
+
+impl Waiting {
+    async fn publish(self, turn: Turn) {
+        let Self { broker, session, topic, builder, mut calls } = self;
+        let (_, topic_id, partition) = turn.1;
+        let publish = async {
+            let data = builder.finish(None).map_err(invalid)?;
+            let batch = Batch { topic, topic_id, partition, data };
+            Outcome::Ok(broker.publish(&session, batch).await?.base_offset)
+        };
+        let cancelled = async {
+            for (_, to) in &mut calls {
+                to.closed().await;
+            }
+        };
+        let outcome = tokio::select! {
+            biased;
+            () = cancelled => return,
+            outcome = publish => outcome,
+        };
+        for (index, to) in calls {
+            let _ = to.send(outcome.clone().map(|base| base + u64::from(index)));
+        }
+    }
+}
+
+fn invalid(why: String) -> Error {
+    Error::new(ErrorKind::InvalidRecords, why)
+}

@@ -1,6 +1,8 @@
 //! Unmodified Kafka clients against `weir serve --kafka`. `make kafka-clients` runs these tests;
 //! tests/clients/README.md describes their adapters.
 
+mod scram;
+
 use crate::clients::built;
 use crate::cluster::{self, Cluster, Down, PATIENCE, until};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +36,8 @@ struct Brokers {
     cluster: Cluster,
     client: Client,
     bootstrap: String,
+    /// The environment of adapters.
+    variables: BTreeMap<&'static str, String>,
 }
 
 /// A running adapter, and the records that it has printed.
@@ -51,13 +55,17 @@ impl Brokers {
         cluster::make_topic(&client, "t", PARTITIONS, 3).await;
         let addresses =
             [0, 1, 2].map(|at| cluster.printed["brokers"][at]["kafka"].as_str().unwrap());
-        Self { bootstrap: addresses.join(","), cluster, client }
+        Self { bootstrap: addresses.join(","), cluster, client, variables: BTreeMap::new() }
     }
 
     fn run(&self, adapter: &Path, verb: &str, more: &[&str]) -> Program {
         println!("{} {verb} {more:?}", adapter.parent().unwrap().file_name().unwrap().display());
         let mut command = Command::new(adapter);
-        command.args([verb, &self.bootstrap, "t"]).args(more).kill_on_drop(true);
+        command
+            .args([verb, &self.bootstrap, "t"])
+            .args(more)
+            .envs(&self.variables)
+            .kill_on_drop(true);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let printed = Arc::<Mutex<Log>>::default();

@@ -4,6 +4,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"log"
@@ -11,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 func check(err error) {
@@ -19,7 +22,23 @@ func check(err error) {
 	}
 }
 
+func secured(mechanism string) []kgo.Opt {
+	ca, err := os.ReadFile(os.Getenv("KAFKA_CA_FILE"))
+	check(err)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	auth := scram.Auth{User: os.Getenv("KAFKA_USER"), Pass: os.Getenv("KAFKA_PASSWORD")}
+	sasl := auth.AsSha256Mechanism()
+	if mechanism == "SCRAM-SHA-512" {
+		sasl = auth.AsSha512Mechanism()
+	}
+	return []kgo.Opt{kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(sasl)}
+}
+
 func open(options ...kgo.Opt) *kgo.Client {
+	if mechanism := os.Getenv("KAFKA_MECHANISM"); mechanism != "" {
+		options = append(options, secured(mechanism)...)
+	}
 	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(strings.Split(os.Args[2], ",")...))...)
 	check(err)
 	return client

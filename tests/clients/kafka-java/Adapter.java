@@ -20,6 +20,16 @@ public class Adapter {
   public static void main(String[] args) {
     System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "error");
     Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", args[1]));
+    Map<String, String> env = System.getenv();
+    if (env.containsKey("KAFKA_MECHANISM")) {
+      String login = "org.apache.kafka.common.security.scram.ScramLoginModule required username=\"%s\" password=\"%s\";";
+      config.putAll(Map.of(
+          "security.protocol", "SASL_SSL",
+          "ssl.truststore.type", "PEM",
+          "ssl.truststore.location", env.get("KAFKA_CA_FILE"),
+          "sasl.mechanism", env.get("KAFKA_MECHANISM"),
+          "sasl.jaas.config", login.formatted(env.get("KAFKA_USER"), env.get("KAFKA_PASSWORD"))));
+    }
     if (args[0].equals("produce")) {
       config.put("compression.type", args[3]);
       produce(config, args[2]);

@@ -1,8 +1,13 @@
 # Drives kcat, which in Debian has an old librdkafka. See "The Kafka adapters" in ../README.md.
-if [ "$1" = produce ]; then
-  exec kcat -P -b "$2" -t "$3" -z "$4" -K ' ' -X enable.idempotence=true -X partitioner=murmur2_random
+connection=(-b "$2")
+if [ -n "${KAFKA_MECHANISM:-}" ]; then
+  connection+=(-X security.protocol=SASL_SSL -X ssl.ca.location="$KAFKA_CA_FILE" -X sasl.mechanism="$KAFKA_MECHANISM")
+  connection+=(-X sasl.username="$KAFKA_USER" -X sasl.password="$KAFKA_PASSWORD")
 fi
-options=(-b "$2" -q -u -E -f '%p %o %k %s\n' -X check.crcs=true -X auto.offset.reset=earliest)
+if [ "$1" = produce ]; then
+  exec kcat -P "${connection[@]}" -t "$3" -z "$4" -K ' ' -X enable.idempotence=true -X partitioner=murmur2_random
+fi
+options=("${connection[@]}" -q -u -E -f '%p %o %k %s\n' -X check.crcs=true -X auto.offset.reset=earliest)
 if [ $# -gt 3 ]; then
   kcat "${options[@]}" -G "$4" "$3" &
 else

@@ -1,9 +1,23 @@
 """Drives confluent-kafka (librdkafka). See "The Kafka adapters" in ../README.md."""
 
+import os
 import sys
 import threading
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+
+
+def connection(servers):
+    config = {"bootstrap.servers": servers}
+    if "KAFKA_MECHANISM" in os.environ:
+        config |= {
+            "security.protocol": "SASL_SSL",
+            "ssl.ca.location": os.environ["KAFKA_CA_FILE"],
+            "sasl.mechanism": os.environ["KAFKA_MECHANISM"],
+            "sasl.username": os.environ["KAFKA_USER"],
+            "sasl.password": os.environ["KAFKA_PASSWORD"],
+        }
+    return config
 
 
 def produce(servers, topic, codec):
@@ -14,7 +28,7 @@ def produce(servers, topic, codec):
             failures.append(error)
 
     producer = Producer({
-        "bootstrap.servers": servers,
+        **connection(servers),
         "enable.idempotence": True,
         "compression.type": codec,
         "partitioner": "murmur2_random",
@@ -30,7 +44,7 @@ def produce(servers, topic, codec):
 
 def consume(servers, topic, group=None, protocol="classic"):
     consumer = Consumer({
-        "bootstrap.servers": servers,
+        **connection(servers),
         "group.id": group or "unused",
         "group.protocol": protocol,
         "enable.auto.commit": group is not None,

@@ -32,7 +32,8 @@ async fn status(
     until("the status of t", async || {
         let all = client.describe(&["t".to_owned()]).await.unwrap_or_default();
         found.lock().unwrap().clone_from(&all);
-        if all.first().is_some_and(&holds) { Ok(()) } else { Err(all) }
+        let holds = all.first().is_some_and(|t| !t.subscriptions.is_empty() && holds(t));
+        if holds { Ok(()) } else { Err(all) }
     })
     .await;
     found.into_inner().unwrap().remove(0)
@@ -111,13 +112,16 @@ async fn a_forgotten_subscription_neither_fills_the_disk_nor_blocks_its_topic() 
         "{refused:?}"
     );
 
-    let bounded =
-        status(&client, |t| t.log_bytes < 5 << 20 && t.subscriptions[0].backlog <= 11).await;
-    let v1::SubscriptionStatus { overflowed, backlog: left, .. } = bounded.subscriptions[0];
-    assert_eq!((bounded.high_watermark, overflowed + left), (205, 205));
-    assert!(bounded.subscriptions.iter().all(|s| s.backlog_full && s.consumers == 0));
-    let line = format!("0 expired, {overflowed} from a full backlog");
+    // A new leader may report a backlog before it has applied the quota to the last messages.
     until_is("the loss is shown", true, async || {
+        let bounded = status(&client, |t| {
+            let are_full = t.subscriptions.iter().all(|s| s.backlog_full && s.consumers == 0);
+            are_full && t.log_bytes < 5 << 20 && t.subscriptions[0].backlog <= 11
+        })
+        .await;
+        let v1::SubscriptionStatus { overflowed, backlog: left, .. } = bounded.subscriptions[0];
+        assert_eq!((bounded.high_watermark, overflowed + left), (205, 205));
+        let line = format!("0 expired, {overflowed} from a full backlog");
         weir(&cluster, &["subscription", "describe", "drops"]).contains(&line)
     })
     .await;

@@ -1,6 +1,6 @@
 //! curl as the only client of a cluster whose leader is killed.
 
-use crate::cluster::{Cluster, PATIENCE, make_topic, refreshed, spec, subscribe};
+use crate::cluster::{Cluster, PATIENCE, backlog, make_topic, refreshed, spec, subscribe};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
@@ -68,9 +68,11 @@ async fn curl_publishes_consumes_and_resumes_at_different_brokers_while_a_leader
         assert!(stored["offset"].is_string(), "{stored}");
         stored
     };
-    let (mut acknowledged, end) = (BTreeSet::new(), Instant::now() + PATIENCE);
-    let mut consume = |count| {
-        while acknowledged.len() < count {
+    let (mut received, mut acknowledged) = (BTreeSet::new(), BTreeSet::new());
+    let end = Instant::now() + PATIENCE;
+    // An acknowledgement may take effect without a confirmation when the leadership moves back.
+    let mut consume = async |count, backlog_max| {
+        while received.len() < count || backlog(&client, "s", &["t"]).await > backlog_max {
             assert!(Instant::now() < end, "{acknowledged:?}");
             let pulled = post(a, "subscriptions/s/pull?wait=5s&max=4", &["-XPOST"]);
             let messages = pulled["messages"].as_array().unwrap_or_else(|| panic!("{pulled}"));
@@ -78,19 +80,21 @@ async fn curl_publishes_consumes_and_resumes_at_different_brokers_while_a_leader
             let outcomes = post(b, "subscriptions/s/ack", &["--json", &ids.to_string()]);
             for (at, message) in messages.iter().enumerate() {
                 assert!(!acknowledged.contains(&number(message)), "redelivered: {message}");
+                received.insert(number(message));
                 acknowledged
                     .extend((outcomes["results"][at] == json!({})).then(|| number(message)));
             }
         }
     };
     let before: Vec<_> = (0..12).map(|n| publish(dying, n)).collect();
-    consume(6);
+    consume(6, 6).await;
     let mut id = String::new();
     let mut streamed = read_events(dying, &mut id, 7);
     cluster.kill(&format!("weir-{victim}"));
     let after: Vec<_> = (0..24).map(|n| publish([a, b][n as usize % 2], n)).collect();
     assert_eq!(after[..12], before, "repetitions are stored once");
-    consume(24);
+    consume(24, 0).await;
+    assert!(acknowledged.len() >= 12, "too few were confirmed: {acknowledged:?}");
     streamed.extend(read_events(b, &mut id, 17));
     streamed.sort_unstable();
     assert_eq!(streamed, Vec::from_iter(0..24));

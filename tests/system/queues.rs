@@ -106,7 +106,8 @@ async fn every_message_is_acknowledged_or_becomes_one_dead_letter_while_leaders_
     let dead = loop {
         let dead = read_all(&client, "dead", 2).await;
         let done = acked.lock().unwrap().len();
-        if done == good && dead.len() >= bad.len() {
+        // a killed leader loses acknowledgements, which the consumers must send again
+        if done == good && dead.len() >= bad.len() && backlog(&client, "s", &["t"]).await == 0 {
             break dead;
         }
         assert!(
@@ -156,20 +157,19 @@ async fn every_message_is_acknowledged_or_becomes_one_dead_letter_while_leaders_
     subscriber.close().await;
     assert_eq!(weir(&cluster, &["subscription", "redrive", "s"]), "0 dead letters of s redriven\n");
     let mut other = Subscriber::open(&client, "other", Default::default()).await.unwrap();
-    let mut seen = Vec::new();
-    while seen.len() < COUNT as usize {
-        let next = tokio::time::timeout(PATIENCE, other.next())
-            .await
-            .expect("all redriven messages arrive")
-            .unwrap()
-            .unwrap();
-        seen.push(number(&next.message));
-        next.ack();
+    // by position, because messages are redelivered when the leadership moves back
+    let (mut seen, end) = (BTreeMap::new(), Instant::now() + PATIENCE);
+    while seen.len() < COUNT as usize || backlog(&client, "other", &["t"]).await > 0 {
+        assert!(Instant::now() < end, "{} of {COUNT} messages have arrived", seen.len());
+        while let Ok(next) = tokio::time::timeout(Duration::from_millis(200), other.next()).await {
+            let next = next.unwrap().unwrap();
+            seen.insert((next.message.partition, next.message.offset), number(&next.message));
+            next.ack();
+        }
     }
+    let mut seen: Vec<u64> = seen.into_values().collect();
     seen.sort_unstable();
-    assert_eq!(seen, (0..COUNT).collect::<Vec<_>>(), "each once");
-    let more = tokio::time::timeout(Duration::from_secs(2), other.next()).await;
-    assert!(more.is_err(), "another subscription received a redriven message");
+    assert_eq!(seen, Vec::from_iter(0..COUNT), "another subscription gets no redriven message");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -128,7 +128,7 @@ impl<'a> Reader<'a> {
         Some(KeyedRecord { offset_delta, key, is_tombstone: value.is_none(), encoded })
     }
 
-    fn part_range(&mut self) -> Option<Option<Range<usize>>> {
+    pub(crate) fn part_range(&mut self) -> Option<Option<Range<usize>>> {
         let Some(length) = self.length()? else { return Some(None) };
         self.at += length;
         Some(Some(self.at - length..self.at))

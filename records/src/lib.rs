@@ -9,6 +9,7 @@ mod compression;
 mod decompressed_size;
 mod encoder;
 mod keyed;
+mod offsets;
 mod partitioner;
 
 use bytes::Bytes;
@@ -36,6 +37,7 @@ pub use encoder::{
     Builder, batch_bytes_max, encode, encoded_bytes_max, of_encoded, seal, with_stamp,
 };
 pub use keyed::{Keyed, KeyedRecord, is_compacted, is_emptied, retain};
+pub use offsets::check_offsets;
 pub use partitioner::{hash_of, partition_of};
 
 /// One record.
@@ -329,7 +331,7 @@ impl Reader<'_> {
         let end = std::mem::replace(&mut self.end, self.at + length);
         self.at += 1; // attributes
         let timestamp_ms = base_timestamp.wrapping_add(self.varint()?);
-        self.varint()?; // offset, which only `Keyed` reads
+        self.varint()?; // offset, which only `Keyed` and `check_offsets` read
         let (key, value) = (self.part()?, self.part()?);
         let count = u64::try_from(self.varint()?).ok()?;
         // A record that declares more headers than its bytes can hold is malformed and does not

@@ -21,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use weir_core::batch::BatchHeader;
 use weir_core::ids::RaftGroupId;
 use weir_records::{self as records, DecompressedSize};
+use weir_security::settings::Protocol;
 use weir_security::{Action, Resource, Session};
 
 pub use crate::engine::Appended;
@@ -142,7 +143,27 @@ impl Engine {
         if accepted.needs_keys {
             Box::pin(self.check_keys(&accepted.topic, &accepted.data)).await?;
         }
+        if self.has_kafka_listener() {
+            Box::pin(self.check_offsets(&accepted.data)).await?;
+        }
         Ok(accepted)
+    }
+
+    pub(crate) fn has_kafka_listener(&self) -> bool {
+        self.settings.borrow().listeners.iter().any(|l| l.protocol == Protocol::Kafka)
+    }
+
+    /// Refuses a batch that would make Kafka's consumers skip the records of others, or stop. No
+    /// memory is reserved, because subscriptions may hold all of it and publishers must not wait
+    /// for them. The number of threads bounds it instead.
+    async fn check_offsets(&self, batch: &Bytes) -> Result<(), Error> {
+        tokio::task::coop::consume_budget().await; // a request may have thousands of batches
+        let (bytes, data) = (records::decompression_bytes_max(batch), batch.clone());
+        let checked = self.unpacker.run_encoding(bytes, move || records::check_offsets(&data));
+        checked.await.map_err(|why| {
+            let text = format!("consumers of Kafka could not read the batch: {why}");
+            Error::new(ErrorKind::InvalidRecords, text)
+        })
     }
 
     fn check_batch(&self, batch: Batch) -> Result<Accepted, Error> {

@@ -212,7 +212,7 @@ impl Unpacker {
         self.run(Self::need_max(batch).work, work).await
     }
 
-    /// Runs work that encodes `bytes` bytes; on a separate thread if that can take long.
+    /// Runs work that encodes or decompresses `bytes`; on a separate thread if that can take long.
     pub async fn run_encoding<T: Send + 'static>(
         &self,
         bytes: usize,

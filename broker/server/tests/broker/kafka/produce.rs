@@ -94,6 +94,29 @@ async fn each_invalid_batch_has_its_code_and_does_not_affect_the_others() {
     broker.running.stop().await;
 }
 
+/// Java's consumer continued after the offset of such a record, and so skipped those of others.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_with_a_false_offset_is_refused_at_every_listener() {
+    let broker = single().await;
+    let mut client = with_topic(&broker, 1).await;
+    let mut publisher = Stubs(broker.channel().await).publisher();
+    // length, attributes, time, the offset delta 1,000,000, no key, no value, no headers
+    let record = [16, 0, 0, 0x80, 0x89, 0x7a, 1, 1, 0];
+    let snappy = [&[9, 8 << 2], &record[..]].concat(); // one literal
+    for (records, codec) in [(&record[..], Compression::None), (&snappy, Compression::Snappy)] {
+        let batch = weir_records::of_encoded(records, codec, 1).unwrap();
+        assert_eq!(weir_records::decode(&batch).unwrap().len(), 1);
+        assert_eq!(client.append(0, batch.clone()).await.error_code, Code::INVALID_RECORD);
+        let (topic, partition) = ("t".into(), Some(0));
+        let batch = v1::PublishBatch { topic, partition, batch, ..Default::default() };
+        let acks = publisher.publish_stream(futures::stream::iter([batch])).await;
+        let ack = acks.unwrap().into_inner().message().await.unwrap();
+        assert!(format!("{ack:?}").contains("offset delta 1000000"), "{ack:?}");
+    }
+    assert_eq!(client.append(0, batch(1)).await.base_offset, 0);
+    broker.running.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idempotent_producer_keeps_its_order_and_continues_in_a_topic_that_is_created_again() {
     let broker = single().await;
@@ -206,7 +229,7 @@ async fn a_client_learns_how_long_it_must_pause_for_its_quotas() {
     settings.quotas.default.read_bytes_per_second = Some(1);
     let broker = Secured::start(settings).await;
     let mut client = with_topic(&broker, 1).await;
-    let large = weir_records::of_encoded(&[0; 10_000], Compression::None, 1).unwrap();
+    let large = timed(&[0; 1_200], Compression::None, None);
     assert_eq!(client.call(9, &producing([(0, large)])).await.throttle_time_ms, 5_000);
     let fetched = client.call(12, &fetching(&[(0, 0)])).await;
     assert_eq!(

@@ -80,6 +80,10 @@ impl Fetching {
 /// heartbeat.
 const FETCHES_MAX: usize = 8;
 
+/// Divides the weight of short gaps near the end of the log, so that about half of the checkpoints
+/// of a long log remain for retention.
+const NEAR_END_DIVISOR: u128 = 4;
+
 /// The log of one Raft group.
 pub struct GroupLog {
     group: RaftGroupId,
@@ -244,20 +248,24 @@ impl GroupLog {
         self.checkpoints.push_back(checkpoint.into());
     }
 
-    /// Forgets one checkpoint between the oldest and the newest, and returns its index. Retention
-    /// cuts only at checkpoints, so it is the one that leaves the smallest gap in bytes and time.
+    /// Forgets the checkpoint between the oldest and the newest that leaves the smallest gap, and
+    /// returns its index. Retention cuts only at checkpoints, so it needs them evenly spaced in
+    /// bytes and in time. Backlogs and the dirty part of a compacted log are measured from the end
+    /// of the log, so they need gaps that are small beside their distance from it.
     pub fn thin_checkpoints(&mut self) -> Option<u64> {
         let all = &self.checkpoints;
-        let span = |from: usize, to: usize| {
-            let (a, b) = (all[from], all[to]);
-            [b.log_bytes.abs_diff(a.log_bytes), b.append_time_ms.abs_diff(a.append_time_ms)]
-        };
         let last = all.len().checked_sub(1)?;
-        let whole = span(0, last);
-        // millionths of the whole log
+        // A checkpoint before the first record has the time 0.
+        let start_ms = all.iter().map(|c| c.append_time_ms).find(|ms| *ms > 0).unwrap_or(0);
+        let time_ms = |at: usize| all[at].append_time_ms.max(start_ms);
+        let ms = |from: usize, to: usize| time_ms(to).abs_diff(time_ms(from));
+        let bytes = |from: usize, to: usize| all[to].log_bytes.abs_diff(all[from].log_bytes);
+        let millionths = |part, of: u64| u128::from(part) * 1_000_000 / u128::from(of.max(1));
         let gap = |at: &usize| -> u128 {
-            let parts = span(at - 1, at + 1).into_iter().zip(whole);
-            parts.map(|(part, of)| u128::from(part) * 1_000_000 / u128::from(of.max(1))).sum()
+            let (from, to) = (at - 1, at + 1);
+            millionths(bytes(from, to), bytes(0, last))
+                + millionths(ms(from, to), ms(0, last))
+                + millionths(bytes(from, to), bytes(from, last)) / NEAR_END_DIVISOR
         };
         let at = (1..last).min_by_key(gap)?;
         self.checkpoints.remove(at).map(|dropped| dropped.index)

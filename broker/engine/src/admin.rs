@@ -13,12 +13,11 @@ use crate::error::{Error, ErrorKind};
 use std::sync::atomic::Ordering;
 use weir_core::features::LEVEL_KAFKA;
 use weir_core::machine::metadata::command::{
-    ApplySubscription, ApplyTopic, Command, CommandKind, Delete, OpenRedrive, RaiseFeatureLevel,
-    SetPhase, TakeSnapshot,
+    ApplySubscription, ApplyTopic, Command, CommandKind, Delete, MetadataError, OpenRedrive,
+    RaiseFeatureLevel, SetPhase, TakeSnapshot,
 };
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{self, MetadataState, Phase};
-use weir_security::settings::Protocol;
 use weir_security::{Action, Resource, Session};
 
 /// Elections of a partition that a broker may have missed when it deletes the topic.
@@ -112,17 +111,44 @@ impl Broker {
         change: ApplyTopic,
         expected_id: Option<u64>,
     ) -> Result<u64, Error> {
+        self.store_topic(session, change, expected_id, None).await
+    }
+
+    /// As [`Self::apply_topic`], for a spec that was derived from that of `read`. Fails with
+    /// [`ErrorKind::Stale`] if the topic has changed since. Below feature level 5, only the changes
+    /// that this broker has already applied are detected.
+    pub async fn change_topic(
+        &self,
+        session: &Session,
+        change: ApplyTopic,
+        read: &state::Topic,
+    ) -> Result<u64, Error> {
+        self.store_topic(session, change, Some(read.id), Some(&read.spec)).await
+    }
+
+    async fn store_topic(
+        &self,
+        session: &Session,
+        change: ApplyTopic,
+        expected_id: Option<u64>,
+        expected_spec: Option<&state::TopicSpec>,
+    ) -> Result<u64, Error> {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         let object = declare::Object::Topic { partitions: change.spec.partitions };
         let _turn =
             self.admit_declaration(session, (&change.name, &change.owner_uid), object).await?;
         let act = self.act(session, "ApplyTopic", &change.name);
         let changed = self.decide_change(|meta| {
+            if expected_spec.is_some_and(|spec| !meta.has_spec(&change.name, spec)) {
+                return Err(MetadataError::Stale.into());
+            }
+            let expected_spec = expected_spec.filter(|_| meta.feature_level() >= LEVEL_KAFKA);
+            let expected_spec = expected_spec.cloned().map(Box::new);
             // also without new partitions, so that more replicas than brokers are refused and not
             // waited for
             let placements = placements(meta, &change.name, &change.spec)?;
             let kind = CommandKind::ApplyTopic(ApplyTopic { placements, ..change.clone() });
-            Ok(Command { expected_id, ..kind.into() })
+            Ok(Command { expected_id, expected_spec, ..kind.into() })
         });
         act.end(changed.await)
     }
@@ -150,8 +176,7 @@ impl Broker {
     /// Kafka's clients compare them.
     async fn raise_first_term(&self, change: &Delete) -> Result<(), Error> {
         let (view, meta) = (&self.engine.view, self.engine.view.metadata());
-        let has_kafka =
-            self.settings().borrow().listeners.iter().any(|l| l.protocol == Protocol::Kafka);
+        let has_kafka = self.engine.has_kafka_listener();
         let deletes = !change.release && meta.topics.contains_key(&change.name);
         if has_kafka && deletes && meta.feature_level() >= LEVEL_KAFKA {
             let term = view.term_max.load(Ordering::Relaxed).saturating_add(TERMS_UNSEEN_MAX);

@@ -127,8 +127,17 @@ async fn alter_one(
         let text = "only topics are configured here; change the StreamCluster or the settings";
         return Err(Refusal::new(Code::INVALID_REQUEST, text));
     }
-    let topic = topics::changeable(cx, &resource.resource_name)?;
-    let (mut configs, defaults) = (Configs::of(&topic.spec), topics::defaults(cx)?);
+    let edit = |configs: &mut Configs| edit_all(cx, configs, resource, replaces_all);
+    topics::change(cx, &resource.resource_name, validate_only, edit).await
+}
+
+fn edit_all(
+    cx: &Context,
+    configs: &mut Configs,
+    resource: &IncrementalResource,
+    replaces_all: bool,
+) -> Result<(), Refusal> {
+    let defaults = topics::defaults(cx)?;
     if replaces_all {
         configs.reset_all(&defaults)?;
     }
@@ -139,12 +148,12 @@ async fn alter_one(
             (DELETE, _) => configs.reset(name, &defaults)?,
             (_, None) => return Err(Refusal::no_value()),
             (SET, Some(value)) => configs.set(name, value)?,
-            (APPEND, Some(value)) => edit_list(&mut configs, name, value, true)?,
-            (SUBTRACT, Some(value)) => edit_list(&mut configs, name, value, false)?,
+            (APPEND, Some(value)) => edit_list(configs, name, value, true)?,
+            (SUBTRACT, Some(value)) => edit_list(configs, name, value, false)?,
             _ => return Err(Refusal::new(Code::INVALID_REQUEST, "the operation is unknown")),
         }
     }
-    topics::store(cx, (&topic.name, topic.id), &configs, validate_only).await
+    Ok(())
 }
 
 async fn alter_all(

@@ -78,6 +78,11 @@ impl Refusal {
         Self { code, error: Error::new(kind, text) }
     }
 
+    /// Returns true if nothing was changed because another change was faster.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.error.kind == ErrorKind::Stale
+    }
+
     pub(crate) fn no_value() -> Self {
         Self::new(Code::INVALID_CONFIG, "a configuration has no value")
     }

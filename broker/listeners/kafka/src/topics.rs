@@ -15,6 +15,8 @@ use weir_security::Action;
 
 /// Limit of the topics or resources in one administrative request.
 const ELEMENTS_MAX: usize = 10_000;
+/// Limit of the repetitions of a change that others have overtaken.
+const REPETITIONS_MAX: u32 = 16;
 /// Longest wait for the leaders of new partitions.
 const LEADERS_WITHIN: Duration = Duration::from_secs(2);
 /// Interval of checking whether they are elected.
@@ -51,7 +53,7 @@ pub(crate) fn defaults(cx: &Context) -> Result<v1::TopicSpec, Refusal> {
 }
 
 /// Finds a topic that the caller may change.
-pub(crate) fn changeable(cx: &Context, name: &str) -> Result<Topic, Refusal> {
+fn changeable(cx: &Context, name: &str) -> Result<Topic, Refusal> {
     let name = cx.topic_name(name)?;
     cx.broker.topic_route(&cx.session, Action::Manage, &name)?;
     let topic = cx.broker.visible_topic(&cx.session, Action::Manage, &name)?;
@@ -63,18 +65,38 @@ pub(crate) fn changeable(cx: &Context, name: &str) -> Result<Topic, Refusal> {
     Err(Refusal::new(Code::POLICY_VIOLATION, text))
 }
 
-/// Stores the spec of the topic with a full name and an id, or of a new one for id 0.
-pub(crate) async fn store(
+/// Stores the spec of the topic with a full name. It is new unless it was `read`.
+async fn store(
     cx: &Context,
-    (name, id): (&str, u64),
+    (name, read): (&str, Option<&Topic>),
     configs: &Configs,
     validate_only: bool,
 ) -> Result<(), Refusal> {
     let change = ApplyTopic { name: name.into(), spec: configs.stored()?, ..Default::default() };
-    if validate_only {
-        return Ok(cx.broker.check_topic(&cx.session, &change).await?);
+    Ok(match read {
+        _ if validate_only => cx.broker.check_topic(&cx.session, &change).await,
+        Some(read) => cx.broker.change_topic(&cx.session, change, read).await.map(drop),
+        None => cx.broker.apply_topic_if(&cx.session, change, Some(0)).await.map(drop),
+    }?)
+}
+
+/// Edits the spec of a topic. Begins again if another change is faster, so that it is not undone.
+pub(crate) async fn change(
+    cx: &Context,
+    name: &str,
+    validate_only: bool,
+    edit: impl Fn(&mut Configs) -> Result<(), Refusal>,
+) -> Result<(), Refusal> {
+    let mut repetitions = 0;
+    loop {
+        let topic = changeable(cx, name)?;
+        let mut configs = Configs::of(&topic.spec);
+        edit(&mut configs)?;
+        match store(cx, (&topic.name, Some(&topic)), &configs, validate_only).await {
+            Err(refusal) if refusal.is_stale() && repetitions < REPETITIONS_MAX => repetitions += 1,
+            stored => return stored,
+        }
     }
-    Ok(cx.broker.apply_topic_if(&cx.session, change, Some(id)).await.map(drop)?)
 }
 
 /// Waits until the partitions of topics have leaders, so that a client can use them at once.
@@ -129,7 +151,7 @@ async fn create_one(
     for CreatableTopicConfig { name, value } in &topic.configs {
         configs.set(name, value.as_deref().ok_or_else(Refusal::no_value)?)?;
     }
-    let stored = store(cx, (&name, 0), &configs, validate_only).await;
+    let stored = store(cx, (&name, None), &configs, validate_only).await;
     match (stored, existing(cx, &name)?) {
         // Another client was faster, or the outcome of this request is unknown.
         (Err(refusal), Some(_)) if refusal.code == Code::REQUEST_TIMED_OUT => Err(exists()),
@@ -194,9 +216,7 @@ pub(crate) async fn create(
     CreateTopicsResponse { topics, ..Default::default() }.into()
 }
 
-async fn grow(cx: &Context, to: &CreatePartitionsTopic, validate: bool) -> Result<(), Refusal> {
-    let topic = changeable(cx, &to.name)?;
-    let mut configs = Configs::of(&topic.spec);
+fn grow(configs: &mut Configs, to: &CreatePartitionsTopic) -> Result<(), Refusal> {
     if to.count <= configs.spec.partitions as i32 {
         let text = format!("the topic has {} partitions; ask for more", configs.spec.partitions);
         return Err(Refusal::new(Code::INVALID_PARTITIONS, text));
@@ -205,7 +225,7 @@ async fn grow(cx: &Context, to: &CreatePartitionsTopic, validate: bool) -> Resul
         return no_assignments();
     }
     configs.spec.partitions = to.count as u32;
-    store(cx, (&topic.name, topic.id), &configs, validate).await
+    Ok(())
 }
 
 /// Handles CreatePartitions.
@@ -221,7 +241,7 @@ pub(crate) async fn create_partitions(
     for topic in &request.topics {
         let grown = async {
             check_once(&topic.name)?;
-            grow(cx, topic, request.validate_only).await
+            change(cx, &topic.name, request.validate_only, |configs| grow(configs, topic)).await
         };
         let ((error_code, error_message), name) = (outcome(cx, &grown.await).await, &topic.name);
         results.push(CreatePartitionsTopicResult { name: name.clone(), error_code, error_message });

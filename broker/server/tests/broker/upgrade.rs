@@ -119,7 +119,7 @@ async fn new_records_wait_for_the_final_upgrade_and_older_brokers_refuse_to_star
     // a known command with a field of the newer version, and a command that only the newer version
     // knows
     let kind = Some(CommandKind::Expect(Broker { name: "b-4".into(), ..Default::default() }));
-    let newer = command::Command { kind, level: 2, expected_id: None }.to_bytes();
+    let newer = command::Command { kind, level: 2, ..Default::default() }.to_bytes();
     let unknown = Bytes::from_static(&[0xfa, 0x3f, 0]);
     for command in [&newer, &unknown] {
         let refused = cluster.propose(command.clone()).await;

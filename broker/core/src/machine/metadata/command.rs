@@ -6,7 +6,7 @@ use super::names;
 use super::placement::PlacementError;
 use super::security::*;
 use super::state::*;
-use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_REACH, UnknownRecord};
+use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, UnknownRecord};
 use crate::machine::partition::producer::OWN_PRODUCERS;
 use bytes::Bytes;
 use prost::Message as _;
@@ -203,6 +203,9 @@ pub struct Command {
     /// otherwise the command is stale. Feature level 4.
     #[prost(uint64, optional, tag = "45")]
     pub expected_id: Option<u64>,
+    /// Spec that the topic to apply must have; otherwise the command is stale. Feature level 5.
+    #[prost(message, optional, boxed, tag = "46")]
+    pub expected_spec: Option<Box<TopicSpec>>,
 }
 
 /// Kinds of commands.
@@ -303,6 +306,7 @@ impl Command {
     pub fn required_level(&self) -> FeatureLevel {
         let kind = self.kind.as_ref().map_or(LEVEL_BASE, CommandKind::required_level);
         let condition = self.expected_id.map_or(LEVEL_BASE, |_| LEVEL_REACH);
+        let condition = self.expected_spec.as_ref().map_or(condition, |_| LEVEL_KAFKA);
         kind.max(condition).max(FeatureLevel::new(self.level))
     }
 
@@ -387,7 +391,7 @@ pub(super) fn check_owner(name: &str, owner: &str, uid: &str) -> Result<(), Meta
 
 impl From<CommandKind> for Command {
     fn from(kind: CommandKind) -> Self {
-        Self { kind: Some(kind), level: 0, expected_id: None }
+        Self { kind: Some(kind), level: 0, expected_id: None, expected_spec: None }
     }
 }
 
@@ -400,10 +404,20 @@ impl MetadataState {
             Some(kind) if command.expected_id.is_some_and(|id| id != self.applied_id(kind)) => {
                 Err(MetadataError::Stale)
             }
-            Some(kind) => check(kind).and_then(|()| self.carry_out(kind)),
+            Some(CommandKind::ApplyTopic(c))
+                if command.expected_spec.as_ref().is_some_and(|s| !self.has_spec(&c.name, s)) =>
+            {
+                Err(MetadataError::Stale)
+            }
+            Some(kind) => check(kind).and_then(|()| self.execute(kind)),
         };
         self.version = before + 1;
         answer
+    }
+
+    /// Returns true if the topic with a full name exists and has this spec.
+    pub fn has_spec(&self, topic: &str, spec: &TopicSpec) -> bool {
+        self.topics.get(topic).is_some_and(|topic| topic.spec == *spec)
     }
 
     /// Id of the topic or the subscription that a command applies; 0 if it does not exist.
@@ -417,7 +431,7 @@ impl MetadataState {
         }
     }
 
-    fn carry_out(&mut self, kind: &CommandKind) -> Result<Answer, MetadataError> {
+    fn execute(&mut self, kind: &CommandKind) -> Result<Answer, MetadataError> {
         match kind {
             CommandKind::Register(b) => self.register(b),
             CommandKind::UpdateBroker(b) => self.update_broker(b),

@@ -103,6 +103,28 @@ async fn configurations_pass_through_any_broker_and_change_the_spec() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn simultaneous_changes_at_different_brokers_do_not_undo_each_other() {
+    let trio = trio().await;
+    trio.topic("t", 1).await;
+    let has_topic = |b: &weir_broker::Running| b.view.metadata().topics.contains_key("default/t");
+    until("all know the topic", async || trio.brokers.iter().all(has_topic)).await;
+    let mut clients = futures::future::join_all(trio.brokers.iter().map(Client::of)).await;
+    let names = ["retention.bytes", "retention.ms", "segment.bytes"];
+    for value in ["70000000", "80000000", "90000000"] {
+        let edits = names.map(|name| edit(0, name, value));
+        let applied = clients.iter_mut().zip(&edits).map(|(client, edit)| apply(client, edit));
+        futures::future::join_all(applied).await;
+        let expected = names.map(|name| format!("{name}={value}"));
+        until("all changes are in force", async || {
+            let shown = own_configs(&mut clients[0]).await;
+            expected.iter().all(|config| shown.contains(config))
+        })
+        .await;
+    }
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_topic_is_validated_created_enlarged_configured_and_deleted() {
     let broker = single().await;
     let mut client = Client::of(&broker.running).await;

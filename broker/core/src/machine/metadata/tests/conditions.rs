@@ -26,6 +26,22 @@ fn a_broker_of_level_3_applies_neither_conditions_nor_annotations() {
     }
 }
 
+#[test]
+fn a_change_that_was_derived_from_an_earlier_spec_is_stale_and_needs_level_5() {
+    let mut state = MetadataState::form("c", &[broker(1)]);
+    state.apply(&replicated(1, &[1]).into()).unwrap();
+    let read = state.topics["default/t"].spec.clone();
+    let change = |retention_ms| {
+        let spec = TopicSpec { retention_ms, ..read.clone() };
+        let change = ApplyTopic { name: "default/t".into(), spec, ..Default::default() };
+        let expected_spec = Some(Box::new(read.clone()));
+        Command { expected_spec, ..CommandKind::ApplyTopic(change).into() }
+    };
+    state.apply(&change(1_000)).unwrap();
+    assert_eq!(state.apply(&change(2_000)), Err(MetadataError::Stale));
+    assert!(Command::read(&change(1_000).to_bytes(), LEVEL_REACH).is_err());
+}
+
 proptest! {
     #[test]
     fn a_subscription_is_created_once_and_never_reads_the_successor_of_its_topic(

@@ -163,6 +163,16 @@ impl Groups {
         session: &Session,
         group: &GroupName,
     ) -> Result<Vec<TopicOffsets>, GroupFailure> {
+        let stored = self.stored(session, group).await?;
+        Ok(stored.map_or_else(Vec::new, |stored| self.visible_offsets(session, &stored)))
+    }
+
+    /// As [`Self::offsets`], without a copy. Only its [`Self::visible_offsets`] may be shown.
+    pub async fn stored(
+        &self,
+        session: &Session,
+        group: &GroupName,
+    ) -> Result<Option<Arc<Group>>, GroupFailure> {
         let GroupAnswer::Stored(stored) = self.request(session, group, GroupRequest::Read).await?
         else {
             return Err(unexpected().into());
@@ -172,7 +182,7 @@ impl Groups {
         if stored.iter().flat_map(|group| &group.offsets).any(|o| o.topic > meta.last_id) {
             return Err(GroupError::Starting.into());
         }
-        Ok(stored.map_or_else(Vec::new, |stored| self.visible_offsets(session, &stored)))
+        Ok(stored)
     }
 
     /// Returns the offsets of a group in the existing topics that the session may describe.

@@ -30,8 +30,6 @@ const STRANGER_BYTES_MAX: usize = 64 << 10;
 const HEAD_BYTES: usize = 8;
 /// Limit of the Produce requests of one connection that are not answered yet.
 const IN_FLIGHT_MAX: u32 = 256;
-/// Answers up to this size in bytes are not charged to a budget.
-const UNCHARGED_BYTES_MAX: usize = 8 << 10;
 /// Time within which a connection must have a session.
 const SESSION_WITHIN: Duration = Duration::from_secs(10);
 /// Time for a request whose client has closed the connection.
@@ -275,10 +273,12 @@ impl Requests<'_> {
     /// Takes the memory of a large answer for which its handler holds nothing. An answer must not
     /// wait for it, because it already exists.
     fn charge(&mut self, bytes: usize) -> Result<(), End> {
-        if bytes > UNCHARGED_BYTES_MAX && self.cx.held.is_empty() {
-            let budget = self.cx.broker.budget().metadata(self.cx.connection.clone());
-            let refusal = End::Refused("the broker has no memory for the answer");
-            self.cx.held.push(budget.try_take(bytes).ok_or(refusal)?);
+        if self.cx.held.is_empty() {
+            let mut held = None;
+            if !self.cx.charge(&mut held, bytes) {
+                return Err(End::Refused("the broker has no memory for the answer"));
+            }
+            self.cx.held.extend(held);
         }
         Ok(())
     }

@@ -14,6 +14,8 @@ use weir_security::Session;
 
 /// Longest name of a topic in Kafka, in bytes.
 pub(crate) const NAME_BYTES_MAX: usize = 249;
+/// Answers up to this size in bytes are not charged to a budget.
+const UNCHARGED_BYTES_MAX: usize = 8 << 10;
 
 /// A connection and its current request.
 pub(crate) struct Context {
@@ -146,6 +148,17 @@ impl Context {
             port: port.parse().ok()?,
             rack: (!rack.is_empty()).then(|| rack.into()),
         })
+    }
+
+    /// Replaces `held` by the memory of an answer that has grown to `bytes`. Returns false if the
+    /// budget for metadata does not have that much now.
+    pub(crate) fn charge(&self, held: &mut Option<Held>, bytes: usize) -> bool {
+        if bytes <= UNCHARGED_BYTES_MAX {
+            return true;
+        }
+        *held = None; // only a connection that holds nothing can have any size
+        *held = self.broker.budget().metadata(self.connection.clone()).try_take(bytes);
+        held.is_some()
     }
 
     /// Counts a refusal in `weir_rejected_total`.

@@ -75,7 +75,8 @@ pub(crate) async fn fetch(
     let wait = Duration::from_millis(size(request.max_wait_ms) as u64).min(WAIT_MAX);
     let deadline = Instant::now() + wait;
     let quota_bytes_max = cx.broker.admit_reads(&cx.session).await;
-    let mut session = match sessions.resume(kept, &request, cx.version >= TOPIC_IDS_FROM) {
+    let has_topic_ids = cx.version >= TOPIC_IDS_FROM;
+    let mut session = match sessions.resume(&cx.session.principal, kept, &request, has_topic_ids) {
         Ok(session) => session,
         Err(error_code) => return FetchResponse { error_code, ..Default::default() }.into(),
     };

@@ -11,27 +11,36 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use weir_security::{Principal, PrincipalKind};
 
 /// Limit of the partitions in all sessions of a broker. Each takes about 600 bytes. Further clients
 /// fetch without a session.
 const ALL_PARTITIONS_MAX: usize = 200_000;
+/// Limit of those of one principal. Anonymous callers cannot be distinguished, and have none.
+const SHARE_MAX: usize = ALL_PARTITIONS_MAX / 4;
 /// Epoch of a request that begins a session.
 const INITIAL: i32 = 0;
 /// Epoch of a request without a session. It also ends the session that it names.
 const FINAL: i32 = -1;
 
+/// The part of a session in the room of the broker, and in the share of its principal.
+type Room = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
+
 /// What the sessions of all connections share.
 pub(crate) struct Sessions {
     room: Arc<Semaphore>,
+    /// what remains of the share of each principal that has a session
+    shares: Mutex<HashMap<Arc<str>, Weak<Semaphore>>>,
     last_id: AtomicU32,
 }
 
 impl Default for Sessions {
     fn default() -> Self {
-        Self { room: Arc::new(Semaphore::new(ALL_PARTITIONS_MAX)), last_id: AtomicU32::new(0) }
+        let (shares, last_id) = Default::default();
+        Self { room: Arc::new(Semaphore::new(ALL_PARTITIONS_MAX)), shares, last_id }
     }
 }
 
@@ -64,7 +73,7 @@ pub(crate) struct FetchSession {
     dirty: HashSet<Key>,
     changes: FuturesUnordered<BoxFuture<'static, Key>>,
     last_rank: u64,
-    room: Option<OwnedSemaphorePermit>,
+    room: Option<Room>,
 }
 
 impl Sessions {
@@ -72,6 +81,7 @@ impl Sessions {
     /// connection, to which the caller returns the result if that has an id.
     pub(crate) fn resume(
         &self,
+        by: &Principal,
         kept: &mut Option<FetchSession>,
         request: &FetchRequest,
         has_topic_ids: bool,
@@ -80,7 +90,7 @@ impl Sessions {
             kept.take_if(|kept| epoch == INITIAL || kept.id == request.session_id);
             let mut session = FetchSession { has_topic_ids, epoch: 1, ..Default::default() };
             session.apply(request);
-            if epoch == INITIAL && self.make_room(&mut session) {
+            if epoch == INITIAL && self.make_room(by, &mut session) {
                 let number = self.last_id.fetch_add(1, Ordering::Relaxed) % i32::MAX as u32;
                 session.id = number as i32 + 1;
             }
@@ -96,18 +106,35 @@ impl Sessions {
         let mut session = kept.take().expect("it was found");
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
         session.apply(request);
-        let has_room = self.make_room(&mut session);
+        let has_room = self.make_room(by, &mut session);
         has_room.then_some(session).ok_or(Code::FETCH_SESSION_ID_NOT_FOUND)
     }
 
-    fn make_room(&self, session: &mut FetchSession) -> bool {
+    fn make_room(&self, by: &Principal, session: &mut FetchSession) -> bool {
         // The maps keep their memory when partitions are removed, so the room never shrinks.
         let count = session.partitions.len();
-        if session.room.as_ref().is_none_or(|room| room.num_permits() < count) {
+        if session.room.as_ref().is_none_or(|(room, _)| room.num_permits() < count) {
             session.room = None;
-            session.room = self.room.clone().try_acquire_many_owned(count as u32).ok();
+            session.room = self.take_room(by, count as u32);
         }
         session.room.is_some() && count <= PARTITIONS_MAX
+    }
+
+    fn take_room(&self, by: &Principal, count: u32) -> Option<Room> {
+        let take = |of: Arc<Semaphore>| of.try_acquire_many_owned(count).ok();
+        let share =
+            if by.kind == PrincipalKind::Anonymous { None } else { Some(take(self.share(by))?) };
+        Some((take(self.room.clone())?, share))
+    }
+
+    fn share(&self, of: &Principal) -> Arc<Semaphore> {
+        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        shares.get(&of.name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            shares.retain(|_, share| share.strong_count() > 0);
+            let share = Arc::new(Semaphore::new(SHARE_MAX));
+            shares.insert(of.name.clone(), Arc::downgrade(&share));
+            share
+        })
     }
 }
 
@@ -217,13 +244,30 @@ mod tests {
         FetchRequest { session_id, session_epoch, topics: vec![topic], ..Default::default() }
     }
 
+    fn anonymous() -> Principal {
+        Principal::new(PrincipalKind::Anonymous, "anonymous")
+    }
+
+    #[test]
+    fn one_principal_leaves_room_for_the_sessions_of_others() {
+        let (sessions, large) = (Sessions::default(), request((0, 0), 0..20_000));
+        let begin = |by: &Principal| sessions.resume(by, &mut None, &large, true).unwrap();
+        let [greedy, other] = ["a", "b"].map(|name| Principal::new(PrincipalKind::User, name));
+        let all = [&greedy, &greedy, &greedy, &other].map(begin);
+        assert_eq!(all.each_ref().map(|session| session.id), [1, 2, 0, 3]);
+        drop(all);
+        assert_eq!(begin(&greedy).id, 4);
+        assert_eq!(sessions.shares.lock().unwrap().len(), 1);
+    }
+
     #[test]
     fn a_broker_without_room_answers_without_a_session_until_another_one_ends() {
         let sessions = Sessions { room: Arc::new(Semaphore::new(5)), ..Default::default() };
-        let begin = || sessions.resume(&mut None, &request((0, 0), 0..3), true).unwrap();
+        let begin =
+            || sessions.resume(&anonymous(), &mut None, &request((0, 0), 0..3), true).unwrap();
         let first = begin();
         assert_eq!((first.id, begin().id), (1, 0));
-        let grown = sessions.resume(&mut Some(first), &request((1, 1), 3..6), true);
+        let grown = sessions.resume(&anonymous(), &mut Some(first), &request((1, 1), 3..6), true);
         assert_eq!(grown.err(), Some(Code::FETCH_SESSION_ID_NOT_FOUND));
         assert_eq!(begin().id, 2);
     }
@@ -235,7 +279,7 @@ mod tests {
             let mut next = request((1, epoch), epoch..epoch + 1);
             let forgotten = ForgottenTopic { partitions: vec![epoch - 1], ..Default::default() };
             next.forgotten_topics_data.push(forgotten);
-            let mut session = sessions.resume(&mut kept, &next, true).unwrap();
+            let mut session = sessions.resume(&anonymous(), &mut kept, &next, true).unwrap();
             for (_, key, _) in session.take_dirty() {
                 session.watch(&key, std::future::pending());
             }

@@ -8,7 +8,8 @@ pub(crate) use members::{heartbeat, join, leave, sync};
 pub(crate) use offsets::{commit, delete_offsets, fetch_offsets};
 
 use crate::codec::*;
-use crate::context::Context;
+use crate::context::{Context, Reply};
+use crate::topics::is_too_long;
 use futures::{Stream, StreamExt as _};
 use weir_engine::error::{Error, ErrorKind, Retry};
 use weir_engine::groups::records::{GroupPhase, Member, Membership};
@@ -79,16 +80,37 @@ fn each<T, F: Future>(all: Vec<T>, handle: impl FnMut(T) -> F) -> impl Stream<It
     futures::stream::iter(all).map(handle).buffered(CONCURRENT_MAX)
 }
 
+/// Collects the parts of an answer, each of which comes with the bytes of all so far. They are
+/// charged while the next one is awaited. Returns `None` if there is no memory for them.
+async fn collect<T>(cx: &Context, parts: impl Stream<Item = (T, usize)>) -> Option<Vec<T>> {
+    let (mut parts, mut all, mut held) = (std::pin::pin!(parts), Vec::new(), None);
+    while let Some((part, bytes)) = parts.next().await {
+        all.push(part);
+        if !cx.charge(&mut held, bytes) {
+            cx.count_refusal("KAFKA_FRAME");
+            return None;
+        }
+    }
+    Some(all)
+}
+
 /// Answers FindCoordinator.
-pub(crate) async fn find(cx: &Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub(crate) async fn find(
+    cx: &Context,
+    request: FindCoordinatorRequest,
+) -> Reply<FindCoordinatorResponse> {
     let FindCoordinatorRequest { key, key_type, coordinator_keys } = request;
+    if is_too_long(cx, coordinator_keys.len()) {
+        return Reply::Close;
+    }
     if cx.version >= 4 {
         let coordinators = each(coordinator_keys, |key| locate(cx, key, key_type)).collect().await;
-        return FindCoordinatorResponse { coordinators, ..Default::default() };
+        return FindCoordinatorResponse { coordinators, ..Default::default() }.into();
     }
     let Coordinator { node_id, host, port, error_code, error_message, .. } =
         locate(cx, key, key_type).await;
     FindCoordinatorResponse { error_code, error_message, node_id, host, port, ..Default::default() }
+        .into()
 }
 
 async fn locate(cx: &Context, key: Text, key_type: i8) -> Coordinator {
@@ -152,16 +174,18 @@ pub(crate) async fn list(cx: &Context, request: ListGroupsRequest) -> ListGroups
 pub(crate) async fn describe(
     cx: &Context,
     request: DescribeGroupsRequest,
-) -> DescribeGroupsResponse {
+) -> Reply<DescribeGroupsResponse> {
+    if is_too_long(cx, request.groups.len()) {
+        return Reply::Close;
+    }
     let read = |id: Text| async move {
         let found = async { cx.broker.groups.describe(&cx.session, &name(cx, &id)?).await }.await;
         (id, found)
     };
-    let mut bytes = 0;
-    let described = |(group_id, found): (Text, Result<Membership, GroupFailure>)| {
+    let described = |(group_id, found): (Text, Result<Membership, _>), bytes: &mut usize| {
         let error_code = match found {
-            Ok(membership) if bytes < ANSWER_BYTES_MAX => {
-                bytes += membership.members.iter().map(Member::bytes).sum::<usize>();
+            Ok(membership) if *bytes < ANSWER_BYTES_MAX => {
+                *bytes += membership.members.iter().map(Member::bytes).sum::<usize>();
                 return described(group_id, membership);
             }
             Ok(_) => Code::INVALID_REQUEST,
@@ -178,8 +202,11 @@ pub(crate) async fn describe(
         };
         DescribedGroup { group_id, error_code, ..Default::default() }
     };
-    let groups = each(request.groups, read).map(described).collect().await;
-    DescribeGroupsResponse { groups, ..Default::default() }
+    // One at a time, because each is a copy that is not charged until its turn.
+    let (found, mut bytes) = (futures::stream::iter(request.groups).then(read), 0);
+    let groups = collect(cx, found.map(|found| (described(found, &mut bytes), bytes))).await;
+    let Some(groups) = groups else { return Reply::Close };
+    DescribeGroupsResponse { groups, ..Default::default() }.into()
 }
 
 fn described(group_id: Text, membership: Membership) -> DescribedGroup {
@@ -207,13 +234,17 @@ fn described(group_id: Text, membership: Membership) -> DescribedGroup {
 }
 
 /// Answers DeleteGroups.
-pub(crate) async fn delete(cx: &Context, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub(crate) async fn delete(
+    cx: &Context,
+    request: DeleteGroupsRequest,
+) -> Reply<DeleteGroupsResponse> {
+    if is_too_long(cx, request.groups_names.len()) {
+        return Reply::Close;
+    }
     let delete = |group_id: Text| async move {
         let error_code = outcome(cx, &ask(cx, &group_id, GroupRequest::Delete).await);
         DeletableGroupResult { group_id, error_code }
     };
-    DeleteGroupsResponse {
-        results: each(request.groups_names, delete).collect().await,
-        ..Default::default()
-    }
+    let results = each(request.groups_names, delete).collect().await;
+    DeleteGroupsResponse { results, ..Default::default() }.into()
 }

@@ -1,15 +1,18 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete.
 
 use super::members::caller;
-use super::{ANSWER_BYTES_MAX, ask, code, each, name, outcome};
+use super::{ANSWER_BYTES_MAX, ask, code, collect, each, name, outcome};
 use crate::codec::*;
-use crate::context::Context;
+use crate::context::{Context, Reply};
+use crate::partition::is_excessive;
+use crate::topics::is_too_long;
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind, Retry};
-use weir_engine::groups::records::Offset;
+use weir_engine::groups::GroupFailure;
+use weir_engine::groups::records::{Group, Offset};
 use weir_engine::groups::requests::*;
-use weir_engine::groups::{GroupFailure, TopicOffsets};
 
 /// Bytes of an offset in a response, beside its metadata.
 const OFFSET_BYTES: usize = 64;
@@ -81,7 +84,7 @@ pub(crate) async fn commit(cx: &Context, request: OffsetCommitRequest) -> Offset
 pub(crate) async fn fetch_offsets(
     cx: &Context,
     request: OffsetFetchRequest,
-) -> OffsetFetchResponse {
+) -> Reply<OffsetFetchResponse> {
     let OffsetFetchRequest { group_id, topics, mut groups, require_stable: _ } = request;
     if cx.version < 8 {
         let topic = |OffsetFetchRequestTopic { name, partition_indexes }| {
@@ -90,17 +93,23 @@ pub(crate) async fn fetch_offsets(
         let topics = topics.map(|topics| topics.into_iter().map(topic).collect());
         groups.push(OffsetFetchRequestGroup { group_id, topics, ..Default::default() });
     }
+    let topics = groups.iter().flat_map(|group| group.topics.iter().flatten());
+    let partitions = topics.map(|topic| topic.partition_indexes.len().max(1));
+    if is_too_long(cx, groups.len()) || is_excessive(cx, partitions) {
+        return Reply::Close;
+    }
     let read = |group: OffsetFetchRequestGroup| async move {
         let stored =
-            async { cx.broker.groups.offsets(&cx.session, &name(cx, &group.group_id)?).await }
-                .await;
+            async { cx.broker.groups.stored(&cx.session, &name(cx, &group.group_id)?).await }.await;
         (group, stored)
     };
     let mut bytes = 0;
-    let answer = |(group, stored)| fetched(cx, group, stored, &mut bytes);
-    let mut groups: Vec<_> = each(groups, read).map(answer).collect().await;
+    let answer = |(group, stored)| (fetched(cx, group, stored, &mut bytes), bytes);
+    let Some(mut groups) = collect(cx, each(groups, read).map(answer)).await else {
+        return Reply::Close;
+    };
     let Some(only) = groups.pop_if(|_| cx.version < 8) else {
-        return OffsetFetchResponse { groups, ..Default::default() };
+        return OffsetFetchResponse { groups, ..Default::default() }.into();
     };
     let partition = |p: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
         partition_index: p.partition_index,
@@ -114,14 +123,14 @@ pub(crate) async fn fetch_offsets(
         partitions: partitions.into_iter().map(partition).collect(),
     };
     let topics = only.topics.into_iter().map(topic).collect();
-    OffsetFetchResponse { topics, error_code: only.error_code, ..Default::default() }
+    OffsetFetchResponse { topics, error_code: only.error_code, ..Default::default() }.into()
 }
 
 /// Returns the requested offsets of one group. `bytes` counts the offsets of the response.
 fn fetched(
     cx: &Context,
     OffsetFetchRequestGroup { group_id, topics, .. }: OffsetFetchRequestGroup,
-    stored: Result<Vec<TopicOffsets>, GroupFailure>,
+    stored: Result<Option<Arc<Group>>, GroupFailure>,
     bytes: &mut usize,
 ) -> OffsetFetchResponseGroup {
     let error_code =
@@ -130,7 +139,8 @@ fn fetched(
     if error_code != Code::NONE && cx.version >= 2 {
         return OffsetFetchResponseGroup { group_id, error_code, topics: Vec::new() };
     }
-    let stored = stored.unwrap_or_default();
+    let visible = |group: Arc<Group>| cx.broker.groups.visible_offsets(&cx.session, &group);
+    let stored = stored.ok().flatten().map_or_else(Vec::new, visible);
     let stored: BTreeMap<&str, &[Offset]> =
         stored.iter().filter_map(|of| Some((cx.short_name(&of.topic)?, &of.offsets[..]))).collect();
     let whole = |(name, offsets): (&&str, &&[Offset])| OffsetFetchRequestTopics {
@@ -177,7 +187,10 @@ fn fetched(
 pub(crate) async fn delete_offsets(
     cx: &Context,
     request: OffsetDeleteRequest,
-) -> OffsetDeleteResponse {
+) -> Reply<OffsetDeleteResponse> {
+    if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len().max(1))) {
+        return Reply::Close;
+    }
     let (mut wanted, mut topics) = (Vec::new(), Vec::new());
     for OffsetDeleteRequestTopic { name, partitions } in request.topics {
         let found = resolve(cx, &name);
@@ -196,7 +209,8 @@ pub(crate) async fn delete_offsets(
     let results = match ask(cx, &request.group_id, GroupRequest::DeleteOffsets(wanted)).await {
         Ok(GroupAnswer::Each(results)) => results,
         other => {
-            return OffsetDeleteResponse { error_code: outcome(cx, &other), ..Default::default() };
+            let error_code = outcome(cx, &other);
+            return OffsetDeleteResponse { error_code, ..Default::default() }.into();
         }
     };
     for (topic, result) in topics.iter_mut().zip(results) {
@@ -204,5 +218,5 @@ pub(crate) async fn delete_offsets(
         let existing = topic.partitions.iter_mut().filter(|p| p.error_code == Code::NONE);
         existing.for_each(|partition| partition.error_code = error_code);
     }
-    OffsetDeleteResponse { topics, ..Default::default() }
+    OffsetDeleteResponse { topics, ..Default::default() }.into()
 }

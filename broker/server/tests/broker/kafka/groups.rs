@@ -331,3 +331,54 @@ async fn each_request_needs_its_grants_on_the_group_and_on_the_topic() {
     assert_eq!(delete(all).await, Code::NONE);
     broker.running.stop().await;
 }
+
+/// An element of one to four bytes takes up to 200 in the answer.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_about_too_many_groups_or_offsets_closes_its_connection() {
+    async fn is_closed(broker: &Secured, version: i16, request: impl Request) -> bool {
+        let mut client = Client::of(&broker.running).await;
+        client.send(version, &request).await;
+        client.frame().await.is_none()
+    }
+    let (broker, ids) = (single().await, || vec![Text::from("g"); 10_001]);
+    let find = FindCoordinatorRequest { coordinator_keys: ids(), ..Default::default() };
+    assert!(is_closed(&broker, 4, find).await);
+    let describe = DescribeGroupsRequest { groups: ids(), ..Default::default() };
+    assert!(is_closed(&broker, 5, describe).await);
+    assert!(is_closed(&broker, 2, DeleteGroupsRequest { groups_names: ids() }).await);
+    for (count, closes) in [(20_000, false), (20_001, true)] {
+        let topic = OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0; count] };
+        let (group_id, topics) = (GROUP.into(), Some(vec![topic]));
+        let fetch = OffsetFetchRequest { group_id, topics, ..Default::default() };
+        assert_eq!(is_closed(&broker, 1, fetch).await, closes);
+        let partitions = vec![Default::default(); count];
+        let topics = vec![OffsetDeleteRequestTopic { name: "t".into(), partitions }];
+        let delete = OffsetDeleteRequest { group_id: GROUP.into(), topics };
+        assert_eq!(is_closed(&broker, 0, delete).await, closes);
+    }
+    broker.running.stop().await;
+}
+
+/// A request of a few bytes for each group once held up to 32 MiB while it waited for further ones.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_about_several_groups_does_not_grow_without_its_memory() {
+    let broker = single().await;
+    offsets(std::slice::from_ref(&broker.running)).await; // waits for the coordinator
+    let of = |id: &str| {
+        let topic = OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0; 999] };
+        let (group_id, topics) = (id.into(), Some(vec![topic]));
+        OffsetFetchRequestGroup { group_id, topics, ..Default::default() }
+    };
+    let request = OffsetFetchRequest { groups: vec![of(GROUP), of("")], ..Default::default() };
+    let reached_last = async || broker.metric("weir_rejected_total{reason=\"NAME\"}").await;
+    assert_eq!(Client::of(&broker.running).await.call(8, &request).await.groups.len(), 2);
+    assert_eq!(reached_last().await, 1.0);
+    let budget = broker.running.api().budget().metadata(Default::default());
+    let all = budget.take(weir_engine::budget::PART_BYTES_MAX).await;
+    let mut client = Client::of(&broker.running).await;
+    client.send(8, &request).await;
+    assert_eq!(client.frame().await, None);
+    drop(all);
+    assert_eq!(reached_last().await, 1.0);
+    broker.running.stop().await;
+}

@@ -7,6 +7,7 @@ set -euo pipefail
 cd "$(git -C "$(dirname "$0")" rev-parse --show-toplevel)"
 scratch=$(mktemp -d); trap 'rm -rf "$scratch"' EXIT
 git ls-files -z --cached --others --exclude-standard | while IFS= read -rd "" f; do [ ! -e "$f" ] || printf "%s\0" "$f"; done | xargs -0 cp --parents -t "$scratch"
+ln -sfn "$PWD/.rocksdb" "$scratch/.rocksdb"
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/mutants RUNS=${RUNS:-300} RUST_BACKTRACE=0
 # each mutation compiles the core and its simulation again, so a short compilation matters most
 export CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_INCREMENTAL=1
@@ -16,11 +17,13 @@ survived=0
 suite() {
   local tests=(-p weir-core -p weir-sim)
   [[ $1 != broker/engine/* ]] || tests=(-p weir-engine --lib -- subscribe::tests access::tests)
+  [[ $1 != broker/gateway/* ]] || tests=(-p weir-broker --test broker -- gateway::)
+  [[ $1 != clients/rust/* ]] || tests=(-p weir-client --lib -- follow::)
   (cd "$scratch" && timeout 900 cargo test --locked --offline "${@:2}" "${tests[@]}")
 }
 check=${1:-}
 # tests that fail without a mutation would prove nothing
-[ "$check" = --check ] || { suite $core && suite broker/engine/; } > "$scratch/log" 2>&1 || { cat "$scratch/log"; exit 1; }
+[ "$check" = --check ] || { suite $core && suite broker/engine/ && suite broker/gateway/ && suite clients/rust/; } > "$scratch/log" 2>&1 || { cat "$scratch/log"; exit 1; }
 
 # mutate LABEL FILE OLD NEW: replaces the text OLD, which must occur exactly once in FILE, by NEW
 mutate() {
@@ -82,7 +85,7 @@ mutate "damage at the leader of a quiescent partition wakes no replica" $core/no
 mutate "data of a rolled-back volume is used" $core/node/incarnation.rs '.filter(|(_, a)| a.newest > own);' '.filter(|(_, a)| a.newest > own && false);'
 mutate "the start of another broker is not synced with its first entries" $core/node/incarnation.rs '        self.write_others(&mut round.ops);
 ' ''
-mutate "a broker takes part before the others have confirmed its data" $core/node/incarnation.rs 'let standing = if fresh {' 'let standing = if fresh || true {'
+mutate "a broker takes part before the others have confirmed its data" $core/node/incarnation.rs 'let startup = if fresh {' 'let startup = if fresh || true {'
 mutate "a follower with a longer committed log is ignored" $core/replica/mod.rs '(message.term == self.term() && committed > self.last_index()).then_some(committed)' '(message.term == self.term() && committed > self.last_index() && false).then_some(committed)'
 mutate "a replica removes records that the leader has not released" $core/replica/retention.rs 'points.find(|c| c.index <= cut.index)' 'points.find(|c| c.index <= cut.index || c.index > 0)'
 mutate "times of a wrong clock enter the log" $core/node/clocks.rs 'self.skew_ms.unsigned_abs() > self.offset_ms_max' 'self.skew_ms.unsigned_abs() > self.offset_ms_max && false'
@@ -155,4 +158,20 @@ mutate "a backlog quota ignores proposed batches" $core/replica/backlog.rs 'end:
 mutate "failed deliveries are forgotten at a failover" $dispatcher/acks.rs 'update.failed.extend(self.delivery.take_failed());' 'self.delivery.take_failed();'
 mutate "a stream still publishes after its grant has ended" broker/engine/src/access/mod.rs 'last.generation != generation || last.topic != topic' 'last.topic != topic'
 mutate "a consumer stays attached after its grant has ended" $dispatcher.rs 'self.check_grants(&meta, found)?;' ''
+cursor=$core/machine/partition/cursor.rs
+mutate "reach: losses are not written to the log" $dispatcher/acks.rs 'self.limits.take_losses().or(update.losses)' 'self.limits.take_losses().and(None)'
+mutate "reach: a checkpoint forgets the losses" $cursor 'losses: c.losses,' 'losses: None,'
+mutate "reach: a seek forgets the losses" $cursor 'Cursor { seeks, losses, plan: None, ..moved }' 'Cursor { seeks, losses: losses.and(None), plan: None, ..moved }'
+mutate "reach: older brokers ignore losses" $core/entry.rs 'overflowed: _ }| LEVEL_REACH' 'overflowed: _ }| LEVEL_BASE'
+mutate "reach: older brokers ignore rejections" $core/entry.rs 'reason: _ }| LEVEL_REACH' 'reason: _ }| LEVEL_BASE'
+mutate "reach: older brokers ignore the limits of a subscription" $core/machine/metadata/levels.rs 'if has_limits ||' 'if has_limits && false ||'
+mutate "reach: a rejection is accepted before its feature level" $dispatcher/settle.rs 'if level < LEVEL_REACH {' 'if level < LEVEL_REACH && false {'
+mutate "reach: a header expires a message before its feature level" $dispatcher/limits.rs '>= LEVEL_REACH)' '>= LEVEL_REACH || true)'
+gateway=broker/gateway/src
+mutate "reach: combined calls get the same offset" $gateway/combine.rs 'base + u64::from(index)' 'base + u64::from(index.min(0))'
+mutate "reach: combined calls share a refusal" $gateway/combine.rs 'BacklogFull | InvalidRecords | TooLarge, .. }) =>' 'BacklogFull | InvalidRecords | TooLarge, .. }) if false =>'
+mutate "reach: principals share a batch" $gateway/links.rs '(principal.clone(), origin.protocol,' '(Principal::new(principal.kind, ""), origin.protocol,'
+mutate "reach: a record without a key fails other calls" $gateway/publish.rs 'to.check_keys(topic, records)?;' ''
+mutate "reach: messages that were never handed out count as failed" $gateway/receive/mod.rs 'drop(turns.acquire_many(TURNS).await);' ''
+mutate "reach: a late route replaces a newer one" clients/rust/src/follow/links.rs 'if !is_late {' 'if !is_late || true {'
 exit $survived

@@ -16,21 +16,21 @@ cluster:
     className: ""
   # Namespaces whose Topics may use the cluster, besides its own; "*" for all.
   allowedNamespaces: ["*"]
-  # Further APIs on the gRPC port 7420: pubsub (Google Pub/Sub) and rocketmq (RocketMQ 5). Not with security.listeners.
+  # Further APIs on the gRPC port 7420: pubsub (Google Pub/Sub) and rocketmq (RocketMQ 5). Cannot be combined with security.listeners.
   apis: []
-  # A listener for HTTP clients and browsers, with the security of the gRPC port. Not with security.listeners.
+  # A listener for HTTP clients and browsers, with the security of the gRPC port. Cannot be combined with security.listeners.
   http:
-    # Whether the listener exists.
+    # Add a listener for HTTP clients and browsers.
     enabled: false
-    # Its port in the Service.
+    # Port of the HTTP listener.
     port: 7423
-    # Origins of the web pages that may use it, such as https://shop.example.org.
+    # Origins of the web pages that may use the HTTP listener, such as https://shop.example.org.
     origins: []
-  # A listener for Kafka's clients, with the security of the gRPC port. With TLS it also accepts SCRAM. Not with security.listeners.
+  # A listener for Kafka's clients, with the security of the gRPC port. With TLS it also accepts SCRAM. Cannot be combined with security.listeners.
   kafka:
-    # Whether the listener exists.
+    # Add a listener for Kafka clients.
     enabled: false
-    # Its port in the Service.
+    # Port of the Kafka listener.
     port: 9092
   # Whether volumes are kept when the StreamCluster is deleted: Retain or Delete.
   deletionPolicy: Retain
@@ -114,7 +114,7 @@ monitoring:
   namespaces: []
   # Serve the brokers' metrics only on port 9465, with TLS, to the readers and to administrators.
   authentication: false
-  # Callers that may read the metrics then, such as [{serviceAccount: monitoring/prometheus}].
+  # Callers that may read the metrics if authentication is true, such as [{serviceAccount: monitoring/prometheus}].
   readers: []
   podMonitor:
     # Create PodMonitors for the brokers and the operator (needs the Prometheus operator).

@@ -31,10 +31,10 @@ pub(crate) enum Group {
         #[arg(value_parser = args::name)]
         name: String,
     },
-    /// Sets the offsets of a consumer group without members in all partitions of a topic.
+    /// Sets a consumer group's offsets in all partitions of a topic. Stop its members first.
     #[command(
         after_help = "Example: weir group reset billing --topic orders --to earliest --dry-run
-TO is as for `weir subscription seek`. An offset outside of a log becomes its start or its end."
+TO has the same forms as in `weir subscription seek`. Offsets are clamped to the range of the log."
     )]
     Reset {
         /// Id of the group, which is created if it does not exist.

@@ -108,7 +108,7 @@ enum Command {
     /// Manages subscriptions.
     #[command(subcommand)]
     Subscription(admin::Subscription),
-    /// Shows and moves the consumer groups of Kafka's clients.
+    /// Shows the consumer groups of Kafka clients, and resets their offsets.
     #[command(subcommand)]
     Group(group::Group),
     /// Manages scheduled messages.

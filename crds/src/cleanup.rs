@@ -34,7 +34,7 @@ pub struct Cleanup {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_PATTERN))]
     pub delete_retention: Option<String>,
-    /// Share of a partition's bytes that must be new before it is compacted again. Default: 50.
+    /// Percentage of uncompacted bytes at which a partition is compacted again. Default: 50.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 100))]
     pub dirty_percent: Option<u32>,

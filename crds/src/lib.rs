@@ -189,7 +189,7 @@ pub struct TopicSpec {
     #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
     #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity('32Mi')) <= 0 && quantity(self).compareTo(quantity('64')) >= 0").message("maxMessageBytes must be 64 to 32Mi"))]
     pub max_message_bytes: Option<String>,
-    /// Whether retention removes records, or compaction by key, or both. Default: retention.
+    /// How records are removed: by retention (the default), by compaction, or by both.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cleanup: Option<cleanup::Cleanup>,
     /// Limits of the topic's throughput, in addition to the quotas of its clients.

@@ -62,7 +62,7 @@ pub struct SubscriptionStatus {
     pub oldest_unacked_seconds: Option<i64>,
     /// Messages that have expired since the subscription was created.
     pub expired_messages: Option<i64>,
-    /// Messages that a full backlog has lost since the subscription was created.
+    /// Messages that were removed from a full backlog since the subscription was created.
     pub overflowed_messages: Option<i64>,
     /// Time at which the backlog was measured: at most every five minutes, or when another field of
     /// the status changes.

@@ -115,7 +115,7 @@ pub struct IncarnationAnswer {
 
 /// Whether a broker takes part, see `node/incarnation.rs`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
+pub enum Startup {
     /// Other brokers are being asked.
     #[default]
     Asking,
@@ -304,7 +304,7 @@ pub struct Effects {
     /// Conditions that need an operator, each reported once.
     pub alarms: Vec<Alarm>,
     /// New state of the guard against rolled-back volumes.
-    pub standing: Option<Standing>,
+    pub startup: Option<Startup>,
     /// The brokers whose volumes are known to be rolled back, if they changed.
     pub rolled_back: Option<BTreeSet<BrokerId>>,
     /// The newest known incarnation, if this broker's volume was rolled back and the others have

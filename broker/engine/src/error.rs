@@ -128,7 +128,7 @@ kinds! {
     AckIdExpired = "ACK_ID_EXPIRED",
     /// The consumer held a message for longer than it had declared, and was detached.
     LeaseTooLong = "LEASE_TOO_LONG",
-    /// The subscription was deleted because it was not used, and its resource is unchanged.
+    /// The subscription was deleted because it was unused. Change its resource to recreate it.
     SubscriptionExpired = "SUBSCRIPTION_EXPIRED",
     /// The message is not a dead letter of this topic.
     NotADeadLetter = "NOT_A_DEAD_LETTER",
@@ -170,7 +170,7 @@ kinds! {
     TooLarge = "TOO_LARGE",
     /// The batch is invalid.
     InvalidBatch = "BATCH",
-    /// The records cannot be encoded as a batch, or one for a compacted topic has no key.
+    /// The records cannot be encoded as a batch, or a record for a compacted topic has no key.
     InvalidRecords = "RECORDS",
     /// The request contains no messages or no offsets.
     Empty = "EMPTY",
@@ -196,7 +196,7 @@ kinds! {
     InvalidConsumer = "CONSUMER",
     /// The stream is not open, or is opened twice.
     InvalidOpen = "OPEN",
-    /// The text is not an ack id.
+    /// The ack id is malformed.
     InvalidAckId = "ACK_ID",
     /// A range of offsets is empty.
     InvalidOffsets = "OFFSETS",
@@ -245,7 +245,7 @@ kinds! {
     InvalidDeliveries = "DELIVERIES",
     /// The dead-letter topic is a topic that the subscription reads.
     InvalidDeadLetterTopic = "DEAD_LETTER_TOPIC",
-    /// The lifetime of messages or of the subscription, or the backlog quota, is out of bounds.
+    /// The value of `messageTtl`, `expireAfter` or `backlogQuota` is out of bounds.
     InvalidBacklog = "BACKLOG",
     /// The rate is out of bounds.
     InvalidRate = "RATE",

@@ -4,7 +4,7 @@
 use crate::view::BrokerView;
 use std::sync::atomic::Ordering;
 use weir_core::ids::RaftGroupId;
-use weir_core::node::incarnation::Standing;
+use weir_core::node::incarnation::Startup;
 
 /// A broker that has made no progress for this time, in ms, although work is pending commits
 /// nothing.
@@ -13,16 +13,16 @@ const STALLED_MS_MAX: u64 = 5_000;
 /// Returns why the broker cannot serve. A broker is ready if it commits, not merely if its process
 /// runs.
 pub fn why_not_ready(view: &BrokerView) -> Option<String> {
-    match view.standing() {
-        Standing::TakingPart => {}
-        Standing::Asking => {
+    match view.startup() {
+        Startup::TakingPart => {}
+        Startup::Asking => {
             return Some(
                 "waiting for a majority of the brokers to confirm that this volume is the newest"
                     .to_owned(),
             );
         }
-        Standing::Recording => return Some("recording the start of this broker".to_owned()),
-        Standing::RolledBack { known_by, .. } => {
+        Startup::Recording => return Some("recording the start of this broker".to_owned()),
+        Startup::RolledBack { known_by, .. } => {
             return Some(format!(
                 "this volume was rolled back: broker {known_by} knows newer data of this broker"
             ));

@@ -122,7 +122,7 @@ fn open(
     }
     let view =
         BrokerView::new(BrokerId(1), store.clone(), Arc::new(|_, _| {}), clock, HashSet::new());
-    view.set_standing(Some(node.standing()), None);
+    view.set_startup(Some(node.startup()), None);
     (node, Arc::new(view))
 }
 

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use weir_core::effects::Now;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::index::Metadata;
-use weir_core::node::incarnation::Standing;
+use weir_core::node::incarnation::Startup;
 use weir_core::rate::Bucket;
 use weir_core::replica::tail::{LogBatch, Tail};
 use weir_core::storage::{Store, StoreError};
@@ -162,7 +162,7 @@ pub struct BrokerView {
     /// Incarnation of this broker's data, as stored on its disk; 0 while it does not take part.
     pub incarnation: AtomicU64,
     /// whether this broker takes part, and the brokers whose volumes are known to be rolled back
-    standing: RwLock<(Standing, BTreeSet<BrokerId>)>,
+    startup: RwLock<(Startup, BTreeSet<BrokerId>)>,
     /// rate limits of partitions led here whose publishers are slowed
     paces: RwLock<HashMap<RaftGroupId, Arc<Mutex<Bucket>>>>,
     /// number of entries in `paces`
@@ -203,7 +203,7 @@ impl BrokerView {
             clock_correction_ms: AtomicI64::new(0),
             lacking: AtomicUsize::new(usize::MAX),
             incarnation: AtomicU64::new(0),
-            standing: RwLock::default(),
+            startup: RwLock::default(),
             paces: RwLock::default(),
             slowed: AtomicUsize::new(0),
             metadata,
@@ -220,23 +220,19 @@ impl BrokerView {
     }
 
     /// Whether this broker takes part in the cluster, or why not.
-    pub fn standing(&self) -> Standing {
-        self.standing.read().unwrap_or_else(PoisonError::into_inner).0
+    pub fn startup(&self) -> Startup {
+        self.startup.read().unwrap_or_else(PoisonError::into_inner).0
     }
 
     /// Brokers whose volumes are known to be rolled back.
     pub fn rolled_back(&self) -> BTreeSet<BrokerId> {
-        self.standing.read().unwrap_or_else(PoisonError::into_inner).1.clone()
+        self.startup.read().unwrap_or_else(PoisonError::into_inner).1.clone()
     }
 
     /// Publishes the values that have changed; `None` keeps the current one.
-    pub fn set_standing(
-        &self,
-        standing: Option<Standing>,
-        rolled_back: Option<BTreeSet<BrokerId>>,
-    ) {
-        let mut held = self.standing.write().unwrap_or_else(PoisonError::into_inner);
-        held.0 = standing.unwrap_or(held.0);
+    pub fn set_startup(&self, startup: Option<Startup>, rolled_back: Option<BTreeSet<BrokerId>>) {
+        let mut held = self.startup.write().unwrap_or_else(PoisonError::into_inner);
+        held.0 = startup.unwrap_or(held.0);
         if let Some(rolled_back) = rolled_back {
             held.1 = rolled_back;
         }

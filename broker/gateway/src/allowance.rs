@@ -38,7 +38,7 @@ impl Allowance {
     }
 
     pub(crate) fn of_undecoded_bytes() -> Self {
-        Self::new(UNDECODED_BYTES_MAX, "too many reads wait for their decoding; retry")
+        Self::new(UNDECODED_BYTES_MAX, "too many batches are queued for decoding; retry")
     }
 
     /// Takes an amount for the principal with a name. Fails with `Overloaded` beyond its share.

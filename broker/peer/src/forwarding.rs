@@ -114,7 +114,7 @@ async fn call(
     }
     let response = channel.oneshot(request).await.map_err(unreachable).or_status()?;
     if response.headers().get("grpc-status").is_some_and(|code| code == "12") {
-        return Err(status::of(unreachable("its version takes no forwarded calls")));
+        return Err(status::of(unreachable("its version does not accept forwarded calls")));
     }
     if !is_fetch {
         return Ok(response);

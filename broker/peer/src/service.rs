@@ -10,6 +10,7 @@ use crate::remote::RemoteBrokers;
 use prost::Message as _;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
+use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 use weir_core::effects::PeerMessage;
 use weir_core::ids::{BrokerId, SubscriptionId};
@@ -24,9 +25,11 @@ use weir_engine::budget::Connection;
 use weir_engine::driver::Applied;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::forward::{self, Limit};
+use weir_engine::metrics::Metrics;
 use weir_engine::subscribe::filter::Filters;
 use weir_proto::v1;
-use weir_proto::v1::peer_server::Peer;
+use weir_proto::v1::peer_server::{Peer, PeerServer};
+use weir_rpc::call_layer::CallLayer;
 use weir_rpc::declare;
 use weir_rpc::status::{self, OrStatus as _};
 use weir_security::{Channel, Origin, Session};
@@ -69,6 +72,14 @@ pub struct PeerService {
 }
 
 impl PeerService {
+    /// Returns the routes of its calls.
+    pub fn routes(&self, metrics: &Arc<Metrics>) -> Routes {
+        let service = PeerServer::new(self.clone())
+            .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
+        Routes::new(CallLayer::new(service, metrics, &Default::default()))
+    }
+
     fn running(&self) -> Result<&PeerContext, Error> {
         let starting = || Error::new(ErrorKind::Starting, "the broker is starting");
         self.context.get().ok_or_else(starting)
@@ -352,7 +363,7 @@ impl Peer for PeerService {
         let command = Command::decode(command)
             .map_err(|e| Error::new(ErrorKind::InvalidCommand, e.to_string()))
             .or_status()?;
-        declare::handed_on(&command, &context.filters).await.or_status()?;
+        declare::check_forwarded(&command, &context.filters).await.or_status()?;
         let Applied { number, version } = context.driver.propose(command).await.or_status()?;
         Ok(Response::new(v1::ProposeResponse { number, version }))
     }

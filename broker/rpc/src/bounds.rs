@@ -157,7 +157,7 @@ pub fn deadline(ms: u64) -> Result<u64, Error> {
     if (1..=WAIT_MS_MAX).contains(&ms) {
         return Ok(ms);
     }
-    let text = format!("deadline_ms must be 1 to {WAIT_MS_MAX}, a day, not {ms}");
+    let text = format!("deadline_ms must be 1 to {WAIT_MS_MAX} (one day), not {ms}");
     Err(Error::new(ErrorKind::InvalidDeadline, text))
 }
 

@@ -245,7 +245,7 @@ fn push(push: v1::Push) -> core::Push {
 
 /// Refuses a forwarded command that no client request could have produced. Brokers' own decisions
 /// are proposed by the metadata leader only, and it verifies a broker that joins itself.
-pub async fn handed_on(command: &Command, filters: &Filters) -> Result<(), Error> {
+pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(), Error> {
     match &command.kind {
         Some(CommandKind::ApplyTopic(change)) => topic_handed_on(change),
         Some(CommandKind::ApplySubscription(change)) => {
@@ -621,7 +621,7 @@ mod tests {
             )),
             CommandKind::OpenRedrive(OpenRedrive { subscription: "shop/s".into() }),
         ] {
-            assert!(handed_on(&kind.clone().into(), &filters).await.is_ok(), "{kind:?}");
+            assert!(check_forwarded(&kind.clone().into(), &filters).await.is_ok(), "{kind:?}");
         }
         let uid = "u".repeat(limits::OWNER_UID_CHARS_MAX + 1);
         let by_another = [
@@ -686,9 +686,9 @@ mod tests {
         .into_iter()
         .chain(by_another)
         {
-            assert!(handed_on(&kind.clone().into(), &filters).await.is_err(), "{kind:?}");
+            assert!(check_forwarded(&kind.clone().into(), &filters).await.is_err(), "{kind:?}");
         }
-        let unknown = handed_on(&Command::default(), &filters).await;
+        let unknown = check_forwarded(&Command::default(), &filters).await;
         assert!(unknown.is_ok(), "the core refuses what it does not know");
     }
 }

@@ -21,6 +21,7 @@ use anyhow::Context as _;
 use config::Config;
 use data_dir::CanReplace;
 use disk_space::DiskReserve;
+use futures::future::BoxFuture;
 use listen::Ports;
 use reload::InUse;
 use std::net::SocketAddr;
@@ -84,7 +85,11 @@ pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 
 /// Starts a broker: opens its data, obtains its identity (forming or joining a cluster if
 /// necessary), and serves.
-pub async fn start(config: Config) -> anyhow::Result<Running> {
+pub fn start(config: Config) -> BoxFuture<'static, anyhow::Result<Running>> {
+    Box::pin(open_and_serve(config))
+}
+
+async fn open_and_serve(config: Config) -> anyhow::Result<Running> {
     let peers = config.peer_list().map_err(anyhow::Error::msg)?;
     prepare(&config)?;
     let shares =
@@ -221,7 +226,7 @@ fn start_core(
     let to_driver = driver.clone();
     let report_damage = Arc::new(move |group, error| to_driver.report_damage(group, error));
     let view = Arc::new(BrokerView::new(broker, store.clone(), report_damage, clock, not_opened));
-    view.set_standing(Some(core.standing()), None);
+    view.set_startup(Some(core.startup()), None);
     if core.metadata().brokers.len() == 1 {
         tracing::info!(
             "a cluster of one broker cannot detect that its volume was rolled back to an older copy"

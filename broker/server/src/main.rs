@@ -31,7 +31,7 @@ struct Program {
     command: Option<Tool>,
     #[command(flatten)]
     config: Option<Config>,
-    /// Folder whose files, such as WEIR_PEERS, hold the values of variables that are not set.
+    /// Folder with one file for each variable, such as WEIR_PEERS. The environment has precedence.
     #[arg(long, value_name = "FOLDER", allow_negative_numbers = true)]
     variables: Option<PathBuf>,
 }

@@ -3,7 +3,7 @@
 use crate::World;
 use crate::host::{EPOCH_MS, GONE, Host};
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
-use weir_core::node::incarnation::Standing;
+use weir_core::node::incarnation::Startup;
 use weir_core::replica::Replica;
 
 impl World {
@@ -60,8 +60,7 @@ impl World {
 
     /// Running brokers that vote and append.
     pub fn taking_part(&self) -> Vec<BrokerId> {
-        let takes =
-            |h: &Host| h.node.as_ref().is_some_and(|n| n.standing() == Standing::TakingPart);
+        let takes = |h: &Host| h.node.as_ref().is_some_and(|n| n.startup() == Startup::TakingPart);
         self.hosts.iter().filter(|(_, h)| takes(h)).map(|(id, _)| *id).collect()
     }
 

@@ -6,7 +6,7 @@ use crate::{Faults, World};
 use weir_checker::Log;
 use weir_core::ids::{BrokerId, METADATA_GROUP};
 use weir_core::node::Node;
-use weir_core::node::incarnation::Standing;
+use weir_core::node::incarnation::Startup;
 use weir_core::replica::Replica;
 use weir_core::storage::{Store as _, WriteOp};
 
@@ -28,7 +28,7 @@ impl World {
                 return false;
             };
             assignment.replicas.iter().all(|replica| {
-                let takes_part = |n: &&Node| n.standing() == Standing::TakingPart;
+                let takes_part = |n: &&Node| n.startup() == Startup::TakingPart;
                 let node =
                     self.hosts.get(&BrokerId(replica.broker)).and_then(|host| host.node.as_ref());
                 let held = node.filter(takes_part).and_then(|n| n.group(id));

@@ -7,17 +7,17 @@
 //!
 //! | state | meaning |
 //! |---|---|
-//! | [`Standing::Asking`] | The others are asked which incarnation of this broker they know. |
-//! | [`Standing::Recording`] | They know no newer one. The next one is being written and synced. |
-//! | [`Standing::TakingPart`] | The broker votes and appends. |
-//! | [`Standing::RolledBack`] | A broker knows a newer one. This data is never used again. |
+//! | [`Startup::Asking`] | The others are asked which incarnation of this broker they know. |
+//! | [`Startup::Recording`] | They know no newer one. The next one is being written and synced. |
+//! | [`Startup::TakingPart`] | The broker votes and appends. |
+//! | [`Startup::RolledBack`] | A broker knows a newer one. This data is never used again. |
 //!
 //! An incarnation is on the broker's own disk before another broker learns of it, and only then in
 //! the metadata. A crash between these steps leaves the broker's own number the highest, so a
 //! healthy broker never appears to be rolled back.
 
 use crate::effects::{Alarm, Effects, Round};
-pub use crate::effects::{IncarnationAnswer, IncarnationQuery, Standing};
+pub use crate::effects::{IncarnationAnswer, IncarnationQuery, Startup};
 use crate::hash::mix;
 use crate::ids::BrokerId;
 pub use crate::ids::Incarnation;
@@ -84,7 +84,7 @@ const REMEMBER_TICKS: u64 = 200;
 #[derive(Default)]
 pub(super) struct Guard {
     me: BrokerId,
-    standing: Standing,
+    startup: Startup,
     /// Incarnation of this broker's data, on its disk.
     own: Incarnation,
     /// The next incarnation and the round that writes it; round 0 until that is created.
@@ -118,16 +118,16 @@ impl Guard {
             incarnations.iter().find(|(b, _)| *b == me).map_or(Incarnation::default(), |(_, i)| *i);
         let newest = incarnations.iter().copied().filter(|(b, _)| *b != me).collect();
         let fresh = empty && own == Incarnation::default();
-        let standing = if fresh { Standing::TakingPart } else { Standing::Asking };
-        Self { me, standing, own, nonce: mix(seed), newest, ..Self::default() }
+        let startup = if fresh { Startup::TakingPart } else { Startup::Asking };
+        Self { me, startup, own, nonce: mix(seed), newest, ..Self::default() }
     }
 
-    pub(super) fn standing(&self) -> Standing {
-        self.standing
+    pub(super) fn startup(&self) -> Startup {
+        self.startup
     }
 
     pub(super) fn takes_part(&self) -> bool {
-        self.standing == Standing::TakingPart
+        self.startup == Startup::TakingPart
     }
 
     /// Incarnation of this broker's data, on its disk.
@@ -150,7 +150,7 @@ impl Guard {
     }
 
     fn is_asking(&self) -> bool {
-        matches!(self.standing, Standing::Asking | Standing::RolledBack { .. })
+        matches!(self.startup, Startup::Asking | Startup::RolledBack { .. })
     }
 
     /// The query about this broker's data; `None` if the broker takes part, or is about to.
@@ -185,7 +185,7 @@ impl Guard {
         ops: &mut Vec<WriteOp>,
         out: &mut Effects,
     ) {
-        if self.standing != Standing::Asking {
+        if self.startup != Startup::Asking {
             return;
         }
         let waited = tick >= WAIT_TICKS;
@@ -193,16 +193,16 @@ impl Guard {
         match judge(self.me, self.own, meta.version, &members, &self.answers, waited) {
             Judgement::Wait => return,
             Judgement::Newest => {
-                self.standing = Standing::Recording;
+                self.startup = Startup::Recording;
                 self.record_start(ops);
             }
             Judgement::Old { newest, known_by } => {
-                self.standing = Standing::RolledBack { newest, known_by };
+                self.startup = Startup::RolledBack { newest, known_by };
                 out.alarms.push(Alarm::RolledBack { broker: self.me, data: self.own, newest });
                 self.add_rolled_back([self.me], out);
             }
         }
-        out.standing = Some(self.standing);
+        out.startup = Some(self.startup);
     }
 
     /// Adds incarnations to a round: a new mark of this broker's own, and the newest ones of
@@ -236,12 +236,12 @@ impl Guard {
         let Some((_, incarnation)) = written else { return false };
         self.writing = None;
         self.own = incarnation;
-        if self.standing != Standing::Recording {
+        if self.startup != Startup::Recording {
             return false;
         }
-        self.standing = Standing::TakingPart;
+        self.startup = Startup::TakingPart;
         self.answers.clear();
-        out.standing = Some(self.standing);
+        out.startup = Some(self.startup);
         true
     }
 }

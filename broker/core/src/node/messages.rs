@@ -5,7 +5,7 @@ use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::machine::MachineProfile;
 use crate::node::Node;
 use crate::node::controller::is_complete_without;
-use crate::node::incarnation::{Incarnation, IncarnationAnswer, IncarnationQuery, Standing};
+use crate::node::incarnation::{Incarnation, IncarnationAnswer, IncarnationQuery, Startup};
 use crate::replica::Replica;
 use raft::eraftpb::{Message, MessageType};
 
@@ -93,7 +93,7 @@ impl Node {
         self.guard.add_answer(from, answer, &mut self.out);
         self.check_metadata_age();
         self.guard.decide(&self.meta, self.ticks, &mut self.ops, &mut self.out);
-        if let Standing::RolledBack { newest, .. } = self.standing()
+        if let Startup::RolledBack { newest, .. } = self.startup()
             && rebuild
         {
             self.out.start_without_data = Some(newest);

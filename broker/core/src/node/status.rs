@@ -5,7 +5,7 @@ use crate::ids::{BrokerId, RaftGroupId, ReplicaId, SubscriptionId};
 use crate::machine::metadata::index::Metadata;
 use crate::node::Node;
 use crate::node::controller::is_complete_without;
-use crate::node::incarnation::{Incarnation, Standing};
+use crate::node::incarnation::{Incarnation, Startup};
 use crate::replica::Replica;
 use crate::storage::StoreError;
 use std::collections::{BTreeMap, BTreeSet};
@@ -178,8 +178,8 @@ impl Node {
     }
 
     /// Whether this broker votes and appends, and the reason if it does not.
-    pub fn standing(&self) -> Standing {
-        self.guard.standing()
+    pub fn startup(&self) -> Startup {
+        self.guard.startup()
     }
 
     pub(super) fn takes_part(&self) -> bool {

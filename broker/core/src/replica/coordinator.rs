@@ -39,7 +39,7 @@ impl Replica {
             // It promises nothing that the log must keep, and must not wait for a slow disk.
             self.answer_after(0, out.answers);
         } else {
-            self.carry_out(out, now);
+            self.execute(out, now);
         }
         Ok(())
     }
@@ -54,7 +54,7 @@ impl Replica {
         if let Some(coordinator) = self.coordinator(now, seed) {
             let mut out = Output::default();
             act(coordinator, &mut out);
-            self.carry_out(out, now);
+            self.execute(out, now);
         }
     }
 
@@ -96,7 +96,7 @@ impl Replica {
         self.propose(&context, data)
     }
 
-    fn carry_out(&mut self, Output { records, mut answers }: Output, now: Now) {
+    fn execute(&mut self, Output { records, mut answers }: Output, now: Now) {
         let mut records = records.into_iter().map(|record| record.encode_to_vec().into());
         if records.any(|data| self.propose_in_order(EntryKind::Coordinator, data, now).is_err()) {
             // The coordinator is ahead of the log now, so it starts again as in a new term.

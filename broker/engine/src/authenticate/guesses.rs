@@ -41,7 +41,7 @@ pub(super) struct Place(Guesses, Option<IpAddr>);
 pub(super) struct Guess(Option<(OwnedMutexGuard<()>, Place)>);
 
 pub(super) fn overloaded() -> Error {
-    Error::new(ErrorKind::Overloaded, "too many passwords wait to be verified; retry")
+    Error::new(ErrorKind::Overloaded, "too many password checks are queued; retry")
 }
 
 impl Guesses {

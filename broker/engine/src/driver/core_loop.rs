@@ -21,7 +21,7 @@ use weir_core::ids::{RaftGroupId, Ticket};
 use weir_core::machine::coordinator::requests::GroupOutcome;
 use weir_core::machine::metadata::command::Answer;
 use weir_core::node::Node;
-use weir_core::node::incarnation::Standing;
+use weir_core::node::incarnation::Startup;
 use weir_core::replica::Replica;
 use weir_core::storage::{Store, WriteOp};
 
@@ -151,7 +151,7 @@ impl CoreLoop {
         // not silent
         self.node.tick(now);
         // before a peer learns of it: see `peers::Link`
-        let takes_part = self.node.standing() == Standing::TakingPart;
+        let takes_part = self.node.startup() == Startup::TakingPart;
         let incarnation = if takes_part { self.node.incarnation().0 } else { 0 };
         self.view.incarnation.store(incarnation, Ordering::Release);
         // a round that was written inline has effects of its own
@@ -242,8 +242,8 @@ impl CoreLoop {
             self.metrics.alarm(&alarm);
             tracing::error!("{alarm}");
         }
-        if effects.standing.is_some() || effects.rolled_back.is_some() {
-            self.view.set_standing(effects.standing, effects.rolled_back.take());
+        if effects.startup.is_some() || effects.rolled_back.is_some() {
+            self.view.set_startup(effects.startup, effects.rolled_back.take());
         }
         for (group, limit) in effects.paces.drain(..) {
             tracing::info!(%group, bytes_per_second = limit, "changed the publish rate limit");

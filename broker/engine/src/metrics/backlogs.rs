@@ -19,20 +19,20 @@ impl BacklogMetrics {
             dropped: counters(
                 r,
                 "weir_subscription_dropped_messages_total",
-                "Messages that a subscription has lost without a dead letter: exhausted, rejected, \
+                "Messages that a subscription dropped without a dead letter: exhausted, rejected, \
                  expired, maxlen (a full backlog) or unused (the subscription has expired)",
                 &["subscription", "reason"],
             ),
             consumers: gauges(
                 r,
                 "weir_subscription_consumers",
-                "Attached consumers, including those that have pulled lately",
+                "Attached consumers, including those that have pulled recently",
                 &labels,
             ),
             full: gauges(
                 r,
                 "weir_subscription_backlog_full",
-                "1 while a backlog has at least nine tenths of its quota",
+                "1 while a backlog uses at least 90% of its quota",
                 &labels,
             ),
         }

@@ -27,24 +27,24 @@ impl CompactionMetrics {
             passes: counter(
                 r,
                 "weir_compaction_passes_total",
-                "Completed passes over the replicas of compacted topics",
+                "Compaction passes completed on the replicas of this broker",
             ),
             bytes: with_series(
                 "weir_compaction_bytes_total",
-                "Bytes of entries that passes have read or written",
+                "Bytes of entries that compaction has read or written",
                 "direction",
                 DIRECTIONS,
             ),
             removed: with_series(
                 "weir_compaction_removed_records_total",
-                "Records that passes have removed from the replicas here: superseded or tombstone",
+                "Records that compaction has removed on this broker: superseded or tombstone",
                 "reason",
                 REMOVED,
             ),
             skipped: with_series(
                 "weir_compaction_skipped_total",
-                "Records without a key (keyless) and batches (unreadable) that remain, counted \
-                 in each pass",
+                "Records without a key (keyless) and batches (unreadable) that compaction has \
+                 skipped; each pass counts them again",
                 "reason",
                 SKIPPED,
             ),

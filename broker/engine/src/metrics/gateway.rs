@@ -29,7 +29,7 @@ impl GatewayMetrics {
         let bytes = counters(r, "weir_forwarded_bytes_total", help, &["protocol"]);
         let help = "Duration of forwarded requests that do not wait for messages";
         let seconds = latency(r, "weir_forward_seconds", help);
-        let help = "Calls and streams that this broker repeated in order to follow a leader";
+        let help = "Calls and streams that this broker retried in order to reach a leader";
         let retries = counters(r, "weir_forward_retries_total", help, &["reason"]);
         let help = "Streams that this broker has open at leaders for its clients";
         let streams = gauge(r, "weir_forwarded_streams", help);

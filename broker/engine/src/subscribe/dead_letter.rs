@@ -172,7 +172,7 @@ pub async fn give_back(
     };
     let record = engine.unpacker.run_decoding(&batch.data, decode).await;
     let mut record = record.ok_or_else(|| {
-        Error::new(ErrorKind::NotADeadLetter, "the dead letter is removed or cannot be decoded")
+        Error::new(ErrorKind::NotADeadLetter, "the dead letter was removed or cannot be decoded")
     })?;
     if record.header(BATCH).is_some() {
         let text = "the dead letter contains a batch that cannot be decoded and would fail again";

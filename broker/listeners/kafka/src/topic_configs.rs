@@ -188,7 +188,7 @@ impl Configs {
                 });
             }
             "compression.type" if value != "producer" => {
-                return refuse("batches are stored as they are sent, so use producer");
+                return refuse("brokers do not recompress batches, so use 'producer'");
             }
             "message.timestamp.type" if value != "CreateTime" => return refuse("use CreateTime"),
             "retention.ms" if number < -1 => return refuse("use -1 for no limit"),

@@ -54,7 +54,7 @@ fn reply<T: prost::Message + Default>(call: &Call, response: T) -> Answer<T> {
     }
     let Some(held) = call.broker().budget().outcomes(call.connection.clone()).try_take(bytes)
     else {
-        let text = "the call was made, but unread responses leave no memory for its response";
+        let text = "the call was executed, but the broker has no memory for its response";
         return Err(weir_rpc::status::of(Error::new(ErrorKind::Overloaded, text)));
     };
     Ok(answer::once(T::default(), EncodedAnswer::new(&response, held)))

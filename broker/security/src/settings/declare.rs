@@ -23,7 +23,7 @@ pub struct DeclaredLimits {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 1_000_000))]
     pub topics: Option<u32>,
-    /// Partitions of these topics together.
+    /// Total number of partitions of these topics.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 1_000_000))]
     pub partitions: Option<u32>,

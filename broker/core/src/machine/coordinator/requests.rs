@@ -167,10 +167,10 @@ pub enum GroupError {
     #[error("the session timeout is out of bounds")]
     InvalidSessionTimeout,
     /// The members exceed a limit of the group or of the coordinator.
-    #[error("the group or its coordinator has no room for more members or metadata")]
+    #[error("the members or their metadata exceed the limit of the group or its coordinator")]
     TooManyMembers,
     /// The offsets exceed a limit of the group or of the coordinator.
-    #[error("the group or its coordinator has no room for more offsets; delete unused groups")]
+    #[error("the group or its coordinator is at its limit of offsets; delete unused groups")]
     TooManyOffsets,
     /// The request needs a group without members.
     #[error("the group has members; stop them first")]

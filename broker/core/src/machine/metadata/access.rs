@@ -46,7 +46,7 @@ impl Owned for User {
     }
 }
 
-fn no_room(kind: &str, limit: usize, unit: &str) -> MetadataError {
+fn at_limit(kind: &str, limit: usize, unit: &str) -> MetadataError {
     MetadataError::Invalid(format!(
         "the cluster has no room for this {kind}: the limit is {limit} {unit}; delete unused ones"
     ))
@@ -58,7 +58,7 @@ impl Security {
         check_not_internal(name)?;
         let Some(existing) = T::all(self).get(name).cloned() else {
             if T::all(self).len() >= OWNED_MAX {
-                return Err(no_room(T::KIND, OWNED_MAX, "of its kind"));
+                return Err(at_limit(T::KIND, OWNED_MAX, "of its kind"));
             }
             return self.store(change.clone(), None);
         };
@@ -77,7 +77,7 @@ impl Security {
     fn store<T: Owned>(&mut self, new: T, old: Option<&T>) -> Result<Answer, MetadataError> {
         let bytes = self.owned_bytes + new.encoded_len() - old.map_or(0, T::encoded_len);
         if bytes > OWNED_BYTES_MAX {
-            return Err(no_room(T::KIND, OWNED_BYTES_MAX >> 20, "MiB of policies and users"));
+            return Err(at_limit(T::KIND, OWNED_BYTES_MAX >> 20, "MiB of policies and users"));
         }
         if old != Some(&new) {
             self.owned_bytes = bytes;
@@ -119,7 +119,7 @@ impl Security {
 
     pub(super) fn apply_issuer(&mut self, change: &Issuer) -> Result<Answer, MetadataError> {
         if self.issuers.len() >= ISSUERS_MAX && !self.issuers.contains_key(&change.name) {
-            return Err(no_room("issuer", ISSUERS_MAX, "issuers"));
+            return Err(at_limit("issuer", ISSUERS_MAX, "issuers"));
         }
         if self.with_same_source(change).is_none() {
             self.key_fetches.remove(&change.name);

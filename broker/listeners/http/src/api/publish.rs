@@ -76,7 +76,7 @@ pub(super) fn list(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Outgoing>, Er
         invalid(format!("{why}; a JSON array is a list of messages, or one value with ?raw=true"))
     };
     if headers.keys().any(|name| name.as_str().starts_with("weir-")) {
-        return Err(refuse("the headers Weir-… describe a single message"));
+        return Err(refuse("Weir-* headers apply only to a single message"));
     }
     let list: Vec<Submitted> = json::parse(body).map_err(|error| refuse(&error.message))?;
     json::check_count(list.len(), "messages")?;

@@ -134,6 +134,33 @@ async fn stale_routes_and_lost_answers_cause_no_duplicate_and_no_call_to_an_olde
     assert!(repetitions > 100 && terms > 600, "too few faults: {repetitions}, {terms}");
 }
 
+/// Settlements, pulls, reads, seeks and publishes with an id find their leader in this way.
+#[tokio::test(start_paused = true)]
+async fn a_single_call_reaches_the_leader_past_stale_routes_and_never_returns_to_an_older_term() {
+    let mut repetitions = 0;
+    for seed in 0..300 {
+        let random = fastrand::Rng::with_seed(seed);
+        let links = Arc::new(Mutex::new(Partition { random, term: 3, ..Default::default() }));
+        let call = |Leader { term, .. }| {
+            let mut partition = links.lock().unwrap();
+            let called = std::mem::replace(&mut partition.called, term);
+            assert!(called <= term, "seed {seed}: term {term} is called after term {called}");
+            if term == partition.term && partition.random.u8(..4) > 0 {
+                // the leader is cut off before it answers
+                (partition.term, partition.has_reported_late) = (term + 1, false);
+            }
+            let is_answered = term == partition.term;
+            partition.repetitions += usize::from(!is_answered);
+            std::future::ready(if is_answered { Ok(term) } else { Err("no answer".to_owned()) })
+        };
+        let answered_in = at_leader(&links, ("t", 0), Duration::MAX, call).await.unwrap();
+        let partition = links.lock().unwrap();
+        assert_eq!(answered_in, partition.term, "seed {seed}");
+        repetitions += partition.repetitions;
+    }
+    assert!(repetitions > 900, "too few faults: {repetitions}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_older_term_is_believed_if_it_persists_or_belongs_to_another_topic() {
     let leader = |term, topic_id| Some(Leader { broker: term, term, topic_id });

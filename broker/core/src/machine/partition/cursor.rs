@@ -328,6 +328,15 @@ mod tests {
     }
 
     #[test]
+    fn losses_survive_other_updates_a_seek_and_a_checkpoint() {
+        let (mut cursors, losses) = (Cursors::default(), Losses { expired: 3, overflowed: 4 });
+        for (seek, losses) in [(Some(0), Some(losses)), (None, None), (Some(9), None)] {
+            cursors.apply(&CursorUpdate { subscription: 1, seek, losses, ..Default::default() });
+        }
+        assert_eq!(Cursors::from_records(&cursors.to_records()).get(1).unwrap().losses(), losses);
+    }
+
+    #[test]
     fn a_seek_removes_the_plan() {
         let mut cursors = Cursors::default();
         let plan = Some(PublishIntent::default());

@@ -4,12 +4,13 @@ use super::*;
 use crate::trio::Trio;
 use tonic_types::StatusExt as _;
 
-/// Returns callers at the two followers.
+/// Returns callers at the two brokers that do not lead the topic.
 async fn start(subscription: wire::Subscription) -> (Trio, Caller, Caller) {
     let trio = Trio::start(with_pubsub(Settings::open())).await;
-    Caller(trio.channel(1).await).ok("CreateTopic", wire!(Topic { name: TOPIC })).await;
+    trio.topic_with("p/T %23", 1, 1).await;
     let at = trio.follower("p/T %23", 0).await;
     let (a, b) = (Caller(trio.channel(at).await), Caller(trio.channel((at + 1) % 3).await));
+    b.ok("CreateTopic", wire!(Topic { name: "projects/p/topics/other" })).await;
     a.ok("CreateSubscription", subscription).await;
     let get = || b.code("GetSubscription", wire!(OfSubscription { subscription: SUBSCRIPTION }));
     until("both know the subscription", async || get().await == Code::Ok).await;

@@ -40,7 +40,7 @@ async fn start(change: impl FnOnce(&mut Settings)) -> (Trio, [Client; 3]) {
     change(&mut settings);
     let trio = Trio::start(settings).await;
     let tokens = Tokens::new("kubernetes", v1::IssuerKind::Kubernetes);
-    trio.topic("t", 1).await;
+    trio.topic_with("t", 1, 1).await;
     SecurityClient::new(trio.operator()).apply_issuer(tokens.issuer.clone()).await.unwrap();
     declare(&trio, v1::SubscriptionMode::KeyShared).await;
     let rule = |name, actions: &[v1::Action]| v1::AccessRule {

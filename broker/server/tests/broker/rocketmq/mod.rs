@@ -19,12 +19,12 @@ use weir_proto::v1;
 use weir_rocketmq::v2::{self, Code, FilterType, MessageType};
 use weir_security::settings::{Api, Settings};
 
-/// Starts brokers with the topic `t` of one partition. Returns clients of both followers.
+/// Starts brokers with the topic `t` of one partition. Returns clients of its two other brokers.
 async fn start() -> (Trio, Client, Client) {
     let mut settings = Settings::open();
     settings.listeners[0].apis = vec![Api::Weir, Api::Rocketmq];
     let trio = Trio::start(settings).await;
-    trio.topic("t", 1).await;
+    trio.topic_with("t", 1, 1).await;
     let follower = trio.follower("t", 0).await;
     let a = Client::new(trio.channel(follower).await, "a");
     let b = Client::new(trio.channel((follower + 1) % 3).await, "b");

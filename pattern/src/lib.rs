@@ -33,12 +33,21 @@ pub fn covers(outer: &str, inner: &str) -> bool {
     outer == inner || matches_words(outer, inner, |word| word != b"#")
 }
 
+/// Returns the length of the words, with their dots, with which both texts begin before any `#`.
+/// Most patterns begin with such words, and one pass over them is faster than splitting them.
+fn equal_words_bytes(pattern: &str, name: &str) -> usize {
+    let equal = pattern.bytes().zip(name.bytes()).take_while(|(a, b)| a == b && *a != b'#');
+    equal.zip(1..).fold(0, |length, ((byte, _), end)| if byte == b'.' { end } else { length })
+}
+
 /// Matches without allocating. `*` matches the words that `is_single` accepts.
 fn matches_words(pattern: &str, name: &str, is_single: impl Fn(&[u8]) -> bool) -> bool {
     if name.len() > BYTES_MAX {
         return false;
     }
-    let [mut parts, mut words] = [pattern, name].map(|text| text.as_bytes().split(|b| *b == b'.'));
+    let (start, is_dot) = (equal_words_bytes(pattern, name), |byte: &u8| *byte == b'.');
+    let mut parts = pattern.as_bytes()[start..].split(is_dot);
+    let mut words = name.as_bytes()[start..].split(is_dot);
     if name.is_empty() {
         words.next(); // it has no word
     }

@@ -3,6 +3,7 @@
 //! policy are in `authorizer.rs`.
 
 use crate::action::{Action, Resource};
+use crate::name_hash::NameHash;
 use crate::principal::{Principal, Subject};
 use std::collections::HashMap;
 use weir_pattern::{covers, is_pattern};
@@ -77,9 +78,11 @@ struct Granted {
     rules: Vec<u32>,
     /// cost of the rules in the last namespace
     cost: u32,
+    /// number of different namespaces of the rules
+    namespaces: u32,
 }
 
-type BySubject = HashMap<Box<str>, Granted>;
+type BySubject = HashMap<Box<str>, Granted, NameHash>;
 
 /// Compiled policies. Their texts share one allocation, which is limited to 4 GiB.
 #[derive(Debug, Default)]
@@ -163,9 +166,11 @@ impl PolicyIndex {
         if last != Some(rule) && total <= NAMES_MAX {
             granted.rules.push(rule);
             granted.cost = total;
+            granted.namespaces += u32::from(last < Some(first));
         }
     }
 
+    #[inline]
     fn text(&self, Span(start, end): Span) -> &str {
         &self.text[start as usize..end as usize]
     }
@@ -182,14 +187,20 @@ impl PolicyIndex {
     }
 
     /// The rules of a subject in one namespace.
+    #[inline]
     fn within<'a>(
         &'a self,
         granted: &Granted,
         namespace: &str,
     ) -> impl Iterator<Item = &'a Compiled> {
-        let (rules, rule) = (&granted.rules, |at: &u32| &self.rules[*at as usize]);
-        let first = rules.partition_point(|at| self.text(rule(at).namespace) < namespace);
-        rules[first..].iter().map(rule).take_while(move |r| self.text(r.namespace) == namespace)
+        let rule = |at: &u32| &self.rules[*at as usize];
+        // most subjects have rules in one namespace, which needs no search
+        let first = match granted.namespaces {
+            1 => 0,
+            _ => granted.rules.partition_point(|at| self.text(rule(at).namespace) < namespace),
+        };
+        let rules = granted.rules[first..].iter().map(rule);
+        rules.take_while(move |rule| self.text(rule.namespace) == namespace)
     }
 
     /// Returns a subject that would exceed [`NAMES_MAX`] if a policy had these rules.
@@ -220,19 +231,22 @@ impl PolicyIndex {
     /// Finds the first of a subject's rules that allows an action.
     fn find(&self, granted: &Granted, action: Action, on: Resource<'_>) -> Option<RuleName<'_>> {
         let (namespace, name) = on.split()?;
-        let names = |rule: &&Compiled| {
+        for rule in self.within(granted, namespace) {
             let of = if let Resource::Topic(_) = on { rule.topics } else { rule.subscriptions };
-            self.patterns(of).any(|pattern| covers(pattern, name))
-        };
-        self.within(granted, namespace)
-            .filter(|rule| rule.actions & bit(action) != 0)
-            .find(names)
-            .map(|rule| RuleName { policy: self.text(rule.policy), number: rule.number })
+            if rule.actions & bit(action) != 0 && self.patterns(of).any(|own| covers(own, name)) {
+                return Some(RuleName { policy: self.text(rule.policy), number: rule.number });
+            }
+        }
+        None
     }
 
     /// Returns a rule that allows an action, if there is one.
     pub fn decide(&self, by: &Principal, action: Action, on: Resource<'_>) -> Option<RuleName<'_>> {
-        self.rules_of(by).find_map(|rules| self.find(rules, action, on))
+        // the subjects of `rules_of`, without the cost of its chained iterators
+        let find = |of: &BySubject, name: &str| self.find(of.get(name)?, action, on);
+        find(&self.principals, &by.name)
+            .or_else(|| find(&self.namespaces, by.namespace.as_deref()?))
+            .or_else(|| by.groups.iter().find_map(|group| find(&self.groups, group)))
     }
 
     /// Returns any rule that applies to a principal.

@@ -687,7 +687,7 @@ spec:
                     description: Limits of the objects that clients create in each namespace. Resources do not count.
                     properties:
                       partitions:
-                        description: Partitions of these topics together.
+                        description: Total number of partitions of these topics.
                         maximum: 1000000.0
                         minimum: 0.0
                         nullable: true

@@ -427,7 +427,7 @@ spec:
                 nullable: true
                 type: integer
               overflowedMessages:
-                description: Messages that a full backlog has lost since the subscription was created.
+                description: Messages that were removed from a full backlog since the subscription was created.
                 format: int64
                 nullable: true
                 type: integer

@@ -46,7 +46,7 @@ spec:
               Publish to it as `namespace/name`, or by its name alone in the namespace `default`.
             properties:
               cleanup:
-                description: 'Whether retention removes records, or compaction by key, or both. Default: retention.'
+                description: 'How records are removed: by retention (the default), by compaction, or by both.'
                 nullable: true
                 properties:
                   deleteRetention:
@@ -59,7 +59,7 @@ spec:
                     pattern: ^([0-9]+(ms|s|m|h|d|w))+$
                     type: string
                   dirtyPercent:
-                    description: 'Share of a partition''s bytes that must be new before it is compacted again. Default: 50.'
+                    description: 'Percentage of uncompacted bytes at which a partition is compacted again. Default: 50.'
                     maximum: 100.0
                     minimum: 0.0
                     nullable: true

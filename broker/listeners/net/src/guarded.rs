@@ -69,7 +69,7 @@ pub struct Guarded {
 impl Guarded {
     pub(crate) fn new(
         stream: Box<dyn Stream>,
-        (accepted_at, lifetime): (Instant, Lifetime),
+        (start, lifetime): (Instant, Lifetime),
         connection: Arc<Connection>,
         limits: Arc<Limits>,
     ) -> Self {
@@ -81,7 +81,7 @@ impl Guarded {
                 (Stage::Beginning { missing }, limits.deadlines.beginning)
             }
         };
-        let deadline = Box::pin(tokio::time::sleep_until(accepted_at + within));
+        let deadline = Box::pin(tokio::time::sleep_until(start + within));
         let counts_writes = matches!(lifetime, Lifetime::Answering { .. } | Lifetime::Quiet { .. });
         let idle_max =
             if let Lifetime::Quiet { idle_max, .. } = lifetime { Some(idle_max) } else { None };

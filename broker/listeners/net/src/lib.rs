@@ -3,6 +3,7 @@
 
 #![warn(missing_docs)]
 
+mod crowd;
 mod guarded;
 mod limits;
 mod port;

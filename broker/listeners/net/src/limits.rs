@@ -3,6 +3,7 @@
 //! for the longest time. So idle and unfinished connections keep out neither clients nor probes. If
 //! all others have calls, the new connection is closed.
 
+use crate::crowd::Crowd;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,7 +30,7 @@ const TURNS: usize = 16;
 /// Deadlines after which inactive connections are closed.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadlines {
-    /// Time for the TLS handshake and the first bytes of the protocol together.
+    /// Time for the TLS handshake and the first bytes of the protocol together. A crowd gets more.
     pub beginning: Duration,
     /// Idle time before a client is pinged.
     pub ping_after: Duration,
@@ -132,6 +133,7 @@ pub struct Limits {
     max: usize,
     pub(crate) deadlines: Deadlines,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) crowd: Crowd,
     places: Mutex<Places>,
     turns: Semaphore,
 }
@@ -140,7 +142,7 @@ impl Limits {
     /// Allows `max` connections at one time.
     pub fn new(max: usize, deadlines: Deadlines, metrics: Arc<Metrics>) -> Arc<Self> {
         let (places, turns) = (Mutex::default(), Semaphore::new(TURNS));
-        Arc::new(Self { max, deadlines, metrics, places, turns })
+        Arc::new(Self { max, deadlines, metrics, crowd: Crowd::default(), places, turns })
     }
 
     /// Adds the open connections to `counts`, by the fingerprint of the internal CA of their

@@ -1,10 +1,12 @@
 //! The life of a connection: it is admitted within the limits, completes its handshake, and is
 //! served until it ends, another one needs its place, or the port no longer admits it.
 
+use crate::crowd::Handshake;
 use crate::guarded::{Guarded, Lifetime};
 use crate::limits::{ConnectionPermit, Limits};
 use crate::socket::{self, Incoming, Socket};
 use crate::transport::{Callers, Proof, Transport};
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use rustls::pki_types::UnixTime;
@@ -14,7 +16,7 @@ use std::time::Duration;
 use tokio::io::{AsyncWriteExt as _, Interest};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use weir_engine::audit::{Event, Kind, Outcome};
@@ -38,13 +40,14 @@ const DISMISSED_WITHIN: Duration = Duration::from_secs(1);
 /// The server of a protocol.
 pub trait Listener: Send + Sync + 'static {
     /// Name of the protocol, as in [`Origin`].
-    const PROTOCOL: &'static str;
+    fn protocol(&self) -> &'static str;
+
     /// How long its connections stay open.
-    const LIFETIME: Lifetime;
+    fn lifetime(&self) -> Lifetime;
 
     /// Serves one connection. The future is dropped to close the connection, so it must not pass
     /// the stream to another task.
-    fn connection(&self, accepted: Accepted) -> impl Future<Output = ()> + Send;
+    fn connection(&self, accepted: Accepted) -> BoxFuture<'_, ()>;
 }
 
 /// A connection after its handshake.
@@ -70,28 +73,30 @@ pub struct Port {
 }
 
 /// Accepts connections until the port is removed. Each is served in a task of its own.
-pub async fn serve<L: Listener>(socket: Socket, port: Port, listener: Arc<L>) {
-    let (mut changes, metrics) = (port.transport.clone(), &port.limits.metrics);
-    metrics.tls.handshake_failures.with_label_values(&[&port.name]);
-    loop {
-        let (incoming, address) = tokio::select! {
-            biased;
-            _ = changes.wait_for(|_| false) => return,
-            accepted = socket::next(|| socket.accept(), metrics) => accepted,
-        };
-        let per_address = port.transport.borrow().per_address;
-        let Some(permit) = port.limits.admit(address, per_address).await else { continue };
-        let (port, listener) = (port.clone(), listener.clone());
-        tokio::spawn(async move {
-            let overdue = permit.dismissed().then(|()| tokio::time::sleep(DISMISSED_WITHIN));
-            tokio::select! {
+pub fn serve(socket: Socket, port: Port, listener: Arc<dyn Listener>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (mut changes, metrics) = (port.transport.clone(), &port.limits.metrics);
+        metrics.tls.handshake_failures.with_label_values(&[&port.name]);
+        loop {
+            let (incoming, address) = tokio::select! {
                 biased;
-                () = seldom(permit.displaced()) => {}
-                () = seldom(overdue) => {}
-                _ = port.connection(incoming, &permit, &*listener) => {}
-            }
-        });
-    }
+                _ = changes.wait_for(|_| false) => return,
+                accepted = socket::next(|| socket.accept(), metrics) => accepted,
+            };
+            let per_address = port.transport.borrow().per_address;
+            let Some(permit) = port.limits.admit(address, per_address).await else { continue };
+            let (port, listener) = (port.clone(), listener.clone());
+            tokio::spawn(async move {
+                let overdue = permit.dismissed().then(|()| tokio::time::sleep(DISMISSED_WITHIN));
+                tokio::select! {
+                    biased;
+                    () = seldom(permit.displaced()) => {}
+                    () = seldom(overdue) => {}
+                    _ = port.connection(incoming, &permit, &*listener) => {}
+                }
+            });
+        }
+    })
 }
 
 /// Polls a future only after it was woken, and not with each message of its connection.
@@ -101,19 +106,23 @@ async fn seldom(future: impl Future<Output = ()>) {
 
 impl Port {
     /// Returns `None` if the connection was refused.
-    async fn connection<L: Listener>(
+    async fn connection(
         mut self,
         incoming: Incoming,
         permit: &ConnectionPermit,
-        listener: &L,
+        listener: &dyn Listener,
     ) -> Option<()> {
-        let (accepted_at, peer) = (Instant::now(), permit.address);
-        let transport = self.transport.borrow_and_update().clone();
+        let (transport, peer) = (self.transport.borrow_and_update().clone(), permit.address);
+        let mut open = self.limits.crowd.join(self.limits.deadlines.beginning);
         let (stream, proof) = match incoming {
             Incoming::Unix(stream, user) => (Box::new(stream) as _, Proof::Unix(user)),
             // boxed, so that an open connection does not keep the memory of its handshake
-            Incoming::Tcp(stream) => Box::pin(self.handshake(stream, peer, &transport)).await?,
+            Incoming::Tcp(stream) => {
+                Box::pin(self.handshake(stream, peer, &transport, &mut open)).await?
+            }
         };
+        let start = open.start();
+        drop(open);
         if self.transport.has_changed().ok()? && !self.still_admits(&proof, peer) {
             return None;
         }
@@ -123,13 +132,14 @@ impl Port {
         };
         drop(transport);
         permit.establish(authority);
-        let origin = Origin { protocol: L::PROTOCOL, listener: self.name.clone(), peer, channel };
+        let protocol = listener.protocol();
+        let origin = Origin { protocol, listener: self.name.clone(), peer, channel };
         let mut connection = Connection::of(origin);
         connection.calls = permit.calls.clone();
         let (connection, stop) = (Arc::new(connection), CancellationToken::new());
         let accepted = &self.limits.metrics.listeners.accepted;
-        accepted.with_label_values(&[&self.name, L::PROTOCOL]).inc();
-        let life = (accepted_at, L::LIFETIME);
+        accepted.with_label_values(&[&self.name, protocol]).inc();
+        let life = (start, listener.lifetime());
         let stream = Guarded::new(stream, life, connection.clone(), self.limits.clone());
         let accepted = Accepted { stream, connection: connection.clone(), stop: stop.clone() };
         let serving = listener.connection(accepted);
@@ -147,7 +157,7 @@ impl Port {
         tokio::select! {
             biased;
             () = seldom(ending) => {}
-            () = Box::pin(serving) => {}
+            () = serving => {}
         }
         Some(())
     }
@@ -157,13 +167,14 @@ impl Port {
         stream: TcpStream,
         peer: Option<IpAddr>,
         transport: &Transport,
+        open: &mut Handshake<'_>,
     ) -> Option<(Box<dyn Stream>, Proof)> {
         let Some(config) = transport.tls.clone() else {
             return transport.admits_plain.then(|| (Box::new(stream) as _, Proof::Plain));
         };
-        let (deadline, mut first) = (Instant::now() + self.limits.deadlines.beginning, [0]);
+        let mut first = [0];
         // probes of load balancers send nothing, and are not failures
-        let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return None };
+        let Some(Ok(1)) = open.in_time(stream.peek(&mut first)).await else { return None };
         let is_tls = first == [TLS_HANDSHAKE];
         if !is_tls && transport.admits_plain {
             return Some((Box::new(stream), Proof::Plain));
@@ -182,8 +193,8 @@ impl Port {
             }
             TlsAcceptor::from(config).accept(stream).into_fallible().await
         };
-        match timeout_at(deadline, self.limits.in_turns(handshake)).await {
-            Ok(Ok(mut stream)) => {
+        match open.in_time(self.limits.in_turns(handshake)).await {
+            Some(Ok(mut stream)) => {
                 let (_, tls) = stream.get_mut();
                 tls.set_buffer_limit(Some(SEND_BUFFER_BYTES));
                 let chain = tls.peer_certificates().unwrap_or_default().to_vec();
@@ -192,7 +203,7 @@ impl Port {
                     Proof::Tls { chain, verified_at: UnixTime::now() },
                 ));
             }
-            Ok(Err((error, mut stream))) => {
+            Some(Err((error, mut stream))) => {
                 self.refuse(
                     peer,
                     if is_tls { error.to_string() } else { "TLS is required".into() },
@@ -201,7 +212,7 @@ impl Port {
                 let mut ignored = tokio::io::sink();
                 let _ = timeout(ALERT_WITHIN, tokio::io::copy(&mut stream, &mut ignored)).await;
             }
-            Err(_) => self.refuse(peer, "the handshake timed out".to_owned()),
+            None => self.refuse(peer, "the handshake timed out".to_owned()),
         }
         None
     }

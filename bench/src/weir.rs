@@ -102,7 +102,7 @@ fn three_brokers(program: &Path, load: &Load, out: &mut Figures) -> anyhow::Resu
     // Killing a leader while another replica is being rebuilt would leave no majority, and the
     // figure would include the rebuild.
     let whole = weir.until_whole()?;
-    out.put("leader killed ms", Some(weir.failover("latency", whole)?));
+    out.put("leader killed ms", Some(weir.failover("latency", whole, 3)?));
     Ok(())
 }
 
@@ -377,9 +377,10 @@ impl Weir<'_> {
         })
     }
 
-    /// Kills the leader of a topic's partition during publishing, and returns the longest wait for
-    /// an acknowledgement, ms. Compares the records read afterwards with the acknowledged ones.
-    pub(crate) fn failover(&self, topic: &str, _: Whole) -> anyhow::Result<f64> {
+    /// Kills the leader of a topic's partition after some seconds of publishing, and returns the
+    /// longest wait for an acknowledgement, ms. Compares the records read afterwards with the
+    /// acknowledged ones.
+    pub(crate) fn failover(&self, topic: &str, _: Whole, seconds: u64) -> anyhow::Result<f64> {
         let (_, leader) = self
             .leaders()?
             .into_iter()
@@ -387,7 +388,7 @@ impl Weir<'_> {
             .context("a leader")?;
         let pid = self.pid_of(leader).context("a known broker")?;
         let killer = std::thread::spawn(move || {
-            std::thread::sleep(Duration::from_secs(3));
+            std::thread::sleep(Duration::from_secs(seconds));
             Command::new("kill").args(["-9", &pid.to_string()]).status()
         });
         let done = self.json(&[
@@ -396,7 +397,7 @@ impl Weir<'_> {
             "--topic",
             topic,
             "--seconds",
-            "8",
+            &(3 * seconds - 1).to_string(),
             "--keys",
             "1",
             "--rate",

@@ -86,7 +86,7 @@ sim: rocksdb ## run simulated schedules: SEED=n repeats one, RUNS=n runs the fir
 sim-nightly: rocksdb ## run RUNS schedules (10,000)
 	RUNS=$(if $(filter command environment,$(origin RUNS)),$(RUNS),10000) $(TEST) --test seeds -- --nocapture
 
-mutants: ## break one guarantee after the other in a temporary copy: the tests must fail
+mutants: deps rocksdb ## break one guarantee after the other in a temporary copy: the tests must fail
 	./broker/mutants.sh
 
 fuzz: deps rocksdb ## fuzz each decoder of untrusted bytes with libFuzzer, from the kept corpus; SECONDS_EACH=n for longer
@@ -97,6 +97,12 @@ soak: build ## run load, faults and checks for MINUTES (2); draw memory, open fi
 
 memory: build ## measure a broker's memory with slow readers and large batches, and the latency of other clients
 	LOAD_SECONDS=10 $(TEST) --test system -- --nocapture --test-threads 1 memory::
+
+.PHONY: security
+security: build ## run the tests of renewals, key floods and policies at full size (6 minutes); WEIR_E2E_… enlarge those of `make e2e`
+	WEIR_TOKEN_SECONDS=20 WEIR_RENEWAL_SECONDS=180 $(TEST) --test system -- --nocapture renewed_tokens
+	WEIR_LOAD_SECONDS=120 $(TEST) --test broker -- --nocapture a_thousand_unknown_key_ids
+	WEIR_POLICIES=10000 $(TEST) --test broker -- --nocapture many_policies
 
 away: build ## stop a broker for AWAY seconds (90) under full load; measure the time until it is in sync, and disk sizes
 	AWAY=$(or $(AWAY),90) $(TEST) --test system -- --ignored --nocapture away::

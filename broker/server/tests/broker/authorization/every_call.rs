@@ -24,12 +24,12 @@ async fn without_a_grant_every_call_is_refused_alike_for_missing_and_existing_ob
     let tenants = Tenants::start(&["a/b"]).await;
     let Tenants { operator, x, .. } = &tenants;
     let mut times = [Vec::new(), Vec::new()];
-    for (kind, topic) in ["a", "b"].into_iter().enumerate().cycle().take(400) {
+    for (kind, topic) in ["a", "b"].into_iter().enumerate().cycle().take(2_000) {
         let begun = Instant::now();
         denial(x.publish(topic).await);
         times[kind].push(begun.elapsed());
     }
-    let [missing, existing] = times.map(|mut all| *all.select_nth_unstable(100).1);
+    let [missing, existing] = times.map(|mut all| *all.select_nth_unstable(500).1);
     println!("median of a refusal: {missing:?} for a missing topic, {existing:?} otherwise");
     let missing = refusals(x.0.clone()).await;
     operator.apply_topic("a/a", "").await.unwrap();

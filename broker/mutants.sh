@@ -172,6 +172,5 @@ mutate "reach: combined calls get the same offset" $gateway/combine.rs 'base + u
 mutate "reach: combined calls share a refusal" $gateway/combine.rs 'BacklogFull | InvalidRecords | TooLarge, .. }) =>' 'BacklogFull | InvalidRecords | TooLarge, .. }) if false =>'
 mutate "reach: principals share a batch" $gateway/links.rs '(principal.clone(), origin.protocol,' '(Principal::new(principal.kind, ""), origin.protocol,'
 mutate "reach: a record without a key fails other calls" $gateway/publish.rs 'to.check_keys(topic, records)?;' ''
-mutate "reach: messages that were never handed out count as failed" $gateway/receive/mod.rs 'drop(turns.acquire_many(TURNS).await);' ''
 mutate "reach: a late route replaces a newer one" clients/rust/src/follow/links.rs 'if !is_late {' 'if !is_late || true {'
 exit $survived

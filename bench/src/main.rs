@@ -39,7 +39,7 @@ struct Args {
     /// Rounds; each runs every system once.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Run only these systems.
+    /// Only these systems. With --tls, only some of throughput, failover, clients and policies.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Also measure, once, the cost of partitions, producers, record sizes, backlogs and idle
@@ -52,6 +52,9 @@ struct Args {
     /// Only compare Weir with RocketMQ through RocketMQ's gRPC client, in about two minutes.
     #[arg(long)]
     rocketmq_client: bool,
+    /// Only run this shell command, with the address of a new RocketMQ in `ROCKETMQ_PROXY`.
+    #[arg(long, value_name = "COMMAND")]
+    beside_rocketmq: Option<String>,
     /// Only compare Weir's Kafka listener with Kafka, through Kafka's own tools.
     #[arg(long)]
     kafka_tools: bool,
@@ -161,6 +164,9 @@ fn disk() -> std::io::Result<(f64, f64)> {
 
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
+    if let Some(command) = &args.beside_rocketmq {
+        return rocket::run_beside(&args.cache, command);
+    }
     if args.rocketmq_client {
         return rocket::compare_singles(&args);
     }
@@ -170,7 +176,7 @@ fn main() -> anyhow::Result<()> {
     };
     let systems: Vec<&System> = SYSTEMS.iter().filter(wanted).collect();
     anyhow::ensure!(
-        !systems.is_empty(),
+        args.tls || !systems.is_empty(),
         "--only names none of: Weir, Kafka, NATS, RabbitMQ, RocketMQ, ActiveMQ"
     );
     let part = if args.scale == 1.0 {

@@ -19,9 +19,30 @@ pub(crate) const SETTINGS: &str = "5.3.3, a name server and one broker with a he
     asynchronous flush (an acknowledged message is not on disk yet); batches of 500 from \
     4 threads; *singles*: one by one from 32 threads; its client (bench/clients/RocketLoad.java)";
 
-/// The stored topics of a new broker. The proxy does not create topics.
-const TOPICS: &str = r#"{"topicConfigTable": {"singles": {"topicName": "singles", "perm": 6,
-    "readQueueNums": 6, "writeQueueNums": 6, "attributes": {"message.type": "NORMAL"}}}}"#;
+/// Topics of a new broker, with their types and queues. The proxy does not create topics. All but
+/// the first are those of `tests/system/clients/rocketmq.rs`.
+const TOPICS: [(&str, &str, u32); 5] = [
+    ("singles", "NORMAL", 6),
+    ("filtered", "NORMAL", 1),
+    ("delayed", "DELAY", 1),
+    ("pushed", "NORMAL", 3),
+    ("ordered", "FIFO", 1),
+];
+/// The stored consumer groups of a new broker.
+const GROUPS: &str =
+    r#"{"subscriptionGroupTable": {"fifo": {"groupName": "fifo", "consumeMessageOrderly": true}}}"#;
+
+fn stored_topics() -> String {
+    let topic = |(name, kind, queues): (&str, &str, u32)| {
+        let topic = serde_json::json!({
+            "topicName": name, "perm": 6, "readQueueNums": queues, "writeQueueNums": queues,
+            "attributes": {"message.type": kind},
+        });
+        (name.to_owned(), topic)
+    };
+    serde_json::json!({"topicConfigTable": serde_json::Map::from_iter(TOPICS.map(topic))})
+        .to_string()
+}
 
 fn server_jars(cache: &Path) -> anyhow::Result<PathBuf> {
     let folder = cache.join(format!("rocketmq-proxy-{VERSION}"));
@@ -51,14 +72,17 @@ fn start(jars_at: &Path, grpc: Option<u16>) -> anyhow::Result<(Stage, String)> {
         "brokerClusterName=bench\nbrokerName=b\nbrokerId=0\n\
          namesrvAddr=127.0.0.1:{names}\nbrokerIP1=127.0.0.1\nlistenPort={broker}\n\
          haListenPort={replicas}\nstorePathRootDir={0}\nstorePathCommitLog={0}/commitlog\n\
-         autoCreateTopicEnable=true\nflushDiskType=ASYNC_FLUSH\n",
+         autoCreateTopicEnable=true\nflushDiskType=ASYNC_FLUSH\n\
+         enablePropertyFilter=true\nrecallMessageEnable=true\n",
         stage.folder("store")?.display()
     );
     let config = stage.file("broker.conf", &text)?;
     let mut server = program(&stage, jars_at, "-Xmx1G")?;
     server.arg("-Xms1G");
     if let Some(port) = grpc {
-        std::fs::write(stage.folder("store/config")?.join("topics.json"), TOPICS)?;
+        let stored = stage.folder("store/config")?;
+        std::fs::write(stored.join("topics.json"), stored_topics())?;
+        std::fs::write(stored.join("subscriptionGroup.json"), GROUPS)?;
         let proxy = serde_json::json!({
             "rocketMQClusterName": "bench", "proxyMode": "local", "brokerConfigPath": config,
             "namesrvAddr": loopback(names), "grpcServerPort": port,
@@ -91,6 +115,16 @@ pub(crate) fn compare_singles(args: &Args) -> anyhow::Result<()> {
     command.args(weir.servers.split(',').next()).args(pid(&weir.stage, "weir"));
     command.arg(loopback(port).to_string()).args(pid(&stage, "broker"));
     print!("{}", run(&mut command)?);
+    Ok(())
+}
+
+/// Runs a shell command with the address of a new RocketMQ in `ROCKETMQ_PROXY`.
+pub(crate) fn run_beside(cache: &Path, command: &str) -> anyhow::Result<()> {
+    let port = free_port()?;
+    let _running = start(&server_jars(cache)?, Some(port))?;
+    let mut shell = Command::new("sh");
+    let status = shell.args(["-c", command]).env("ROCKETMQ_PROXY", loopback(port).to_string());
+    anyhow::ensure!(status.status()?.success(), "'{command}' failed");
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! What only RocketMQ's clients have: filters, delays, priorities and push consumers. With
 //! `ROCKETMQ_PROXY=HOST:PORT`, the cases that RocketMQ 5.3 offers run against that proxy instead.
-//! It needs the empty topics of `TOPICS`, SQL filters, recalls, and the FIFO group `fifo`.
+//! `weir-bench-peers --beside-rocketmq` starts one with the topics and the group that they need.
 
 use super::adapter::{Adapter, Answer, text};
 use crate::cluster::{Cluster, PATIENCE, make_topic, refreshed, spec, subscribe, until};

@@ -175,6 +175,21 @@ fn without_consumers_each_expired_message_is_moved_once_and_in_time_although_the
     });
 }
 
+/// The core would refuse the control record with the losses, and with it all acknowledgements.
+#[test]
+fn before_its_feature_level_no_message_expires_by_its_header() {
+    run(&Arc::default(), 1, async |rig| {
+        rig.subscribe("s", |_| ()).await;
+        let headers = vec![(EXPIRES.into(), Some("1".into()))];
+        assert_eq!(rig.pull_offsets().await, [0; 0]);
+        let mut older = rig.engine.view.metadata().state().as_ref().clone();
+        older.feature_level = 3;
+        rig.engine.view.set_metadata(Arc::new(older.into()), false, true);
+        rig.publish(1, |_| Record { headers: headers.clone(), ..empty(0) }).await.unwrap();
+        assert_eq!(rig.pull_offsets().await, [0]);
+    });
+}
+
 #[test]
 fn a_message_expires_by_its_header_in_every_mode_but_not_while_it_is_leased() {
     for mode in [Mode::Exclusive, Mode::Failover, Mode::Shared, Mode::KeyShared] {

@@ -2,11 +2,12 @@
 //! to a snapshot, and results that are published together with an acknowledgement.
 
 use crate::cluster::endpoint::endpoint;
-use crate::cluster::{Cluster, PATIENCE, make_topic, read_all, spec, subscribe, weir};
+use crate::cluster::{Cluster, PATIENCE, backlog, make_topic, read_all, spec, subscribe, weir};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 use weir_client::producer::{Options, Producer};
 use weir_client::subscriber::{self, Delivered, Subscriber};
 use weir_client::{Client, Error, Record};
@@ -288,16 +289,17 @@ async fn a_snapshot_brings_back_what_was_not_acked_then() {
     weir(&cluster, &["subscription", "seek", "s", "--to-snapshot", "half"]);
     until_behind(20).await;
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
-    for _ in 0..20 {
-        let delivered = next(&mut subscriber).await;
-        assert!(
-            !acked.contains(&value(&delivered)),
-            "{} was acked before the snapshot",
-            value(&delivered)
-        );
-        delivered.ack();
+    // acknowledgements are lost when the leadership moves back, so this reads until none is missing
+    let (mut again, end) = (BTreeSet::new(), Instant::now() + PATIENCE);
+    while again.len() < 20 || backlog(&client, "s", &["t"]).await > 0 {
+        assert!(Instant::now() < end, "{again:?}");
+        let pause = Duration::from_millis(200);
+        while let Ok(delivered) = tokio::time::timeout(pause, next(&mut subscriber)).await {
+            again.insert(value(&delivered));
+            delivered.ack();
+        }
     }
-    until_behind(0).await;
+    assert!(again.is_disjoint(&acked), "{again:?}; acknowledged before the snapshot: {acked:?}");
     assert!(
         subscriber::seek_to_snapshot(&client, "s", "none")
             .await
@@ -323,30 +325,40 @@ async fn a_result_is_published_once_with_its_ack_while_leaders_are_killed() {
     subscribe(&client, "s", quick).await.unwrap();
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
     publish(&client, "work", (0..COUNT).map(|at| record(&at.to_string(), &[])).collect()).await;
-    let mut done = 0;
     let mut kills = vec![(100, "weir-0"), (250, "weir-1")];
-    let end = Instant::now() + PATIENCE;
-    while done < COUNT && Instant::now() < end {
-        let delivered = next(&mut subscriber).await;
-        let result = record(&format!("result of {}", value(&delivered)), &[]);
-        if kills.first().is_some_and(|(at, _)| done >= *at) {
-            cluster.kill(kills.remove(0).1);
+    // A message is counted once, and only when its acknowledgement is confirmed: a killed leader
+    // may have published the result without it.
+    let (done, mut confirmed) = watch::channel(BTreeSet::new());
+    let work = async {
+        loop {
+            let delivered = subscriber.next().await.expect("an open subscription").unwrap();
+            let task = value(&delivered);
+            if kills.first().is_some_and(|(at, _)| done.borrow().len() >= *at) {
+                cluster.kill(kills.remove(0).1);
+            }
+            let result = record(&format!("result of {task}"), &[]);
+            match delivered.ack_with_publish("results", vec![result]).await {
+                Ok(_) => done.send_modify(|done| done.extend([task])),
+                // the lease has ended, and the message is redelivered
+                Err(Error::Refused { reason, .. }) => assert_eq!(reason, "NOT_DELIVERED"),
+                Err(Error::Deadline { .. }) => {}
+                Err(other) => panic!("{other:?}"),
+            }
         }
-        match delivered.ack_with_publish("results", vec![result]).await {
-            Ok(_) => done += 1,
-            // the lease has ended, and the message is redelivered
-            Err(Error::Refused { reason, .. }) => assert_eq!(reason, "NOT_DELIVERED"),
-            Err(Error::Deadline { .. }) => {}
-            Err(other) => panic!("{other:?}"),
-        }
-        // a message that was redelivered because the first answer was lost has only one result
-        if done.is_multiple_of(50) || done + 20 > COUNT {
-            done = done.min(read_all(&client, "results", 2).await.len());
-        }
+    };
+    let finished = async {
+        let all = confirmed.wait_for(|done| done.len() == COUNT);
+        drop(tokio::time::timeout(PATIENCE, all).await.expect("all are acknowledged in time"));
+        let is_empty = |said: &serde_json::Value| {
+            said["backlog"] == 0 && said["partitions"].as_array().is_some_and(|p| p.len() == 2)
+        };
+        until(&cluster, &["subscription", "describe", "s", "-o", "json"], is_empty).await;
+    };
+    tokio::select! {
+        () = work => {}
+        () = finished => {}
     }
     let results = read_all(&client, "results", 2).await;
     let distinct: BTreeSet<_> = results.iter().map(|m| m.record.value.clone().unwrap()).collect();
     assert_eq!((results.len(), distinct.len()), (COUNT, COUNT), "each result once");
-    until(&cluster, &["subscription", "describe", "s", "-o", "json"], |said| said["backlog"] == 0)
-        .await;
 }

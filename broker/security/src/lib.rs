@@ -8,7 +8,6 @@ mod action;
 mod authorizer;
 pub mod certificate;
 pub mod jwt;
-mod name_hash;
 pub mod policy;
 mod principal;
 pub mod producer;

@@ -3,7 +3,6 @@
 //! policy are in `authorizer.rs`.
 
 use crate::action::{Action, Resource};
-use crate::name_hash::NameHash;
 use crate::principal::{Principal, Subject};
 use std::collections::HashMap;
 use weir_pattern::{covers, is_pattern};
@@ -82,7 +81,8 @@ struct Granted {
     namespaces: u32,
 }
 
-type BySubject = HashMap<Box<str>, Granted, NameHash>;
+/// Every call reads these maps, and the standard hash would take a quarter of a decision.
+type BySubject = HashMap<Box<str>, Granted, foldhash::fast::RandomState>;
 
 /// Compiled policies. Their texts share one allocation, which is limited to 4 GiB.
 #[derive(Debug, Default)]

@@ -4,6 +4,7 @@
 use crate::blocking::run_blocking;
 use crate::engine::Engine;
 use crate::error::Error;
+use futures::future::BoxFuture;
 use std::hash::RandomState;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -20,17 +21,19 @@ const BYTES_PER_SECOND_MAX: u64 = 64 << 20;
 
 impl Engine {
     /// Compacts the replicas of this broker until its core stops.
-    pub async fn compact_topics(self) {
-        let mut metadata = self.view.metadata.subscribe();
-        let is_needed =
-            |meta: &MetadataState| meta.topics.values().any(|t| t.spec.compaction().is_some());
-        loop {
-            sleep(PLAN_INTERVAL).await;
-            let is_open = metadata.wait_for(|meta| is_needed(meta)).await.is_ok();
-            if !is_open || run_due_passes(&self).await.is_err() {
-                return;
+    pub fn compact_topics(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut metadata = self.view.metadata.subscribe();
+            let is_needed =
+                |meta: &MetadataState| meta.topics.values().any(|t| t.spec.compaction().is_some());
+            loop {
+                sleep(PLAN_INTERVAL).await;
+                let is_open = metadata.wait_for(|meta| is_needed(meta)).await.is_ok();
+                if !is_open || run_due_passes(&self).await.is_err() {
+                    return;
+                }
             }
-        }
+        })
     }
 }
 

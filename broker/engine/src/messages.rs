@@ -5,6 +5,7 @@ use crate::engine::Appended;
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
 use crate::publish::Batch;
+use futures::future::BoxFuture;
 use ring::digest::{Context, SHA256};
 use weir_core::batch::ProducerStamp;
 use weir_core::effects::Refusal;
@@ -48,44 +49,46 @@ impl Broker {
     /// Publishes messages to a partition led here, or schedules them for any partition. Returns
     /// once they are committed. A message id fails with `FeatureNotEnabled` below feature level 4,
     /// and with `Conflict` if it was used for another number of messages.
-    pub async fn publish_messages(
-        &self,
-        session: &Session,
+    pub fn publish_messages<'a>(
+        &'a self,
+        session: &'a Session,
         messages: Messages,
-    ) -> Result<Appended, Error> {
-        let Messages { topic, topic_id, partition, records, due_ms, identity } = messages;
-        check_not_internal(&topic)?;
-        self.engine.authorize(session, Action::Publish, Resource::Topic(&topic))?;
-        let stamp = match identity {
-            Identity::None => None,
-            Identity::Producer(stamp) => {
-                self.engine.check_producer(session, &topic, stamp.id as u64).await?;
-                Some(stamp)
-            }
-            Identity::MessageId(id) => {
-                // also here, because the leader of a schedule may run an older version
-                let level = self.engine.view.metadata().feature_level();
-                if level < LEVEL_REACH {
-                    let text = Refusal::FeatureNotEnabled { level: level.number() }.to_string();
-                    return Err(self.engine.not_found(ErrorKind::FeatureNotEnabled, text));
+    ) -> BoxFuture<'a, Result<Appended, Error>> {
+        Box::pin(async move {
+            let Messages { topic, topic_id, partition, records, due_ms, identity } = messages;
+            check_not_internal(&topic)?;
+            self.engine.authorize(session, Action::Publish, Resource::Topic(&topic))?;
+            let stamp = match identity {
+                Identity::None => None,
+                Identity::Producer(stamp) => {
+                    self.engine.check_producer(session, &topic, stamp.id as u64).await?;
+                    Some(stamp)
                 }
-                Some(stamp_of(&session.principal, &id)?)
+                Identity::MessageId(id) => {
+                    // also here, because the leader of a schedule may run an older version
+                    let level = self.engine.view.metadata().feature_level();
+                    if level < LEVEL_REACH {
+                        let text = Refusal::FeatureNotEnabled { level: level.number() }.to_string();
+                        return Err(self.engine.not_found(ErrorKind::FeatureNotEnabled, text));
+                    }
+                    Some(stamp_of(&session.principal, &id)?)
+                }
+            };
+            if due_ms.is_empty() {
+                let data = records::encode(&records, Compression::None, stamp);
+                let data = data.map_err(|e| Error::new(ErrorKind::InvalidRecords, e))?;
+                drop(records); // the call may wait below
+                return self
+                    .publish_authorized(session, Batch { topic, topic_id, partition, data })
+                    .await;
             }
-        };
-        if due_ms.is_empty() {
-            let data = records::encode(&records, Compression::None, stamp);
-            let data = data.map_err(|e| Error::new(ErrorKind::InvalidRecords, e))?;
-            drop(records); // the call may wait below
-            return self
-                .publish_authorized(session, Batch { topic, topic_id, partition, data })
-                .await;
-        }
-        if due_ms.len() != records.len() {
-            let text = "a delivery time must be set for all messages of a call or for none";
-            return Err(Error::new(ErrorKind::InvalidDeliverAt, text));
-        }
-        let list = records.into_iter().zip(due_ms).collect();
-        Box::pin(self.schedules.add(session, &topic, topic_id, partition, list, stamp)).await
+            if due_ms.len() != records.len() {
+                let text = "a delivery time must be set for all messages of a call or for none";
+                return Err(Error::new(ErrorKind::InvalidDeliverAt, text));
+            }
+            let list = records.into_iter().zip(due_ms).collect();
+            Box::pin(self.schedules.add(session, &topic, topic_id, partition, list, stamp)).await
+        })
     }
 }
 

@@ -19,6 +19,7 @@ use crate::forward;
 use crate::subscribe;
 use crate::tasks::Tasks;
 use crate::view::PartitionReader;
+use futures::future::BoxFuture;
 use message::first_offset;
 use publish::Work;
 use requests::never_scheduled;
@@ -92,32 +93,36 @@ impl Schedules {
     }
 
     /// Starts a task for each partition of scheduled messages that is led here.
-    pub async fn supervise(self) {
-        let engine = &self.engine;
-        loop {
-            let meta = engine.view.metadata();
-            let schedules = meta.topics.values().filter(|t| !t.spec.schedule_for.is_empty());
-            for (topic, partition, group) in schedules.flat_map(|t| {
-                t.groups.iter().enumerate().map(move |(at, g)| (t, at as u32, RaftGroupId(*g)))
-            }) {
-                let position = meta.subscriptions.get(&topic.name).map(|s| SubscriptionId(s.id));
-                let target = meta.topics.get(&topic.spec.schedule_for);
-                let (Some(position), Some(target)) = (position, target) else { continue };
-                if !engine.view.leads(group) {
-                    continue;
-                }
-                self.tasks.find_or_start(group, CANCELS_MAX, |cancels| {
-                    let (this, target) = (self.clone(), (target.name.clone(), target.id));
-                    async move {
-                        let ended = run(this, group, position, target, partition, cancels).await;
-                        if let Err(failure) = ended {
-                            tracing::debug!(%group, why = failure.message, "scheduler ended");
-                        }
+    pub fn supervise(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let engine = &self.engine;
+            loop {
+                let meta = engine.view.metadata();
+                let schedules = meta.topics.values().filter(|t| !t.spec.schedule_for.is_empty());
+                for (topic, partition, group) in schedules.flat_map(|t| {
+                    t.groups.iter().enumerate().map(move |(at, g)| (t, at as u32, RaftGroupId(*g)))
+                }) {
+                    let position =
+                        meta.subscriptions.get(&topic.name).map(|s| SubscriptionId(s.id));
+                    let target = meta.topics.get(&topic.spec.schedule_for);
+                    let (Some(position), Some(target)) = (position, target) else { continue };
+                    if !engine.view.leads(group) {
+                        continue;
                     }
-                });
+                    self.tasks.find_or_start(group, CANCELS_MAX, |cancels| {
+                        let (this, target) = (self.clone(), (target.name.clone(), target.id));
+                        async move {
+                            let ended =
+                                run(this, group, position, target, partition, cancels).await;
+                            if let Err(failure) = ended {
+                                tracing::debug!(%group, why = failure.message, "scheduler ended");
+                            }
+                        }
+                    });
+                }
+                tokio::time::sleep(CHECK_EVERY).await;
             }
-            tokio::time::sleep(CHECK_EVERY).await;
-        }
+        })
     }
 }
 

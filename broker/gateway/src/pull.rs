@@ -8,6 +8,7 @@ use crate::links::{PATIENCE, from_peer, is_passing, once_known, unreachable};
 use crate::received::{Handover, Received, Source, is_gone};
 use crate::settle::ms;
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,43 +60,46 @@ impl Default for PullSpec {
 impl Gateway {
     /// Leases messages of a subscription: at most 3 MiB, or one message. The list is empty if none
     /// became ready in time. The call may be cancelled.
-    pub async fn pull(
-        &self,
-        session: &Session,
-        subscription: &str,
+    pub fn pull<'a>(
+        &'a self,
+        session: &'a Session,
+        subscription: &'a str,
         spec: PullSpec,
-        answers: &Answers,
-    ) -> Result<Received, Error> {
-        let max = bounds::messages(Some(spec.messages_max))?;
-        let ms = spec.deadline.map(ms).map(bounds::deadline).transpose()?;
-        let lease = PullLease { ms, one_per_key: spec.one_per_key };
-        bounds::consumer(&spec.consumer)?;
-        let until = Instant::now() + spec.wait.min(WAIT_MAX);
-        let (all, topic) = (&self.broker().subscriptions, spec.topic.as_deref());
-        let find = || all.partitions(session, Action::Consume, subscription, topic, spec.partition);
-        let mut places = once_known(find).await?;
-        let caller = self.admit(session).await?;
-        let source = |place| {
-            let (consumer, answers) = (spec.consumer.clone(), answers.clone());
-            Arc::new(Source { caller: caller.clone(), place, consumer, answers })
-        };
-        loop {
-            let _room = caller.room_for(places.len())?;
-            let sources: Vec<_> = places.into_iter().map(source).collect();
-            let wait = until.duration_since(Instant::now()).min(PROBE_WAIT_MAX);
-            let received = match &sources[..] {
-                [only] if spec.wait.is_zero() => take(only.clone(), max, lease).await?,
-                _ => round(sources, wait, (max, lease)).await?,
+        answers: &'a Answers,
+    ) -> BoxFuture<'a, Result<Received, Error>> {
+        Box::pin(async move {
+            let max = bounds::messages(Some(spec.messages_max))?;
+            let ms = spec.deadline.map(ms).map(bounds::deadline).transpose()?;
+            let lease = PullLease { ms, one_per_key: spec.one_per_key };
+            bounds::consumer(&spec.consumer)?;
+            let until = Instant::now() + spec.wait.min(WAIT_MAX);
+            let (all, topic) = (&self.broker().subscriptions, spec.topic.as_deref());
+            let find =
+                || all.partitions(session, Action::Consume, subscription, topic, spec.partition);
+            let mut places = once_known(find).await?;
+            let caller = self.admit(session).await?;
+            let source = |place| {
+                let (consumer, answers) = (spec.consumer.clone(), answers.clone());
+                Arc::new(Source { caller: caller.clone(), place, consumer, answers })
             };
-            if let Some(received) = received {
-                return Ok(received);
+            loop {
+                let _room = caller.room_for(places.len())?;
+                let sources: Vec<_> = places.into_iter().map(source).collect();
+                let wait = until.duration_since(Instant::now()).min(PROBE_WAIT_MAX);
+                let received = match &sources[..] {
+                    [only] if spec.wait.is_zero() => take(only.clone(), max, lease).await?,
+                    _ => round(sources, wait, (max, lease)).await?,
+                };
+                if let Some(received) = received {
+                    return Ok(received);
+                }
+                if Instant::now() >= until {
+                    let (held, handover) = (answers.take(0).await, Handover::default());
+                    return Ok(Received { messages: Vec::new(), held, handover });
+                }
+                places = find()?;
             }
-            if Instant::now() >= until {
-                let (held, handover) = (answers.take(0).await, Handover::default());
-                return Ok(Received { messages: Vec::new(), held, handover });
-            }
-            places = find()?;
-        }
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use crate::allowance::Taken;
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::links::{Caller, from_peer, is_passing, once_known};
 use crate::settle::ms;
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
@@ -165,33 +166,44 @@ impl Reader {
 
 impl Gateway {
     /// Opens a reader of all partitions of a topic, including those that are added later.
-    pub async fn read(
-        &self,
-        session: &Session,
-        topic: &str,
+    pub fn read<'a>(
+        &'a self,
+        session: &'a Session,
+        topic: &'a str,
         from: ReadFrom,
-        answers: &Answers,
-    ) -> Result<Reader, Error> {
-        let route = once_known(|| self.broker().topic_route(session, Action::Read, topic)).await?;
-        let caller = self.admit(session).await?;
-        let room = caller.room_for(route.partitions as usize)?;
-        let offsets = if let ReadFrom::Position(ReadPosition { topic_id, offsets }) = from {
-            route.check(topic, topic_id, (offsets.len() as u32).checked_sub(1))?;
-            self.check_retained(session, topic, &offsets).await?;
-            offsets
-        } else {
-            let time_ms = if let ReadFrom::Time(time_ms) = from { Some(time_ms) } else { None };
-            let is_earliest = matches!(from, ReadFrom::Earliest);
-            futures::stream::iter(0..route.partitions)
-                .map(|partition| self.offsets(session, topic, partition, time_ms))
-                .buffered(CALLS_MAX)
-                .map_ok(|offsets| if is_earliest { offsets.start } else { offsets.found })
-                .try_collect()
-                .await?
-        };
-        let position = ReadPosition { topic_id: route.id, offsets };
-        let (topic, answers) = (topic.to_owned(), answers.clone());
-        Ok(Reader { caller, answers, topic, position, started: 0, fetches: JoinSet::new(), room })
+        answers: &'a Answers,
+    ) -> BoxFuture<'a, Result<Reader, Error>> {
+        Box::pin(async move {
+            let route =
+                once_known(|| self.broker().topic_route(session, Action::Read, topic)).await?;
+            let caller = self.admit(session).await?;
+            let room = caller.room_for(route.partitions as usize)?;
+            let offsets = if let ReadFrom::Position(ReadPosition { topic_id, offsets }) = from {
+                route.check(topic, topic_id, (offsets.len() as u32).checked_sub(1))?;
+                self.check_retained(session, topic, &offsets).await?;
+                offsets
+            } else {
+                let time_ms = if let ReadFrom::Time(time_ms) = from { Some(time_ms) } else { None };
+                let is_earliest = matches!(from, ReadFrom::Earliest);
+                futures::stream::iter(0..route.partitions)
+                    .map(|partition| self.offsets(session, topic, partition, time_ms))
+                    .buffered(CALLS_MAX)
+                    .map_ok(|offsets| if is_earliest { offsets.start } else { offsets.found })
+                    .try_collect()
+                    .await?
+            };
+            let position = ReadPosition { topic_id: route.id, offsets };
+            let (topic, answers) = (topic.to_owned(), answers.clone());
+            Ok(Reader {
+                caller,
+                answers,
+                topic,
+                position,
+                started: 0,
+                fetches: JoinSet::new(),
+                room,
+            })
+        })
     }
 
     /// Refuses offsets that retention has removed. A reader reports all other failures later.
@@ -216,40 +228,44 @@ impl Gateway {
     }
 
     /// Reads about 256 KiB of one partition. Waits for the first record, at most 30 s.
-    pub async fn fetch(
-        &self,
-        session: &Session,
-        from: &Position,
+    pub fn fetch<'a>(
+        &'a self,
+        session: &'a Session,
+        from: &'a Position,
         wait: Duration,
-        answers: &Answers,
-    ) -> Result<Records, Error> {
-        self.broker().topic_route(session, Action::Read, &from.topic)?;
-        fetch(&self.admit(session).await?, from, wait.min(WAIT_MAX), answers).await
+        answers: &'a Answers,
+    ) -> BoxFuture<'a, Result<Records, Error>> {
+        Box::pin(async move {
+            self.broker().topic_route(session, Action::Read, &from.topic)?;
+            fetch(&self.admit(session).await?, from, wait.min(WAIT_MAX), answers).await
+        })
     }
 
     /// Returns the ends of a log, and the first offset at or after a time in ms since the epoch.
-    pub async fn offsets(
-        &self,
-        session: &Session,
-        topic: &str,
+    pub fn offsets<'a>(
+        &'a self,
+        session: &'a Session,
+        topic: &'a str,
         partition: u32,
         time_ms: Option<u64>,
-    ) -> Result<Offsets, Error> {
-        let topic_id = self.broker().topic_route(session, Action::Read, topic)?.id;
-        let call = |peer| async move {
-            let topic = topic.to_owned();
-            let Some(peer) = peer else {
-                let of = Position { topic, topic_id, partition, offset: 0 };
-                return self.broker().offsets(session, &of, time_ms).await;
+    ) -> BoxFuture<'a, Result<Offsets, Error>> {
+        Box::pin(async move {
+            let topic_id = self.broker().topic_route(session, Action::Read, topic)?.id;
+            let call = |peer| async move {
+                let topic = topic.to_owned();
+                let Some(peer) = peer else {
+                    let of = Position { topic, topic_id, partition, offset: 0 };
+                    return self.broker().offsets(session, &of, time_ms).await;
+                };
+                let partition = Some(partition);
+                let request = v1::ListOffsetsRequest { topic, partition, time_ms, topic_id };
+                let answer = LogClient::new(peer).list_offsets(request).await.map_err(from_peer)?;
+                let v1::ListOffsetsResponse { start_offset, high_watermark, offset, .. } =
+                    answer.into_inner();
+                Ok(Offsets { topic_id, start: start_offset, high_watermark, found: offset })
             };
-            let partition = Some(partition);
-            let request = v1::ListOffsetsRequest { topic, partition, time_ms, topic_id };
-            let answer = LogClient::new(peer).list_offsets(request).await.map_err(from_peer)?;
-            let v1::ListOffsetsResponse { start_offset, high_watermark, offset, .. } =
-                answer.into_inner();
-            Ok(Offsets { topic_id, start: start_offset, high_watermark, found: offset })
-        };
-        self.at_leader(session, topic, partition, call).await
+            self.at_leader(session, topic, partition, call).await
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use crate::ack_id::AckId;
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::links::{Caller, from_peer, from_wire};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_engine::error::{Error, ErrorKind};
@@ -85,63 +86,77 @@ fn to_wire(Settle { offset, lease, how }: Settle) -> v1::SettledLease {
 
 impl Gateway {
     /// Returns the smallest offset that a subscription has not acknowledged in a partition.
-    pub async fn position(
-        &self,
-        session: &Session,
+    pub fn position<'a>(
+        &'a self,
+        session: &'a Session,
         of: SubscriptionPartition,
-    ) -> Result<u64, Error> {
-        let subscriptions = &self.broker().subscriptions;
-        let (topic, partition) = (Some(&*of.topic), Some(of.partition));
-        subscriptions.partitions(session, Action::Consume, &of.subscription, topic, partition)?;
-        let place = &subscriptions.permit(session, of.clone())?;
-        let call = |peer| async move {
-            let Some(peer) = peer else { return subscriptions.position(place).await };
-            let SubscriptionPartition { subscription, topic, .. } = place.names().clone();
-            let request = v1::GetPositionRequest { subscription, topic, partition };
-            let answer = SubscriberClient::new(peer).get_position(request).await;
-            Ok(answer.map_err(from_peer)?.into_inner().offset)
-        };
-        self.at_leader(session, &of.topic, of.partition, call).await
+    ) -> BoxFuture<'a, Result<u64, Error>> {
+        Box::pin(async move {
+            let subscriptions = &self.broker().subscriptions;
+            let (topic, partition) = (Some(&*of.topic), Some(of.partition));
+            subscriptions.partitions(
+                session,
+                Action::Consume,
+                &of.subscription,
+                topic,
+                partition,
+            )?;
+            let place = &subscriptions.permit(session, of.clone())?;
+            let call = |peer| async move {
+                let Some(peer) = peer else { return subscriptions.position(place).await };
+                let SubscriptionPartition { subscription, topic, .. } = place.names().clone();
+                let request = v1::GetPositionRequest { subscription, topic, partition };
+                let answer = SubscriberClient::new(peer).get_position(request).await;
+                Ok(answer.map_err(from_peer)?.into_inner().offset)
+            };
+            self.at_leader(session, &of.topic, of.partition, call).await
+        })
     }
 
     /// Settles up to 10,000 deliveries of a subscription, and returns a result for each. A
     /// successful acknowledgement is in the log. An id whose lease has ended, or that belongs to
     /// another subscription, fails with `AckIdExpired`. So does one that took effect just before
     /// a failover.
-    pub async fn settle(
-        &self,
-        session: &Session,
-        subscription: &str,
-        items: &[(AckId, Settlement)],
-    ) -> Result<Vec<Result<(), Error>>, Error> {
-        if items.len() > ITEMS_MAX {
-            let text = format!("at most {ITEMS_MAX} ack ids are accepted; send several requests");
-            return Err(Error::new(ErrorKind::TooManyRanges, text));
-        }
-        let mut indexes: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-        for (index, (id, _)) in items.iter().enumerate() {
-            indexes.entry((id.subscription_id, id.topic_id, id.partition)).or_default().push(index);
-        }
-        let subscriptions = &self.broker().subscriptions;
-        let places =
-            subscriptions.partitions(session, Action::Consume, subscription, None, None)?;
-        let named = places.into_iter().filter_map(|at| {
-            Some((indexes.remove(&(at.subscription_id, at.topic_id, at.partition))?, at))
-        });
-        let (named, caller) = (named.collect::<Vec<_>>(), &self.caller(session.clone()));
-        let calls = futures::stream::iter(named).map(|(indexes, place)| async move {
-            let list: Vec<_> = indexes.iter().map(|index| to_engine(&items[*index])).collect();
-            let results = settle_partition(caller, &place, &list).await;
-            (indexes, results.unwrap_or_else(|error| vec![Err(error); list.len()]))
-        });
-        let mut calls = calls.buffer_unordered(CALLS_MAX);
-        let mut all = vec![None; items.len()];
-        while let Some((indexes, results)) = calls.next().await {
-            indexes.into_iter().zip(results).for_each(|(at, result)| all[at] = Some(result));
-        }
-        let text = "the ack id belongs to another subscription, or to one that was deleted";
-        let foreign = || Err(Error::new(ErrorKind::AckIdExpired, text));
-        Ok(all.into_iter().map(|result| result.unwrap_or_else(foreign)).collect())
+    pub fn settle<'a>(
+        &'a self,
+        session: &'a Session,
+        subscription: &'a str,
+        items: &'a [(AckId, Settlement)],
+    ) -> BoxFuture<'a, Result<Vec<Result<(), Error>>, Error>> {
+        Box::pin(async move {
+            if items.len() > ITEMS_MAX {
+                let text =
+                    format!("at most {ITEMS_MAX} ack ids are accepted; send several requests");
+                return Err(Error::new(ErrorKind::TooManyRanges, text));
+            }
+            let mut indexes: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+            for (index, (id, _)) in items.iter().enumerate() {
+                indexes
+                    .entry((id.subscription_id, id.topic_id, id.partition))
+                    .or_default()
+                    .push(index);
+            }
+            let subscriptions = &self.broker().subscriptions;
+            let places =
+                subscriptions.partitions(session, Action::Consume, subscription, None, None)?;
+            let named = places.into_iter().filter_map(|at| {
+                Some((indexes.remove(&(at.subscription_id, at.topic_id, at.partition))?, at))
+            });
+            let (named, caller) = (named.collect::<Vec<_>>(), &self.caller(session.clone()));
+            let calls = futures::stream::iter(named).map(|(indexes, place)| async move {
+                let list: Vec<_> = indexes.iter().map(|index| to_engine(&items[*index])).collect();
+                let results = settle_partition(caller, &place, &list).await;
+                (indexes, results.unwrap_or_else(|error| vec![Err(error); list.len()]))
+            });
+            let mut calls = calls.buffer_unordered(CALLS_MAX);
+            let mut all = vec![None; items.len()];
+            while let Some((indexes, results)) = calls.next().await {
+                indexes.into_iter().zip(results).for_each(|(at, result)| all[at] = Some(result));
+            }
+            let text = "the ack id belongs to another subscription, or to one that was deleted";
+            let foreign = || Err(Error::new(ErrorKind::AckIdExpired, text));
+            Ok(all.into_iter().map(|result| result.unwrap_or_else(foreign)).collect())
+        })
     }
 }
 

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{SetOnce, watch};
-use tonic::service::Routes;
 use weir_engine::metrics::Metrics;
 use weir_engine::{Broker, vital};
 use weir_grpc::{ForwardedServices, GrpcContext, GrpcServer, Report};
@@ -19,8 +18,7 @@ use weir_kafka::KafkaServer;
 use weir_net::{Callers, Limits, Listener, Port, Socket, Transport};
 use weir_peer::service::PeerService;
 use weir_proto::inproc::{self, Registration};
-use weir_proto::v1::{self, peer_server::PeerServer};
-use weir_rpc::call_layer::CallLayer;
+use weir_proto::v1;
 use weir_security::settings::{DEFAULT_LISTENER, METRICS_LISTENER, Protocol, Settings};
 use weir_tls::dial::Dialer;
 
@@ -117,15 +115,11 @@ impl Ports {
         service: PeerService,
         metrics: &Arc<Metrics>,
     ) {
-        let peers = service.clone();
-        let service = PeerServer::new(service)
-            .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-        let service = CallLayer::new(service, metrics, &Default::default());
+        let own = service.routes(metrics);
         let routes = self
             .servers
             .forwarded
-            .beside(Routes::new(service), Arc::new(move |on, hello| peers.forwarder(on, hello)));
+            .beside(own, Arc::new(move |on, hello| service.forwarder(on, hello)));
         let _ = self.servers.peers.set(GrpcServer::new(routes, config.deadlines));
     }
 

@@ -35,7 +35,6 @@ impl Authenticator {
             }
             _ => Credential::Malformed,
         };
-        // boxed, so that the futures of other calls stay small
-        Box::pin(self.authenticate(connection, presented, credential)).await
+        self.authenticate(connection, presented, credential).await
     }
 }

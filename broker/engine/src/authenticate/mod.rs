@@ -17,6 +17,7 @@ use crate::budget::Connection;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::login::{Identity, Login, Logins, Proof, lock};
+use futures::future::BoxFuture;
 use password::{Derivations, SCRAM_TOKEN_PREFIX};
 use recent::{Digest, Failures, Results, UnknownKeys};
 use ring::hmac;
@@ -120,29 +121,31 @@ impl Authenticator {
 
     /// Verifies a credential, which the listener has read from the bytes `presented`. Fails with
     /// `Unauthenticated` or `Revoked`, or with `NotReady` or `Overloaded` if it cannot decide now.
-    pub async fn authenticate(
-        &self,
-        connection: &Connection,
-        presented: &[u8],
-        credential: Credential<'_>,
-    ) -> Result<Arc<Login>, Error> {
-        // before the rules are read, since the metadata may become current in between
-        let is_current = self.check_current();
-        let mut attempt = self.attempt(&connection.origin, Mechanism::Anonymous);
-        attempt.is_repeated = connection.last_login.find(presented).is_some();
-        let identity = self.identify(&mut attempt, credential, is_current).await;
-        let identity = self.conclude(&mut attempt, identity).await?;
-        let mut session = Session::new(identity.principal.clone(), connection.origin.clone());
-        if let Some(mechanism) = identity.mechanism {
-            session.method = mechanism.name();
-            if let Some(namespace) = &listener(&attempt.trust, attempt.origin)?.namespace {
-                session.namespace = namespace.as_str().into();
+    pub fn authenticate<'a>(
+        &'a self,
+        connection: &'a Connection,
+        presented: &'a [u8],
+        credential: Credential<'a>,
+    ) -> BoxFuture<'a, Result<Arc<Login>, Error>> {
+        Box::pin(async move {
+            // before the rules are read, since the metadata may become current in between
+            let is_current = self.check_current();
+            let mut attempt = self.attempt(&connection.origin, Mechanism::Anonymous);
+            attempt.is_repeated = connection.last_login.find(presented).is_some();
+            let identity = self.identify(&mut attempt, credential, is_current).await;
+            let identity = self.conclude(&mut attempt, identity).await?;
+            let mut session = Session::new(identity.principal.clone(), connection.origin.clone());
+            if let Some(mechanism) = identity.mechanism {
+                session.method = mechanism.name();
+                if let Some(namespace) = &listener(&attempt.trust, attempt.origin)?.namespace {
+                    session.namespace = namespace.as_str().into();
+                }
             }
-        }
-        let last = connection.last_login.find(presented).map(|(login, _)| login);
-        let login = self.continue_or_begin(last, session, identity);
-        connection.last_login.set(presented, attempt.trust.generation, login.clone());
-        Ok(login)
+            let last = connection.last_login.find(presented).map(|(login, _)| login);
+            let login = self.continue_or_begin(last, session, identity);
+            connection.last_login.set(presented, attempt.trust.generation, login.clone());
+            Ok(login)
+        })
     }
 
     /// Returns the current rules. While the metadata is not current, its last current state counts.

@@ -42,6 +42,7 @@ use acks::{Confirm, ResultPublished};
 use bytes::Bytes;
 use consumers::Consumer;
 use dead_letters::DeadLetters;
+use futures::future::BoxFuture;
 use limits::Limits;
 use read_ahead::{Ahead, Turns};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -106,66 +107,78 @@ impl Subscriptions {
         topic: &str,
         spec: SubscriptionSpec,
     ) -> Result<mpsc::Sender<ConsumerCommand>, Error> {
-        if let Some(running) = self.running.find(key) {
-            return Ok(running);
+        match self.running.find(key) {
+            Some(running) => Ok(running),
+            None => self.start(key, name, topic, spec).await,
         }
-        let engine = &self.engine;
-        // before the cursor, which another dispatcher may change while the filter is compiled
-        let filter = self.filters.get(&spec.filter).await?;
-        let (term, cursor) = super::cursor(engine, key.0, key.1).await?;
-        let policy = spec.policy();
-        if filter.is_some() {
-            // creates the series: Prometheus sees an increase only in an existing one
-            engine.metrics.unfiltered.with_label_values(&[name]);
-        }
-        let dispatcher = Dispatcher {
-            engine: engine.clone(),
-            running: self.running.clone(),
-            group: key.0,
-            term,
-            subscription: key.1,
-            topic: topic.to_owned(),
-            name: name.to_owned().into(),
-            policy,
-            selection: Arc::new(Selection {
-                metrics: engine.metrics.clone(),
-                subscription: name.to_owned().into(),
-                filter,
-                selector: super::selector::Selector::parse(&spec.selector)?,
-                routing_keys: spec.routing_keys.clone(),
+    }
+
+    fn start<'a>(
+        &'a self,
+        key: Key,
+        name: &'a str,
+        topic: &'a str,
+        spec: SubscriptionSpec,
+    ) -> BoxFuture<'a, Result<mpsc::Sender<ConsumerCommand>, Error>> {
+        Box::pin(async move {
+            let engine = &self.engine;
+            // before the cursor, which another dispatcher may change while the filter is compiled
+            let filter = self.filters.get(&spec.filter).await?;
+            let (term, cursor) = super::cursor(engine, key.0, key.1).await?;
+            let policy = spec.policy();
+            if filter.is_some() {
+                // creates the series: Prometheus sees an increase only in an existing one
+                engine.metrics.unfiltered.with_label_values(&[name]);
+            }
+            let dispatcher = Dispatcher {
+                engine: engine.clone(),
+                running: self.running.clone(),
+                group: key.0,
+                term,
+                subscription: key.1,
                 topic: topic.to_owned(),
-            }),
-            spec,
-            throttle: self.throttles.of(key.1),
-            dead_letters: DeadLetters::default(),
-            unreadable: Unreadable::default(),
-            passed_over: Vec::new(),
-            reported: Reported::default(),
-            results: JoinSet::new(),
-            result_pending: BTreeSet::new(),
-            limits: Limits::new(cursor.losses()),
-            lease_base: settle::lease_base(key, term),
-            delivery: Delivery::new(policy, cursor),
-            begun: Instant::now(),
-            consumers: BTreeMap::new(),
-            last_consumer: 0,
-            probes: Default::default(),
-            generation: 0,
-            ahead: VecDeque::new(),
-            in_flight: Default::default(),
-            ticked_at: Instant::now(),
-            unwritten: Vec::new(),
-            confirm: Vec::new(),
-            writing: None,
-            idle_since: Instant::now(),
-            taken: Arc::default(),
-            extended: Instant::now(),
-            reads: engine.budget.answers(Default::default()),
-            permit: None,
-            permit_request: None,
-            turns: Turns::default(),
-        };
-        Ok(self.running.find_or_start(key, COMMANDS_MAX, |commands| dispatcher.run(commands)))
+                name: name.to_owned().into(),
+                policy,
+                selection: Arc::new(Selection {
+                    metrics: engine.metrics.clone(),
+                    subscription: name.to_owned().into(),
+                    filter,
+                    selector: super::selector::Selector::parse(&spec.selector)?,
+                    routing_keys: spec.routing_keys.clone(),
+                    topic: topic.to_owned(),
+                }),
+                spec,
+                throttle: self.throttles.of(key.1),
+                dead_letters: DeadLetters::default(),
+                unreadable: Unreadable::default(),
+                passed_over: Vec::new(),
+                reported: Reported::default(),
+                results: JoinSet::new(),
+                result_pending: BTreeSet::new(),
+                limits: Limits::new(cursor.losses()),
+                lease_base: settle::lease_base(key, term),
+                delivery: Delivery::new(policy, cursor),
+                begun: Instant::now(),
+                consumers: BTreeMap::new(),
+                last_consumer: 0,
+                probes: Default::default(),
+                generation: 0,
+                ahead: VecDeque::new(),
+                in_flight: Default::default(),
+                ticked_at: Instant::now(),
+                unwritten: Vec::new(),
+                confirm: Vec::new(),
+                writing: None,
+                idle_since: Instant::now(),
+                taken: Arc::default(),
+                extended: Instant::now(),
+                reads: engine.budget.answers(Default::default()),
+                permit: None,
+                permit_request: None,
+                turns: Turns::default(),
+            };
+            Ok(self.running.find_or_start(key, COMMANDS_MAX, |commands| dispatcher.run(commands)))
+        })
     }
 }
 

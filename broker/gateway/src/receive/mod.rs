@@ -13,6 +13,7 @@ use crate::links::{Caller, is_passing, once_known, unreachable};
 use crate::received::{Received, Source, is_gone};
 use attachment::{Attachment, Event, Events, Requests};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use shares::{Key, Order, Shares};
 use std::collections::HashSet;
@@ -96,45 +97,47 @@ impl Receiver {
 impl Gateway {
     /// Attaches a consumer to all partitions of a subscription, including those that are added
     /// later. Partitions without a leader are attached as soon as they have one.
-    pub async fn receive(
-        &self,
-        session: &Session,
-        subscription: &str,
+    pub fn receive<'a>(
+        &'a self,
+        session: &'a Session,
+        subscription: &'a str,
         spec: ReceiveSpec,
-        answers: &Answers,
-    ) -> Result<Receiver, Error> {
-        weir_rpc::bounds::consumer(&spec.consumer)?;
-        spec.lease.check()?;
-        let (out, received) = mpsc::unbounded_channel();
-        let consumer = Arc::new(Consumer {
-            caller: self.caller(session.clone()),
-            subscription: subscription.to_owned(),
-            name: spec.consumer,
-            lease: spec.lease,
-            one_per_key: spec.one_per_key,
-            answers: answers.clone(),
-            shares: watch::Sender::default(),
-            is_clean: AtomicBool::new(false),
-            out,
-        });
-        let places = once_known(|| consumer.partitions()).await?;
-        let room = consumer.caller.room_for(places.len())?;
-        // One after the other: of two consumers of an exclusive subscription, one gets everything.
-        let mut first = Vec::new();
-        for place in places {
-            let source = consumer.source(place);
-            match consumer.attach(&source).await {
-                Err(error) if !is_passing(&error) && !is_gone(&error) => return Err(error),
-                attached => first.push((source, attached.ok())),
+        answers: &'a Answers,
+    ) -> BoxFuture<'a, Result<Receiver, Error>> {
+        Box::pin(async move {
+            weir_rpc::bounds::consumer(&spec.consumer)?;
+            spec.lease.check()?;
+            let (out, received) = mpsc::unbounded_channel();
+            let consumer = Arc::new(Consumer {
+                caller: self.caller(session.clone()),
+                subscription: subscription.to_owned(),
+                name: spec.consumer,
+                lease: spec.lease,
+                one_per_key: spec.one_per_key,
+                answers: answers.clone(),
+                shares: watch::Sender::default(),
+                is_clean: AtomicBool::new(false),
+                out,
+            });
+            let places = once_known(|| consumer.partitions()).await?;
+            let room = consumer.caller.room_for(places.len())?;
+            // In order, so that one of two exclusive consumers gets all partitions.
+            let mut first = Vec::new();
+            for place in places {
+                let source = consumer.source(place);
+                match consumer.attach(&source).await {
+                    Err(error) if !is_passing(&error) && !is_gone(&error) => return Err(error),
+                    attached => first.push((source, attached.ok())),
+                }
             }
-        }
-        consumer.divide_after(|shares| {
-            shares.credit = spec.credit;
-            let attached = first.iter().filter(|(_, attached)| attached.is_some());
-            attached.for_each(|(source, _)| shares.open(key(&source.place)));
-        });
-        let task = tokio::spawn(consumer.clone().run(first, room));
-        Ok(Receiver { received, failure: None, consumer, task })
+            consumer.divide_after(|shares| {
+                shares.credit = spec.credit;
+                let attached = first.iter().filter(|(_, attached)| attached.is_some());
+                attached.for_each(|(source, _)| shares.open(key(&source.place)));
+            });
+            let task = tokio::spawn(consumer.clone().run(first, room));
+            Ok(Receiver { received, failure: None, consumer, task })
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 
 use crate::authentication::CallsWithoutSession;
 use crate::methods::{self, Needs};
+use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
 use hyper::{Request, Response};
@@ -68,54 +69,61 @@ impl GrpcServer {
 }
 
 impl Listener for GrpcServer {
-    const PROTOCOL: &'static str = "grpc";
-    // the preface of HTTP/2 and the header of the first frame
-    const LIFETIME: Lifetime = Lifetime::Lasting { beginning_bytes: 24 + 9 };
+    fn protocol(&self) -> &'static str {
+        "grpc"
+    }
 
-    async fn connection(&self, Accepted { stream, connection, stop }: Accepted) {
-        let counted = self.open.clone();
-        let is_member = matches!(connection.origin.channel, Channel::Internal(Some(_)));
-        let window = window_bytes(if is_member { 1 } else { Arc::strong_count(&counted) - 1 });
-        let sizes = match connection.origin.channel {
-            Channel::Internal(_) if *connection.origin.listener == *"peer" => OF_PEER,
-            _ => Sizes {
-                window_bytes: window,
-                stream_window_bytes: window / STREAM_SHARE,
-                streams: STREAMS_MAX,
-                headers_bytes: HEADERS_BYTES_MAX,
-            },
-        };
-        let (routes, strangers) = (self.routes.clone(), CallsWithoutSession::default());
-        let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
-            request.extensions_mut().insert(connection.clone());
-            if methods::needs(request.uri().path()) == Some(Needs::Nothing) {
-                request.extensions_mut().insert(strangers.clone());
+    fn lifetime(&self) -> Lifetime {
+        // the preface of HTTP/2 and the header of the first frame
+        Lifetime::Lasting { beginning_bytes: 24 + 9 }
+    }
+
+    fn connection(&self, Accepted { stream, connection, stop }: Accepted) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let counted = self.open.clone();
+            let is_member = matches!(connection.origin.channel, Channel::Internal(Some(_)));
+            let window = window_bytes(if is_member { 1 } else { Arc::strong_count(&counted) - 1 });
+            let sizes = match connection.origin.channel {
+                Channel::Internal(_) if *connection.origin.listener == *"peer" => OF_PEER,
+                _ => Sizes {
+                    window_bytes: window,
+                    stream_window_bytes: window / STREAM_SHARE,
+                    streams: STREAMS_MAX,
+                    headers_bytes: HEADERS_BYTES_MAX,
+                },
+            };
+            let (routes, strangers) = (self.routes.clone(), CallsWithoutSession::default());
+            let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+                request.extensions_mut().insert(connection.clone());
+                if methods::needs(request.uri().path()) == Some(Needs::Nothing) {
+                    request.extensions_mut().insert(strangers.clone());
+                }
+                let limit = request.headers().get("grpc-timeout");
+                let limit = limit.and_then(|value| parse_timeout(value.to_str().ok()?));
+                within(limit, routes.clone().call(request))
+            });
+            let serving = Builder::new(TokioExecutor::new())
+                .timer(TokioTimer::new())
+                .initial_connection_window_size(sizes.window_bytes)
+                .initial_stream_window_size(sizes.stream_window_bytes)
+                // a frame is buffered as a whole before its window is checked
+                .max_frame_size(weir_proto::FRAME_BYTES.min(sizes.stream_window_bytes))
+                .max_concurrent_streams(sizes.streams)
+                .max_header_list_size(sizes.headers_bytes)
+                .max_local_error_reset_streams((!is_member).then_some(STREAM_ERRORS_MAX))
+                // many clients of a peer may cancel their calls at once
+                .max_pending_accept_reset_streams(
+                    (sizes.streams > STREAMS_MAX).then_some(sizes.streams as usize),
+                )
+                .keep_alive_interval(self.deadlines.ping_after)
+                .keep_alive_timeout(self.deadlines.answer_within)
+                .serve_connection(TokioIo::new(stream), service);
+            let mut serving = pin!(serving);
+            if stop.run_until_cancelled(serving.as_mut()).await.is_none() {
+                serving.as_mut().graceful_shutdown();
+                let _ = serving.await;
             }
-            let limit = request.headers().get("grpc-timeout");
-            let limit = limit.and_then(|value| parse_timeout(value.to_str().ok()?));
-            within(limit, routes.clone().call(request))
-        });
-        let serving = Builder::new(TokioExecutor::new())
-            .timer(TokioTimer::new())
-            .initial_connection_window_size(sizes.window_bytes)
-            .initial_stream_window_size(sizes.stream_window_bytes)
-            // a frame is buffered as a whole before its window is checked
-            .max_frame_size(weir_proto::FRAME_BYTES.min(sizes.stream_window_bytes))
-            .max_concurrent_streams(sizes.streams)
-            .max_header_list_size(sizes.headers_bytes)
-            .max_local_error_reset_streams((!is_member).then_some(STREAM_ERRORS_MAX))
-            // many clients of a peer may cancel their calls at once
-            .max_pending_accept_reset_streams(
-                (sizes.streams > STREAMS_MAX).then_some(sizes.streams as usize),
-            )
-            .keep_alive_interval(self.deadlines.ping_after)
-            .keep_alive_timeout(self.deadlines.answer_within)
-            .serve_connection(TokioIo::new(stream), service);
-        let mut serving = pin!(serving);
-        if stop.run_until_cancelled(serving.as_mut()).await.is_none() {
-            serving.as_mut().graceful_shutdown();
-            let _ = serving.await;
-        }
+        })
     }
 }
 

@@ -4,6 +4,7 @@ pub mod api;
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
+use futures::future::BoxFuture;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
@@ -95,18 +96,25 @@ async fn scraper(
 }
 
 impl Listener for HttpServer {
-    const PROTOCOL: &'static str = "http";
-    const LIFETIME: Lifetime = Lifetime::Brief;
+    fn protocol(&self) -> &'static str {
+        "http"
+    }
 
-    async fn connection(&self, Accepted { stream, connection, .. }: Accepted) {
-        let service = hyper::service::service_fn(|request| async {
-            Ok::<_, Infallible>(self.answer(request, &connection).await)
-        });
-        // no connection is kept open between two scrapes
-        let serving = Builder::new()
-            .keep_alive(false)
-            .max_buf_size(HEAD_BYTES_MAX)
-            .serve_connection(TokioIo::new(stream), service);
-        let _ = serving.await;
+    fn lifetime(&self) -> Lifetime {
+        Lifetime::Brief
+    }
+
+    fn connection(&self, Accepted { stream, connection, .. }: Accepted) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let service = hyper::service::service_fn(|request| async {
+                Ok::<_, Infallible>(self.answer(request, &connection).await)
+            });
+            // no connection is kept open between two scrapes
+            let serving = Builder::new()
+                .keep_alive(false)
+                .max_buf_size(HEAD_BYTES_MAX)
+                .serve_connection(TokioIo::new(stream), service);
+            let _ = serving.await;
+        })
     }
 }

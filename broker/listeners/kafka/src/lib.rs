@@ -23,6 +23,7 @@ mod sasl;
 mod topic_configs;
 mod topics;
 
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_engine::Broker;
@@ -45,10 +46,15 @@ impl KafkaServer {
 }
 
 impl Listener for KafkaServer {
-    const PROTOCOL: &'static str = "kafka";
-    const LIFETIME: Lifetime = Lifetime::Quiet { beginning_bytes: 4, idle_max: IDLE_MAX };
+    fn protocol(&self) -> &'static str {
+        "kafka"
+    }
 
-    async fn connection(&self, accepted: Accepted) {
-        connection::serve(&self.broker, &self.shared, accepted).await;
+    fn lifetime(&self) -> Lifetime {
+        Lifetime::Quiet { beginning_bytes: 4, idle_max: IDLE_MAX }
+    }
+
+    fn connection(&self, accepted: Accepted) -> BoxFuture<'_, ()> {
+        Box::pin(connection::serve(&self.broker, &self.shared, accepted))
     }
 }

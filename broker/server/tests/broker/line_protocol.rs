@@ -3,6 +3,7 @@
 //! publishes a message, and `GET TOPIC OFFSET` reads the batch at an offset.
 
 use crate::node;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -63,25 +64,35 @@ async fn answer(
 struct Lines(Broker);
 
 impl Listener for Lines {
-    const PROTOCOL: &'static str = "lines";
-    const LIFETIME: Lifetime = Lifetime::Lasting { beginning_bytes: 4 };
+    fn protocol(&self) -> &'static str {
+        "lines"
+    }
 
-    async fn connection(&self, Accepted { stream, connection, stop }: Accepted) {
-        let mut stream = BufReader::new(stream);
-        loop {
-            let (mut line, mut limited) = (String::new(), (&mut stream).take(LINE_BYTES_MAX));
-            stop.run_until_cancelled(limited.read_line(&mut line)).await;
-            let Some(line) = line.strip_suffix('\n') else { return };
-            let _call = connection.calls.begin();
-            let answer = answer(&self.0, &connection, line).await;
-            let answer = match answer.map_err(|error| self.0.redirect(&connection.origin, error)) {
-                Ok(text) => format!("OK {text}\n"),
-                Err(error) => format!("ERR {} {}\n", error.kind.reason(), error.message),
-            };
-            if stream.write_all(answer.as_bytes()).await.is_err() || stream.flush().await.is_err() {
-                return;
+    fn lifetime(&self) -> Lifetime {
+        Lifetime::Lasting { beginning_bytes: 4 }
+    }
+
+    fn connection(&self, Accepted { stream, connection, stop }: Accepted) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut stream = BufReader::new(stream);
+            loop {
+                let (mut line, mut limited) = (String::new(), (&mut stream).take(LINE_BYTES_MAX));
+                stop.run_until_cancelled(limited.read_line(&mut line)).await;
+                let Some(line) = line.strip_suffix('\n') else { return };
+                let _call = connection.calls.begin();
+                let answer = answer(&self.0, &connection, line).await;
+                let answer =
+                    match answer.map_err(|error| self.0.redirect(&connection.origin, error)) {
+                        Ok(text) => format!("OK {text}\n"),
+                        Err(error) => format!("ERR {} {}\n", error.kind.reason(), error.message),
+                    };
+                if stream.write_all(answer.as_bytes()).await.is_err()
+                    || stream.flush().await.is_err()
+                {
+                    return;
+                }
             }
-        }
+        })
     }
 }
 

@@ -126,28 +126,38 @@ impl ApiServer {
 }
 
 impl Listener for ApiServer {
-    const PROTOCOL: &'static str = "http";
-    const LIFETIME: Lifetime = Lifetime::Answering { beginning_bytes: b"GET / HTTP/1.1\r\n".len() };
+    fn protocol(&self) -> &'static str {
+        "http"
+    }
 
-    async fn connection(&self, Accepted { stream, connection, stop }: Accepted) {
-        let (upgrade, mut upgraded) = mpsc::channel(1);
-        let peer = Arc::new(Peer { server: self.clone(), connection, stop: stop.clone(), upgrade });
-        let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-            let peer = peer.clone();
-            Box::pin(async move { Ok::<_, Infallible>(peer.answer(request.map(Body::new)).await) })
-        });
-        let builder = self.builder();
-        let mut serving =
-            Box::pin(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-        if stop.run_until_cancelled(serving.as_mut()).await.is_none() {
-            serving.as_mut().graceful_shutdown();
-            let _ = serving.as_mut().await;
-        }
-        drop(serving);
-        // in this task, so that the limits of the port still apply to a WebSocket
-        if let Ok(socket) = upgraded.try_recv() {
-            socket.await;
-        }
+    fn lifetime(&self) -> Lifetime {
+        Lifetime::Answering { beginning_bytes: b"GET / HTTP/1.1\r\n".len() }
+    }
+
+    fn connection(&self, Accepted { stream, connection, stop }: Accepted) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let (upgrade, mut upgraded) = mpsc::channel(1);
+            let peer =
+                Arc::new(Peer { server: self.clone(), connection, stop: stop.clone(), upgrade });
+            let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+                let peer = peer.clone();
+                Box::pin(
+                    async move { Ok::<_, Infallible>(peer.answer(request.map(Body::new)).await) },
+                )
+            });
+            let builder = self.builder();
+            let mut serving =
+                Box::pin(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+            if stop.run_until_cancelled(serving.as_mut()).await.is_none() {
+                serving.as_mut().graceful_shutdown();
+                let _ = serving.as_mut().await;
+            }
+            drop(serving);
+            // in this task, so that the limits of the port still apply to a WebSocket
+            if let Ok(socket) = upgraded.try_recv() {
+                socket.await;
+            }
+        })
     }
 }
 

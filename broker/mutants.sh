@@ -168,9 +168,9 @@ mutate "reach: older brokers ignore the limits of a subscription" $core/machine/
 mutate "reach: a rejection is accepted before its feature level" $dispatcher/settle.rs 'if level < LEVEL_REACH {' 'if level < LEVEL_REACH && false {'
 mutate "reach: a header expires a message before its feature level" $dispatcher/limits.rs '>= LEVEL_REACH)' '>= LEVEL_REACH || true)'
 gateway=broker/gateway/src
-mutate "reach: combined calls get the same offset" $gateway/combine.rs 'base + u64::from(index)' 'base + u64::from(index.min(0))'
+mutate "reach: combined calls get the same offset" $gateway/combine.rs 'base + index' 'base + index.min(0)'
 mutate "reach: combined calls share a refusal" $gateway/combine.rs 'BacklogFull | InvalidRecords | TooLarge, .. }) =>' 'BacklogFull | InvalidRecords | TooLarge, .. }) if false =>'
-mutate "reach: principals share a batch" $gateway/links.rs '(principal.clone(), origin.protocol,' '(Principal::new(principal.kind, ""), origin.protocol,'
+mutate "reach: a cancelled call is published later" $gateway/combine.rs '!to.is_closed()' '!to.is_closed() || true'
 mutate "reach: a record without a key fails other calls" $gateway/publish.rs 'to.check_keys(topic, records)?;' ''
 mutate "reach: a late route replaces a newer one" clients/rust/src/follow/links.rs 'if !is_late {' 'if !is_late || true {'
 exit $survived

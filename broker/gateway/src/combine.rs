@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::publish::Batch;
 use weir_engine::{Broker, Messages};
-use weir_records::{self as records, Builder, Compression};
+use weir_records::{self as records, Compression, Record};
 use weir_security::Session;
 
 /// Largest call that is combined with others, in bytes.
@@ -25,12 +25,12 @@ type Outcome = Result<u64, Error>;
 /// Calls that wait for the batch in flight.
 struct Waiting {
     broker: Broker,
-    /// of the first call; authorization and quotas are the same for all
+    /// of the first call; authorization is the same for all
     session: Session,
     topic: String,
-    builder: Builder,
-    /// each with the index of its first record
-    calls: Vec<(u32, oneshot::Sender<Outcome>)>,
+    /// upper bound of the size of their batch
+    bytes: usize,
+    calls: Vec<(Vec<Record>, oneshot::Sender<Outcome>)>,
 }
 
 /// Has an entry for each client and partition with a batch in flight.
@@ -69,15 +69,16 @@ impl Combiner {
                 outcome => return outcome,
             },
         };
-        let Messages { ref topic, topic_id, partition, ref records, .. } = *messages;
-        let data = records::encode(records, Compression::None, None).map_err(invalid)?;
-        let batch = Batch { topic: topic.clone(), topic_id, partition, data };
-        Ok(caller.broker().publish(&caller.session, batch).await?.base_offset)
+        let to = (messages.topic.clone(), messages.topic_id, messages.partition);
+        append(caller.broker(), &caller.session, to, &messages.records).await
     }
 
     fn enter(&self, caller: &Caller, messages: &Messages, bytes_max: usize) -> Place {
         let bytes = records::batch_bytes_max(&messages.records);
-        if bytes > CALL_BYTES_MAX.min(bytes_max) {
+        // a call that waits for a quota has its own deadline, and ends when it is cancelled
+        if bytes > CALL_BYTES_MAX.min(bytes_max)
+            || caller.broker().quotas().limits_publishing(&caller.session, &messages.topic)
+        {
             return Place::Alone;
         }
         let mut table = self.table();
@@ -91,16 +92,16 @@ impl Combiner {
                 broker: caller.broker().clone(),
                 session: caller.session.clone(),
                 topic: messages.topic.clone(),
-                builder: Builder::new(Compression::None, bytes),
+                bytes: 0,
                 calls: Vec::new(),
             }),
         };
-        if !waiting.calls.is_empty() && waiting.builder.bytes() + bytes > bytes_max {
+        if waiting.bytes + bytes > bytes_max {
             return Place::Alone;
         }
         let (to, outcome) = oneshot::channel();
-        waiting.calls.push((waiting.builder.count(), to));
-        messages.records.iter().for_each(|record| waiting.builder.push(record));
+        waiting.calls.push((messages.records.clone(), to));
+        waiting.bytes += bytes;
         Place::Behind(outcome)
     }
 }
@@ -125,13 +126,13 @@ impl Drop for Turn {
 
 impl Waiting {
     async fn publish(self, turn: Turn) {
-        let Self { broker, session, topic, builder, mut calls } = self;
+        let (mut records, mut calls) = (Vec::new(), Vec::new());
+        for (own, to) in self.calls.into_iter().filter(|(_, to)| !to.is_closed()) {
+            calls.push((records.len() as u64, to));
+            records.extend(own);
+        }
         let (_, topic_id, partition) = turn.1;
-        let publish = async {
-            let data = builder.finish(None).map_err(invalid)?;
-            let batch = Batch { topic, topic_id, partition, data };
-            Outcome::Ok(broker.publish(&session, batch).await?.base_offset)
-        };
+        let to = (self.topic, topic_id, partition);
         let cancelled = async {
             for (_, to) in &mut calls {
                 to.closed().await;
@@ -140,14 +141,21 @@ impl Waiting {
         let outcome = tokio::select! {
             biased;
             () = cancelled => return,
-            outcome = publish => outcome,
+            outcome = append(&self.broker, &self.session, to, &records) => outcome,
         };
         for (index, to) in calls {
-            let _ = to.send(outcome.clone().map(|base| base + u64::from(index)));
+            let _ = to.send(outcome.clone().map(|base| base + index));
         }
     }
 }
 
-fn invalid(why: String) -> Error {
-    Error::new(ErrorKind::InvalidRecords, why)
+async fn append(
+    broker: &Broker,
+    session: &Session,
+    (topic, topic_id, partition): (String, u64, u32),
+    records: &[Record],
+) -> Outcome {
+    let data = records::encode(records, Compression::None, None)
+        .map_err(|why| Error::new(ErrorKind::InvalidRecords, why))?;
+    Ok(broker.publish(session, Batch { topic, topic_id, partition, data }).await?.base_offset)
 }

@@ -143,6 +143,11 @@ impl Quotas {
         Ok(Session { is_counted: true, ..session.clone() })
     }
 
+    /// Returns true if a quota limits the bytes that a session publishes to a topic.
+    pub fn limits_publishing(&self, session: &Session, topic: &str) -> bool {
+        self.claims(Charge::bytes(&session.principal, Usage::Publish(1, Some(topic)))).is_some()
+    }
+
     /// Charges producer ids. Fails with [`ErrorKind::Throttled`] if they are allocated too fast.
     pub(crate) fn admit_producer_ids(&self, by: &Principal, count: u32) -> Result<(), Error> {
         if by.is_internal() || self.ledger().producer_ids.try_take(by, count, self.now_ms()) {

@@ -249,7 +249,9 @@ async fn concurrent_calls_at_a_leader_share_batches_also_if_some_are_cancelled()
     for mut call in (0..60).map(call).map(Box::pin) {
         calls.push(unconstrained(&mut call).now_or_never().is_none().then_some(call));
     }
-    (calls[0], calls[1]) = (None, None); // the one in flight, and the first that waits
+    let in_flight = calls.iter().position(Option::is_some).unwrap();
+    let waiting = in_flight + 1;
+    (calls[waiting], calls[in_flight]) = (None, None);
     let mut expected = Vec::new();
     for (n, call) in (0..).zip(calls) {
         let Some(call) = call else { continue };
@@ -258,7 +260,9 @@ async fn concurrent_calls_at_a_leader_share_batches_also_if_some_are_cancelled()
     }
     let log = clients[leader].log(0).await;
     assert!(!expected.is_empty() && expected.iter().all(|at| log.contains(at)), "{log:?}");
-    assert_eq!(BTreeSet::from_iter(log.iter().map(|(_, key)| key)).len(), log.len());
+    let keys = BTreeSet::from_iter(log.iter().map(|(_, key)| *key));
+    assert_eq!(keys.len(), log.len());
+    assert!(!keys.contains(&(3 * waiting as u64)), "a call that was cancelled while it waited");
     let batches = trio.metric(leader, "weir_publish_seconds_count").await;
     assert!((1.0..30.0).contains(&batches), "{batches} batches");
     trio.stop().await;

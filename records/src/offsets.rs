@@ -34,18 +34,23 @@ pub fn check_offsets(batch: &Bytes) -> Result<(), String> {
 impl Reader<'_> {
     /// Passes over a record whose fields fill it exactly, and returns its offset delta.
     fn offset_delta(&mut self) -> Option<i64> {
-        let length = self.length()??;
+        let length = self.short()?.length()??;
         let end = std::mem::replace(&mut self.end, self.at + length);
         self.at += 1; // attributes
         self.varint()?; // timestamp
-        let delta = self.varint()?;
-        self.part_range()?; // key
-        self.part_range()?; // value
-        for _ in 0..u64::try_from(self.varint()?).ok()? {
-            self.part_range()??;
-            self.part_range()?;
+        let delta = self.short()?.varint()?;
+        self.short()?.part_range()?; // key
+        self.short()?.part_range()?; // value
+        for _ in 0..u64::try_from(self.short()?.varint()?).ok()? {
+            self.short()?.part_range()??;
+            self.short()?.part_range()?;
         }
         (self.at == std::mem::replace(&mut self.end, end)).then_some(delta)
+    }
+
+    /// Fails unless the next number ends within five bytes, as Kafka's numbers of 32 bits do.
+    fn short(&mut self) -> Option<&mut Self> {
+        self.bytes.get(self.at..)?.iter().take(5).any(|byte| byte & 0x80 == 0).then_some(self)
     }
 }
 
@@ -60,7 +65,7 @@ mod tests {
         // length, attributes, time, offset (zigzag), no key, no value, no headers
         let numbered =
             |deltas: &[u8]| deltas.iter().flat_map(|d| [12, 0, 0, *d, 1, 1, 0]).collect();
-        let cases: [(Vec<u8>, i32, bool); 10] = [
+        let cases: [(Vec<u8>, i32, bool); 11] = [
             (numbered(&[0, 2]), 2, true),
             (numbered(&[0, 0]), 2, false),
             (numbered(&[0, 126]), 2, false),
@@ -68,6 +73,7 @@ mod tests {
             (numbered(&[0, 126]), 1, false),
             (numbered(&[0]), 2, false),
             (vec![0; 7], 1, false),
+            (vec![22, 0, 0, 128, 128, 128, 128, 128, 0, 1, 1, 0], 1, false), // 0 in six bytes
             (vec![14, 0, 0, 0, 1, 1, 0, 0], 1, false), // a byte after the headers
             (vec![16, 0, 0, 0, 1, 1, 2, 1, 1], 1, false), // a header without a name
             (vec![16, 0, 0, 0, 1, 1, 2, 0, 1], 1, true),

@@ -158,7 +158,9 @@ impl Engine {
     /// for them. The number of threads bounds it instead.
     async fn check_offsets(&self, batch: &Bytes) -> Result<(), Error> {
         tokio::task::coop::consume_budget().await; // a request may have thousands of batches
-        let (bytes, data) = (records::decompression_bytes_max(batch), batch.clone());
+        // passing over records takes a fraction of the time of decompressing them
+        let bytes = records::decompression_bytes_max(batch).max(batch.len() / 8);
+        let data = batch.clone();
         let checked = self.unpacker.run_encoding(bytes, move || records::check_offsets(&data));
         checked.await.map_err(|why| {
             let text = format!("consumers of Kafka could not read the batch: {why}");

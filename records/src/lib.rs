@@ -350,6 +350,7 @@ impl Reader<'_> {
     }
 
     /// Reads a length-prefixed field. The inner `None` represents a length of -1.
+    #[inline(always)]
     fn part(&mut self) -> Option<Option<Bytes>> {
         let Some(length) = self.length()? else { return Some(None) };
         let from = self.at;
@@ -365,6 +366,7 @@ impl Reader<'_> {
         }
     }
 
+    #[inline(always)]
     fn varint(&mut self) -> Option<i64> {
         let mut value = 0u64;
         for (at, byte) in self.bytes.get(self.at..self.end)?.iter().take(10).enumerate() {

@@ -19,12 +19,13 @@ use std::time::Duration;
 /// Longest pause between two attempts.
 pub const BACKOFF_MAX: Duration = Duration::from_millis(200);
 
-/// Returns the pauses between attempts: 10 ms, doubled each time up to [`BACKOFF_MAX`], with
-/// jitter. The iterator does not end.
+/// Returns the pauses between attempts: 10 ms, growing up to [`BACKOFF_MAX`], with jitter.
+/// The iterator does not end.
 pub fn backoff() -> impl Iterator<Item = Duration> {
     use backon::BackoffBuilder as _;
     backon::ExponentialBuilder::default()
         .with_min_delay(Duration::from_millis(10))
+        .with_factor(1.4) // doubling would often wait 100 ms beyond the end of an election
         .with_max_delay(BACKOFF_MAX)
         .with_jitter()
         .without_max_times()

@@ -33,6 +33,8 @@ test: ## the checks of CI in stages: fast, build, unit, system; the first failur
 	done
 
 unit: deps rocksdb ## run the tests of all crates, the simulations, and the counts of instructions
+	@# includes the system tests, which would otherwise compile alone on one core
+	$(TEST) --tests --no-run
 	RUNS=$(RUNS) $(TEST) --lib --bins $(addprefix --test ,$(or $(CRATE_TESTS),$(error cargo metadata lists no test programs))) -- --nocapture
 	$(TEST) --doc
 	$(TEST) --test instructions -- --ignored --nocapture

@@ -13,7 +13,7 @@ use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::metadata_client::MetadataClient;
 use weir_proto::v1::security_client::SecurityClient;
 use weir_proto::{pages, v1};
-use weir_tls::internal::Member;
+use weir_tls::internal::MemberIdentity;
 
 /// Timeout for one page of a broker's partitions, and for its security report.
 const DESCRIBE_MAX: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ impl BrokerError {
 
 /// State of a cluster at one time.
 #[derive(Clone, Debug, Default)]
-pub struct Snapshot {
+pub struct ClusterSnapshot {
     /// Brokers, topics, subscriptions and replica assignments.
     pub metadata: v1::GetMetadataResponse,
     /// Status of each partition as reported by its leader, by Raft group.
@@ -62,7 +62,7 @@ pub struct Snapshot {
     pub reports: tokio::sync::OnceCell<Vec<v1::SecurityReport>>,
 }
 
-impl Snapshot {
+impl ClusterSnapshot {
     /// Returns the reports that [`Brokers::add_reports`] has added.
     pub fn reports(&self) -> impl Iterator<Item = &v1::SecurityReport> {
         self.reports.get().into_iter().flatten()
@@ -129,7 +129,7 @@ impl Snapshot {
     }
 }
 
-type Kept = Option<(Instant, Arc<Snapshot>)>;
+type Kept = Option<(Instant, Arc<ClusterSnapshot>)>;
 
 /// Connections to the brokers of all clusters, by the address of their Admin service.
 #[derive(Clone, Default)]
@@ -173,12 +173,12 @@ impl Brokers {
 
     /// Sets the operator's certificate for a cluster; `None` connects without TLS. Calls wait
     /// until it is set.
-    pub fn set_member(&self, cluster: &str, member: Option<Member>) {
+    pub fn set_member(&self, cluster: &str, member: Option<MemberIdentity>) {
         self.channels(cluster).set_member(member);
     }
 
     /// Returns the operator's certificate for a cluster.
-    pub fn member(&self, cluster: &str) -> Option<Member> {
+    pub fn member(&self, cluster: &str) -> Option<MemberIdentity> {
         self.channels(cluster).member()
     }
 
@@ -233,7 +233,7 @@ impl Brokers {
     }
 
     /// Adds the brokers' security reports to a snapshot, once for all its readers.
-    pub async fn add_reports(&self, cluster: &str, snapshot: &Snapshot) {
+    pub async fn add_reports(&self, cluster: &str, snapshot: &ClusterSnapshot) {
         let ask = || async {
             let running =
                 snapshot.metadata.brokers.iter().filter(|b| snapshot.answered.contains(&b.id));
@@ -277,7 +277,7 @@ impl Brokers {
     }
 
     /// Returns a snapshot of a cluster that is at most two seconds old.
-    pub async fn snapshot(&self, address: &str) -> Result<Arc<Snapshot>, BrokerError> {
+    pub async fn snapshot(&self, address: &str) -> Result<Arc<ClusterSnapshot>, BrokerError> {
         let slot = {
             let mut snapshots = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
             snapshots.entry(address.to_owned()).or_default().clone()
@@ -306,7 +306,7 @@ impl Brokers {
         pages::metadata(Default::default(), page).await.map_err(|status| refused(address, status))
     }
 
-    async fn take_snapshot(&self, address: &str) -> Result<Snapshot, BrokerError> {
+    async fn take_snapshot(&self, address: &str) -> Result<ClusterSnapshot, BrokerError> {
         let mut metadata = self.metadata(address, address).await?;
         if metadata.brokers.is_empty() {
             return Err(unreachable(address, "the broker is still joining"));
@@ -360,7 +360,7 @@ impl Brokers {
         let mut all = self.last_in_sync.lock().unwrap_or_else(PoisonError::into_inner);
         let before = all.entry(address.to_owned()).or_default();
         *before = Arc::new(in_sync::update(before, &statuses, &answered, Instant::now()));
-        Ok(Snapshot {
+        Ok(ClusterSnapshot {
             metadata,
             statuses,
             answered,

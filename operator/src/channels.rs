@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 use weir_tls::dial::Dialer;
-use weir_tls::internal::Member;
+use weir_tls::internal::MemberIdentity;
 
 /// Timeout of a call, and of the wait for the certificate.
 const CALL_MAX: Duration = Duration::from_secs(5);
@@ -20,12 +20,12 @@ pub(crate) struct Channels {
 }
 
 impl Channels {
-    pub(crate) fn member(&self) -> Option<Member> {
+    pub(crate) fn member(&self) -> Option<MemberIdentity> {
         self.dialer.changes().borrow().clone()
     }
 
     /// Sets the certificate. If it has changed, the connections end after their running calls.
-    pub(crate) fn set_member(&self, member: Option<Member>) {
+    pub(crate) fn set_member(&self, member: Option<MemberIdentity>) {
         if self.dialer.set(member) {
             self.by_address.lock().unwrap_or_else(PoisonError::into_inner).clear();
         }

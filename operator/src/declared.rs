@@ -3,7 +3,7 @@
 //! [`Declared`].
 
 use crate::apply;
-use crate::brokers::{BrokerError, Brokers, Snapshot};
+use crate::brokers::{BrokerError, Brokers, ClusterSnapshot};
 use crate::cluster::RECONCILE_TIMEOUT;
 use crate::cluster::security::bundle;
 use crate::conditions::{ConditionUpdate, alike, figures_are_due, holds, merge, merge_known, own};
@@ -104,7 +104,7 @@ pub trait Declared:
     ) -> impl Future<Output = Result<Option<Existing<Self::Spec>>, BrokerError>> + Send;
 
     /// Returns true if the object must be applied again although its spec is unchanged.
-    fn must_apply(&self, _name: &str, _snapshot: &Snapshot) -> bool {
+    fn must_apply(&self, _name: &str, _snapshot: &ClusterSnapshot) -> bool {
         false
     }
 
@@ -128,7 +128,7 @@ pub trait Declared:
     fn observe(
         &self,
         applied: &Named<Self::Spec>,
-        snapshot: &Snapshot,
+        snapshot: &ClusterSnapshot,
         version: Option<u64>,
     ) -> (Self::Status, Vec<ConditionUpdate>);
 }
@@ -177,7 +177,7 @@ pub struct Lookup<'a> {
     /// Full name of the object.
     pub name: &'a str,
     /// Recent state of the cluster.
-    pub snapshot: &'a Snapshot,
+    pub snapshot: &'a ClusterSnapshot,
     brokers: &'a Brokers,
     address: &'a str,
 }

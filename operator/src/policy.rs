@@ -1,6 +1,6 @@
 //! The resource kind AccessPolicy, see [`Declared`].
 
-use crate::brokers::{BrokerError, Snapshot};
+use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::conditions::ConditionUpdate;
 use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
 use crate::reason::{Blocked, Reason};
@@ -40,7 +40,7 @@ impl Declared for AccessPolicy {
     }
 
     /// The status needs the version of the change.
-    fn must_apply(&self, _: &str, _: &Snapshot) -> bool {
+    fn must_apply(&self, _: &str, _: &ClusterSnapshot) -> bool {
         self.status.as_ref().is_none_or(|s| s.applied_generation != self.metadata.generation)
     }
 
@@ -60,7 +60,7 @@ impl Declared for AccessPolicy {
     fn observe(
         &self,
         applied: &Named<Self::Spec>,
-        snapshot: &Snapshot,
+        snapshot: &ClusterSnapshot,
         version: Option<u64>,
     ) -> (AccessPolicyStatus, Vec<ConditionUpdate>) {
         let before = self.status.as_ref().filter(|_| version.is_none());
@@ -95,7 +95,7 @@ impl DeclaredStatus for AccessPolicyStatus {
     }
 }
 
-fn warnings(policy: &Named<Vec<v1::AccessRule>>, snapshot: &Snapshot) -> Vec<String> {
+fn warnings(policy: &Named<Vec<v1::AccessRule>>, snapshot: &ClusterSnapshot) -> Vec<String> {
     let lenient = snapshot.reports().map(|r| &r.authorization_mode).find(|mode| *mode != "Enforce");
     let mut all = Vec::from_iter(
         lenient.map(|mode| format!("the cluster serves requests without a grant (mode {mode})")),
@@ -134,7 +134,7 @@ mod tests {
             (None, &[9, 0], 3, true),
             (Some(10), &[9, 9, 10], 1, false),
         ] {
-            let mut snapshot = Snapshot::default();
+            let mut snapshot = ClusterSnapshot::default();
             snapshot.metadata.brokers = vec![Default::default(); 3];
             let report = |v: &u64| v1::SecurityReport { policy_version: *v, ..Default::default() };
             snapshot.reports.set(versions.iter().map(report).collect()).unwrap();

@@ -2,7 +2,7 @@
 
 mod limits;
 
-use crate::brokers::{BrokerError, Snapshot};
+use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::cluster::status::human_bytes;
 use crate::conditions::ConditionUpdate;
 use crate::context::Context;
@@ -82,7 +82,7 @@ impl Declared for Subscription {
     }
 
     /// The brokers must know the current generation, because a later one ends an expiry.
-    fn must_apply(&self, name: &str, snapshot: &Snapshot) -> bool {
+    fn must_apply(&self, name: &str, snapshot: &ClusterSnapshot) -> bool {
         let found = snapshot.metadata.subscriptions.iter().find(|s| s.name == name);
         let expires = |s: &v1::Subscription| {
             s.spec.as_ref().is_some_and(|spec| spec.expire_after_ms.is_some())
@@ -111,7 +111,7 @@ impl Declared for Subscription {
     fn observe(
         &self,
         applied: &Named<v1::SubscriptionSpec>,
-        snapshot: &Snapshot,
+        snapshot: &ClusterSnapshot,
         _: Option<u64>,
     ) -> (SubscriptionStatus, Vec<ConditionUpdate>) {
         let existing = snapshot.metadata.subscriptions.iter().find(|s| s.name == applied.name);
@@ -200,7 +200,7 @@ impl DeclaredStatus for SubscriptionStatus {
 
 fn dead_letters(
     applied: &Named<v1::SubscriptionSpec>,
-    snapshot: &Snapshot,
+    snapshot: &ClusterSnapshot,
 ) -> Option<ConditionUpdate> {
     let topic = &applied.spec.dead_letter_topic;
     let missing = !topic.is_empty() && !snapshot.metadata.topics.iter().any(|t| t.name == *topic);

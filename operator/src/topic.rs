@@ -1,6 +1,6 @@
 //! The resource kind Topic, see [`Declared`].
 
-use crate::brokers::{BrokerError, Snapshot};
+use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::cluster::status::human_bytes;
 use crate::conditions::ConditionUpdate;
 use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
@@ -75,7 +75,7 @@ impl Declared for Topic {
     fn observe(
         &self,
         applied: &Named<v1::TopicSpec>,
-        snapshot: &Snapshot,
+        snapshot: &ClusterSnapshot,
         _: Option<u64>,
     ) -> (TopicStatus, Vec<ConditionUpdate>) {
         let found = snapshot.metadata.topics.iter().find(|t| t.name == applied.name);

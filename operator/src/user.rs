@@ -1,6 +1,6 @@
 //! The resource kind StreamUser, see [`Declared`], and the Secret of a generated password.
 
-use crate::brokers::{BrokerError, Snapshot};
+use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::conditions::ConditionUpdate;
 use crate::context::{Context, MANAGER};
 use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
@@ -78,7 +78,7 @@ impl Declared for StreamUser {
     fn observe(
         &self,
         applied: &Named<Self::Spec>,
-        snapshot: &Snapshot,
+        snapshot: &ClusterSnapshot,
         _: Option<u64>,
     ) -> (StreamUserStatus, Vec<ConditionUpdate>) {
         // whole seconds, as the API server stores them

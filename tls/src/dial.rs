@@ -1,7 +1,7 @@
 //! Outgoing gRPC connections whose TLS configuration is looked up for each connection, so that no
 //! channel keeps a certificate that was replaced.
 
-use crate::internal::{Admits, Member};
+use crate::internal::{Admits, MemberIdentity};
 use crate::read_ahead::ReadAhead;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
@@ -53,17 +53,17 @@ pub fn connector(
 /// Connects to the peer and admin ports of one cluster. It begins without TLS. Clones share their
 /// certificate.
 #[derive(Clone, Debug, Default)]
-pub struct Dialer(watch::Sender<Option<Member>>);
+pub struct Dialer(watch::Sender<Option<MemberIdentity>>);
 
 impl Dialer {
     /// Sets the certificate and the CAs of new connections; `None` connects without TLS. Returns
     /// true if they have changed.
-    pub fn set(&self, member: Option<Member>) -> bool {
+    pub fn set(&self, member: Option<MemberIdentity>) -> bool {
         self.0.send_if_modified(|current| std::mem::replace(current, member) != *current)
     }
 
     /// Returns a receiver of changes, after which open connections should be replaced.
-    pub fn changes(&self) -> watch::Receiver<Option<Member>> {
+    pub fn changes(&self) -> watch::Receiver<Option<MemberIdentity>> {
         self.0.subscribe()
     }
 

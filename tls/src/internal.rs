@@ -60,7 +60,7 @@ pub enum Admits {
 
 /// What a broker or the operator needs for internal connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct MemberIdentity {
     /// SPIFFE trust domain of the cluster.
     pub trust_domain: String,
     /// The internal CAs, PEM.
@@ -69,7 +69,7 @@ pub struct Member {
     pub identity: Identity,
 }
 
-impl Member {
+impl MemberIdentity {
     /// Returns the verifier of callers, with which open connections can be checked again.
     pub fn verifier(&self, admits: Admits) -> Result<Arc<Verifier>, Error> {
         let chains = config::client_verifier(&self.bundle)?;
@@ -177,7 +177,7 @@ mod tests {
     async fn only_the_intended_role_of_this_cluster_completes_a_handshake() {
         let (now_ms, day) = (UnixTime::now().as_secs() * 1_000, Duration::from_hours(24));
         let [ca, other_ca] = ["a", "b"].map(|name| Identity::authority(name, now_ms, day).unwrap());
-        let member = |by: &Identity, domain, role: &Role| Member {
+        let member = |by: &Identity, domain, role: &Role| MemberIdentity {
             trust_domain: "a.weir".into(),
             bundle: ca.chain.clone(),
             identity: by.issue(&role.leaf(domain, day), now_ms).unwrap(),

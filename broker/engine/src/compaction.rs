@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use std::hash::RandomState;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use weir_core::compaction::{Pass, Plan};
+use weir_core::compaction::{Pass, PassPlan};
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::node::Node;
 
@@ -44,7 +44,7 @@ async fn run_due_passes(engine: &Engine) -> Result<(), Error> {
     Ok(())
 }
 
-async fn run_pass(engine: &Engine, plan: Plan) -> Result<(), Error> {
+async fn run_pass(engine: &Engine, plan: PassPlan) -> Result<(), Error> {
     let metrics = &engine.metrics.compaction;
     // Each `RandomState` is another key of SipHash.
     let mut pass = Pass::new(plan, weir_records::retain, RandomState::new());

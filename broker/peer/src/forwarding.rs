@@ -20,7 +20,7 @@ use weir_engine::view::BrokerView;
 use weir_rpc::forwarded::{self, Connector, ForwardChannel};
 use weir_rpc::status::{self, OrStatus as _};
 use weir_tls::dial::Dialer;
-use weir_tls::internal::Member;
+use weir_tls::internal::MemberIdentity;
 
 /// Limit of the unread answers from one broker, in bytes.
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
@@ -83,7 +83,7 @@ impl Pool {
     /// Replaces all connections when this broker's certificate has another CA. The old CA is only
     /// removed once no connection uses it. A mere renewal does not interrupt consumers.
     async fn follow_certificates(self: Arc<Self>) {
-        let authority = |member: Option<&Member>| {
+        let authority = |member: Option<&MemberIdentity>| {
             Some(member?.identity.check_issuer(&member?.bundle).ok()?.fingerprint)
         };
         let mut changes = self.dialer.changes();

@@ -25,7 +25,7 @@ use weir_engine::view::BrokerView;
 use weir_proto::v1;
 use weir_proto::v1::peer_client::PeerClient;
 use weir_rpc::status;
-use weir_tls::internal::Member;
+use weir_tls::internal::MemberIdentity;
 use wire::{damaged_to_wire, direct_to_wire, leader_to_wire, pulse_to_wire, to_wire};
 
 pub use wire::from_frame;
@@ -300,7 +300,7 @@ impl Link {
     async fn successor(
         &self,
         target: Target<'_>,
-        changes: &mut watch::Receiver<Option<Member>>,
+        changes: &mut watch::Receiver<Option<MemberIdentity>>,
     ) -> PeerClient<Channel> {
         let _ = changes.changed().await; // this link holds a sender
         loop {

@@ -12,7 +12,7 @@ use weir_security::settings::{
     CertificateFiles, Internal, InternalMode, Listener, METRICS_LISTENER, Mechanism, Protocol,
     Settings, TlsMode,
 };
-use weir_tls::internal::{Admits, Member, Role};
+use weir_tls::internal::{Admits, MemberIdentity, Role};
 use weir_tls::{Certificate, Identity};
 
 /// Name of the internal certificate among those of the listeners.
@@ -45,7 +45,7 @@ pub(crate) struct Loaded {
     pub(crate) peer: Transport,
     pub(crate) admin: Transport,
     /// `None` while this broker connects to others without TLS.
-    pub(crate) dials_as: Option<Member>,
+    pub(crate) dials_as: Option<MemberIdentity>,
     /// Fingerprints of the internal CAs.
     pub(crate) bundle: Vec<String>,
 }
@@ -155,7 +155,7 @@ impl Loader<'_> {
             "internal.certificate: its only URI must be spiffe://{trust_domain}/broker/{name}"
         );
         self.loaded.bundle = authorities.iter().map(|ca| ca.fingerprint.clone()).collect();
-        let member = Member { trust_domain: trust_domain.clone(), bundle, identity };
+        let member = MemberIdentity { trust_domain: trust_domain.clone(), bundle, identity };
         let callers = Callers::Members { trust_domain, authorities };
         let transport = |admits: Admits| {
             anyhow::Ok(Transport {

@@ -9,7 +9,7 @@ use weir_core::effects::Reply;
 use weir_core::features::LEVEL_MAX;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::limits::{GroupLimits, Limits};
-use weir_core::machine::coordinator::records::{Group, Member, Offset, Protocol};
+use weir_core::machine::coordinator::records::{Group, MemberRecord, Offset, Protocol};
 use weir_core::machine::coordinator::requests::*;
 use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::TopicSpec;
@@ -160,7 +160,7 @@ impl World {
             (Stage::Join, _) | (_, 4..=6) => {
                 let Caller { member_id: id, instance_id, .. } = caller;
                 let protocols = vec![Protocol { name: "range".into(), metadata: Bytes::new() }];
-                let member = Member {
+                let member = MemberRecord {
                     id,
                     instance_id,
                     session_ms: SESSION_MS,

@@ -12,7 +12,7 @@ use weir_records::now_ms;
 use weir_security::jwt::{Claims, Signer};
 use weir_security::settings::{CertificateFiles, Internal, InternalMode};
 use weir_security::{Principal, Subject};
-use weir_tls::internal::{Member, Role};
+use weir_tls::internal::{MemberIdentity, Role};
 use weir_tls::{Identity, Leaf};
 
 /// Name of the issuer, audience of its tokens, and trust domain of the brokers.
@@ -27,7 +27,7 @@ const APPLICATION: (&str, &str) = ("application", "token");
 pub(super) struct Secrets {
     folder: PathBuf,
     /// Identity of this process at the admin ports.
-    pub(super) member: Member,
+    pub(super) member: MemberIdentity,
     signer: Signer,
     token_lifetime_ms: u64,
     /// Time at which the tokens were written, ms since the epoch.
@@ -114,7 +114,11 @@ impl Secrets {
             |why| anyhow::anyhow!("{}: {why}; delete it to get a new key", path.display());
         let mut secrets = Self {
             folder: folder.to_owned(),
-            member: Member { trust_domain: NAME.to_owned(), bundle: internal.chain, identity },
+            member: MemberIdentity {
+                trust_domain: NAME.to_owned(),
+                bundle: internal.chain,
+                identity,
+            },
             signer: Signer::from_pkcs8(&key).map_err(invalid)?,
             token_lifetime_ms: serve.token_lifetime.as_millis() as u64,
             issued_ms: 0,

@@ -19,7 +19,7 @@ use weir_proto::v1::metadata_client::MetadataClient;
 use weir_proto::v1::peer_client::PeerClient;
 use weir_proto::v1::session_client::SessionClient;
 use weir_tls::dial::{Connector, Dialer};
-use weir_tls::internal::Member;
+use weir_tls::internal::MemberIdentity;
 use weir_tls::{Identity, Leaf};
 
 /// Port of the listener that the test adds.
@@ -135,7 +135,7 @@ async fn add_listener(k: &Kubernetes) -> anyhow::Result<()> {
 /// Returns a connector to the peer and admin ports that presents a certificate.
 pub async fn internal(k: &Kubernetes, identity: Identity) -> anyhow::Result<Connector> {
     let (dialer, bundle) = (Dialer::default(), k.secret("default-tls", "bundle.crt").await?);
-    dialer.set(Some(Member { trust_domain: trust_domain(k).await?, bundle, identity }));
+    dialer.set(Some(MemberIdentity { trust_domain: trust_domain(k).await?, bundle, identity }));
     Ok(dialer.connector(None))
 }
 

@@ -114,9 +114,9 @@ async fn reconcile_once(
     };
     let seen = observe(&context, &cluster, &names).await?;
     let mut plan = plan::plan(&security.cluster, &names, &seen, Timestamp::now());
-    let carried_out = carry_out(&context, &cluster, &names, &security, &seen, &mut plan).await;
+    let executed = execute_plan(&context, &cluster, &names, &security, &seen, &mut plan).await;
     // the status is written even if a step has failed
-    if let Err(error) = &carried_out {
+    if let Err(error) = &executed {
         report_error(&mut plan, error);
     }
     let (address, snapshot) =
@@ -125,13 +125,13 @@ async fn reconcile_once(
     let progresses = plan.conditions.iter().any(|c| c.kind == "Progressing" && c.holds);
     let unwell = plan.conditions.iter().any(|c| c.kind == "Ready" && !c.holds);
     report(&context, &cluster, plan).await?;
-    let busy = carried_out? || progresses || unwell;
+    let busy = executed? || progresses || unwell;
     Ok(Action::requeue(if busy { BUSY } else { IDLE }))
 }
 
 /// Carries out a plan, and adds to its conditions what is refused. Returns true if the state has
 /// changed since the plan was made, or is about to.
-async fn carry_out(
+async fn execute_plan(
     context: &Context,
     cluster: &StreamCluster,
     names: &Names,

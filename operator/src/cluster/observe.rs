@@ -3,7 +3,7 @@
 use super::names::{ADMIN_PORT, Names};
 use super::seen::{self, PodSeen, Seen};
 use super::{ClusterError, build, kube};
-use crate::brokers::{BrokerError, Snapshot};
+use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::context::Context;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
@@ -77,7 +77,7 @@ async fn snapshot(
     context: &Context,
     address: &str,
     exist: bool,
-) -> (Option<Arc<Snapshot>>, Vec<String>, String) {
+) -> (Option<Arc<ClusterSnapshot>>, Vec<String>, String) {
     if !exist {
         return (None, Vec::new(), "the brokers are being created".to_owned());
     }

@@ -5,7 +5,7 @@ use super::names::Names;
 use super::seen::{PodSeen, Seen};
 use super::status::{members, moves, rebuilt, rolled_back};
 use super::upgrade;
-use crate::brokers::Snapshot;
+use crate::brokers::ClusterSnapshot;
 use crate::conditions::{ConditionUpdate, last_known};
 use crate::reason::Reason;
 use k8s_openapi::jiff::Timestamp;
@@ -172,13 +172,19 @@ fn known_brokers(status: &StreamClusterStatus, names: &Names) -> i32 {
     ordinals.max().map_or(0, |highest| highest + 1)
 }
 
-fn broker_named<'a>(snapshot: &'a Snapshot, name: &str) -> Option<&'a v1::Broker> {
+fn broker_named<'a>(snapshot: &'a ClusterSnapshot, name: &str) -> Option<&'a v1::Broker> {
     snapshot.metadata.brokers.iter().find(|b| b.name == name && b.phase != "lost")
 }
 
 /// Returns the number of pods for now, and adds the calls that lead to the wanted number. A pod is
 /// removed only after its broker was removed from the metadata.
-fn scale(wanted: i32, had: i32, names: &Names, snapshot: &Snapshot, calls: &mut Vec<Call>) -> i32 {
+fn scale(
+    wanted: i32,
+    had: i32,
+    names: &Names,
+    snapshot: &ClusterSnapshot,
+    calls: &mut Vec<Call>,
+) -> i32 {
     for ordinal in 0..wanted {
         let name = names.broker(ordinal);
         match broker_named(snapshot, &name) {
@@ -214,7 +220,7 @@ pub fn drain_refused(wanted: i32, names: &Names, broker: &str, why: &str) -> Str
     )
 }
 
-fn racks(seen: &Seen, snapshot: &Snapshot) -> Vec<Call> {
+fn racks(seen: &Seen, snapshot: &ClusterSnapshot) -> Vec<Call> {
     let set = |pod: &PodSeen| {
         let zone = pod.zone.clone().filter(|z| !z.is_empty())?;
         let broker = broker_named(snapshot, &pod.name)
@@ -360,7 +366,11 @@ fn disruption(
 }
 
 /// Returns true if the replicas of a partition outside of a broker are all in sync and a majority.
-fn fully_replicated_without(snapshot: &Snapshot, partition: &v1::Partition, name: &str) -> bool {
+fn fully_replicated_without(
+    snapshot: &ClusterSnapshot,
+    partition: &v1::Partition,
+    name: &str,
+) -> bool {
     let in_sync = snapshot.in_sync(partition);
     let others: Vec<u64> =
         partition.replicas.iter().copied().filter(|id| snapshot.name(*id) != Some(name)).collect();
@@ -483,7 +493,7 @@ mod tests {
     }
 
     /// `count` brokers with ids that are not their ordinals, and one partition on the first three.
-    fn snapshot(count: i32) -> Snapshot {
+    fn snapshot(count: i32) -> ClusterSnapshot {
         let broker = |o: i32| v1::Broker {
             id: 10 + o as u64,
             name: NAMES().broker(o),
@@ -511,10 +521,10 @@ mod tests {
             topics: vec![v1::Topic { partitions: vec![partition], ..Default::default() }],
             ..Default::default()
         };
-        Snapshot { metadata, statuses: [(7, status)].into(), ..Default::default() }
+        ClusterSnapshot { metadata, statuses: [(7, status)].into(), ..Default::default() }
     }
 
-    fn seen(count: i32, snapshot: Snapshot) -> Seen {
+    fn seen(count: i32, snapshot: ClusterSnapshot) -> Seen {
         Seen {
             pods_wanted: Some(count),
             template_observed: true,

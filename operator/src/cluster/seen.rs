@@ -1,7 +1,7 @@
 //! Observed state of a cluster, from which its next steps are planned.
 
 use super::names::{CONTAINER, FILES_ANNOTATION, FILES_VOLUME};
-use crate::brokers::Snapshot;
+use crate::brokers::ClusterSnapshot;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ContainerState, Pod, Service};
 use k8s_openapi::jiff::Timestamp;
@@ -54,7 +54,7 @@ pub struct Seen {
     /// Pods of the brokers.
     pub pods: Vec<PodSeen>,
     /// State of the brokers, if one responded.
-    pub snapshot: Option<Arc<Snapshot>>,
+    pub snapshot: Option<Arc<ClusterSnapshot>>,
     /// What each broker that responded has loaded, by its name.
     pub reports: BTreeMap<String, SecurityReport>,
     /// Services of the cluster.

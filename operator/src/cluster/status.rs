@@ -3,14 +3,14 @@
 
 use super::names::Names;
 use super::seen::Seen;
-use crate::brokers::Snapshot;
+use crate::brokers::ClusterSnapshot;
 use crate::conditions::{ConditionUpdate, last_known};
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use weir_crds::cluster::{Member, Moves};
 use weir_proto::v1;
 
-pub(super) fn moves(snapshot: &Snapshot, names: &Names) -> Moves {
+pub(super) fn moves(snapshot: &ClusterSnapshot, names: &Names) -> Moves {
     let draining: Vec<u64> = snapshot
         .metadata
         .brokers
@@ -48,7 +48,7 @@ pub fn human_bytes(bytes: u64) -> String {
     }
 }
 
-pub(super) fn members(snapshot: &Snapshot) -> Vec<Member> {
+pub(super) fn members(snapshot: &ClusterSnapshot) -> Vec<Member> {
     let member = |b: &v1::Broker| Member {
         id: b.id as i64,
         name: b.name.clone(),
@@ -61,7 +61,7 @@ pub(super) fn members(snapshot: &Snapshot) -> Vec<Member> {
 }
 
 /// Returns a message for each broker that replaces an earlier one of the same name.
-pub(super) fn rebuilt(before: &[Member], snapshot: &Snapshot) -> Vec<String> {
+pub(super) fn rebuilt(before: &[Member], snapshot: &ClusterSnapshot) -> Vec<String> {
     let is_new = |b: &&v1::Broker| {
         let mut earlier =
             before.iter().filter(|m| m.name == b.name && m.phase != "expected").peekable();

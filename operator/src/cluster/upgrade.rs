@@ -3,7 +3,7 @@
 //! level.
 
 use super::seen::{PodSeen, Seen};
-use crate::brokers::Snapshot;
+use crate::brokers::ClusterSnapshot;
 use crate::conditions::{ConditionUpdate, last_known};
 use crate::reason::Reason;
 use k8s_openapi::jiff::Timestamp;
@@ -52,7 +52,7 @@ pub fn plan(
 fn progress(
     cluster: &StreamCluster,
     seen: &Seen,
-    snapshot: &Snapshot,
+    snapshot: &ClusterSnapshot,
     is_healthy: bool,
     now: Timestamp,
 ) -> Upgrade {
@@ -94,7 +94,11 @@ fn healthy_since(cluster: &StreamCluster, seen: &Seen) -> Option<Timestamp> {
     times.collect::<Option<Vec<Timestamp>>>()?.into_iter().max()
 }
 
-fn condition(cluster: &StreamCluster, snapshot: &Snapshot, upgrade: Upgrade) -> ConditionUpdate {
+fn condition(
+    cluster: &StreamCluster,
+    snapshot: &ClusterSnapshot,
+    upgrade: Upgrade,
+) -> ConditionUpdate {
     let (level, (_, newest)) = (snapshot.metadata.feature_level, supported(snapshot));
     let (reason, text) = match upgrade {
         Upgrade::Finalized => {
@@ -122,7 +126,7 @@ fn condition(cluster: &StreamCluster, snapshot: &Snapshot, upgrade: Upgrade) -> 
 }
 
 /// Updates versions and feature levels in a status that has those of the last reconciliation.
-pub fn update_status(status: &mut StreamClusterStatus, snapshot: &Snapshot) {
+pub fn update_status(status: &mut StreamClusterStatus, snapshot: &ClusterSnapshot) {
     let level = snapshot.metadata.feature_level;
     let (common, newest) = supported(snapshot);
     let known = weir_proto::running(&snapshot.metadata).filter(|b| !b.version.is_empty());
@@ -142,7 +146,7 @@ pub fn update_status(status: &mut StreamClusterStatus, snapshot: &Snapshot) {
 
 /// Returns the highest feature level that all running brokers support, and the highest one that any
 /// of them supports.
-fn supported(snapshot: &Snapshot) -> (u32, u32) {
+fn supported(snapshot: &ClusterSnapshot) -> (u32, u32) {
     let level = snapshot.metadata.feature_level;
     let newest = weir_proto::running(&snapshot.metadata).map(|b| b.feature_level_max).max();
     (weir_proto::common_feature_level(&snapshot.metadata), newest.unwrap_or(0).max(level))
@@ -162,7 +166,7 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    fn snapshot(versions: &[(&str, u32)], level: u32) -> Snapshot {
+    fn snapshot(versions: &[(&str, u32)], level: u32) -> ClusterSnapshot {
         let broker = |(at, (version, feature_level_max)): (usize, &(&str, u32))| v1::Broker {
             id: at as u64 + 1,
             name: format!("broker-{at}"),
@@ -176,7 +180,7 @@ mod tests {
             feature_level: level,
             ..Default::default()
         };
-        Snapshot { metadata, ..Default::default() }
+        ClusterSnapshot { metadata, ..Default::default() }
     }
 
     /// Returns a cluster of three brokers after a complete roll to a version with feature level 2.

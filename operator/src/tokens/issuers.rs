@@ -1,7 +1,7 @@
 //! Applies the token issuers of a StreamCluster to its brokers.
 
 use super::plan::{self, OWN, Own};
-use crate::brokers::{BrokerError, Snapshot};
+use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::conditions::{ConditionUpdate, holds, last_known};
 use crate::context::Context;
 use crate::reason::{Blocked, Reason};
@@ -23,7 +23,7 @@ pub async fn reconcile(
     context: &Context,
     cluster: &StreamCluster,
     address: &str,
-    snapshot: Option<&Snapshot>,
+    snapshot: Option<&ClusterSnapshot>,
     conditions: &mut Vec<ConditionUpdate>,
 ) {
     let before = cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
@@ -69,7 +69,7 @@ pub async fn apply(
     context: &Context,
     cluster: &StreamCluster,
     address: &str,
-    snapshot: &Snapshot,
+    snapshot: &ClusterSnapshot,
 ) -> Result<Vec<Blocked>, BrokerError> {
     let brokers = &context.brokers;
     let list = brokers.security(address, |mut at| async move {
@@ -124,7 +124,7 @@ fn defect(reason: Reason, issuer: &str, why: String) -> Blocked {
 async fn own(
     context: &Context,
     cluster: &StreamCluster,
-    snapshot: &Snapshot,
+    snapshot: &ClusterSnapshot,
     stored: &[v1::Issuer],
 ) -> (Vec<v1::Issuer>, Vec<Blocked>) {
     let lacks_key = snapshot.reports().any(|report| !report.unknown_key_ids.is_empty());

@@ -14,7 +14,7 @@ use weir_proto::v1;
 use weir_security::settings::{CertificateFiles, InternalMode, Settings};
 use weir_tls::Identity;
 use weir_tls::dial::Stream;
-use weir_tls::internal::{Admits, Member};
+use weir_tls::internal::{Admits, MemberIdentity};
 
 pub(crate) const SECRETS: &str = "/api/v1/namespaces/shop/secrets";
 
@@ -27,7 +27,7 @@ pub(crate) fn secret(server: &Server, name: &str) -> Option<BTreeMap<String, Str
 #[derive(Clone)]
 pub(crate) struct Loaded {
     pub(crate) settings: Settings,
-    pub(crate) member: Member,
+    pub(crate) member: MemberIdentity,
     /// certificate of each listener with TLS
     pub(crate) serving: BTreeMap<String, Identity>,
     /// uid and annotations of its pod at that time
@@ -61,7 +61,7 @@ impl Ports {
         };
         let pair = |c: &CertificateFiles| Identity { chain: read(&c.chain), key: read(&c.key) };
         let internal = settings.internal.clone().unwrap();
-        let member = Member {
+        let member = MemberIdentity {
             trust_domain: internal.trust_domain,
             bundle: read(&internal.bundle),
             identity: pair(&internal.certificate),

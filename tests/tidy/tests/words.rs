@@ -1,5 +1,6 @@
 //! Words that readers who know Kafka, Raft and Kubernetes would have to learn.
 
+use std::collections::BTreeMap;
 use weir_tidy::{Findings, compare_with_ratchet, files, read};
 
 /// Everyday words that were used as private terms; the field has its own for each.
@@ -47,4 +48,25 @@ fn private_terms_are_not_used() {
         }
     }
     compare_with_ratchet(&["private-words"], &found);
+}
+
+/// Names that suit many types. One type may have such a name beyond its module.
+const GENERAL_NAMES: &str =
+    "Answer Command Context Held Kind Lane Member Open Outcome Partition Place Plan Snapshot";
+
+#[test]
+fn a_general_name_has_one_meaning() {
+    let mut taken = BTreeMap::new();
+    for file in files(&[".rs"]).into_iter().filter(|file| !file.contains("/gen/")) {
+        for line in read(&file).lines() {
+            let Some(item) = line.strip_prefix("pub ").or(line.strip_prefix("pub(crate) ")) else {
+                continue;
+            };
+            let name = item.split(|c: char| !c.is_alphanumeric()).nth(1).unwrap_or_default();
+            if GENERAL_NAMES.split(' ').any(|general| general == name) {
+                let other = taken.insert(name.to_owned(), file.clone());
+                assert_eq!(other, None, "{file} also defines {name}; qualify one of the names");
+            }
+        }
+    }
 }

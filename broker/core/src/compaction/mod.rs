@@ -10,4 +10,4 @@ mod key_map;
 mod pass;
 
 pub(crate) use decision::{Situation, decide};
-pub use pass::{Counts, Pass, Plan, Retain, Step};
+pub use pass::{Counts, Pass, PassPlan, Retain, Step};

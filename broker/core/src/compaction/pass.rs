@@ -24,7 +24,7 @@ pub type Retain =
 
 /// The task of a pass.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct PassPlan {
     /// Raft group.
     pub group: RaftGroupId,
     /// The replica whose entries are rewritten.
@@ -79,7 +79,7 @@ pub struct Step {
 
 /// See the module.
 pub struct Pass<S> {
-    plan: Plan,
+    plan: PassPlan,
     retain: Retain,
     keys: KeyMap<S>,
     /// Index of the next entry to read.
@@ -95,7 +95,7 @@ pub struct Pass<S> {
 
 impl<S: BuildHasher> Pass<S> {
     /// Begins a pass. Publishers must not be able to predict the hashes of `hasher`.
-    pub fn new(plan: Plan, retain: Retain, hasher: S) -> Self {
+    pub fn new(plan: PassPlan, retain: Retain, hasher: S) -> Self {
         let dirty = plan.records_end.saturating_sub(plan.cleaned.offset);
         Self {
             keys: KeyMap::new(hasher, dirty.min(plan.keys_max as u64) as usize),
@@ -115,7 +115,7 @@ impl<S: BuildHasher> Pass<S> {
 
     /// Reads and handles the next entries. After an error, the next step reads them again.
     pub fn step(&mut self, store: &dyn Store) -> Step {
-        let Plan { group, replica, step_bytes, .. } = self.plan;
+        let PassPlan { group, replica, step_bytes, .. } = self.plan;
         let (first_index, end) = (self.next, self.end_index());
         let mut counts = Counts::default();
         let read = if first_index < end {

@@ -1,7 +1,7 @@
 //! Compaction in a node: the decisions of its leaders, the reports of its followers, and the writes
 //! of passes. One pass runs at a time. See [`crate::compaction`].
 
-use crate::compaction::{Plan, Situation, Step, decide};
+use crate::compaction::{PassPlan, Situation, Step, decide};
 use crate::effects::{CleanedReplica, PeerMessage};
 use crate::entry::{Control, disk_bytes};
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId, Ticket, TopicId};
@@ -52,7 +52,7 @@ impl Cleaner {
 /// Passes.
 impl Node {
     /// Returns the next pass that is due, if the writes of the last one are synced.
-    pub fn plan_pass(&mut self) -> Option<Plan> {
+    pub fn plan_pass(&mut self) -> Option<PassPlan> {
         self.record_finished_pass();
         if self.awaits_rewrites() || self.disk.is_full() || !self.takes_part() {
             return None;

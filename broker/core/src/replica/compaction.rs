@@ -1,6 +1,6 @@
 //! Compaction of one replica: when it needs a pass, how far it has come, and the size of its log.
 
-use crate::compaction::Plan;
+use crate::compaction::PassPlan;
 use crate::entry::CompactionLimits;
 use crate::replica::Replica;
 use crate::replica::log::CheckpointInfo;
@@ -44,7 +44,7 @@ impl Replica {
     /// Prepares a pass if the limits allow more than the last one has done. All entries that the
     /// pass reads are applied and in the store. Those that it may rewrite are no longer in memory,
     /// and a restart does not apply them again.
-    pub(crate) fn plan_pass(&mut self, ops: &mut Vec<WriteOp>) -> Option<Plan> {
+    pub(crate) fn plan_pass(&mut self, ops: &mut Vec<WriteOp>) -> Option<PassPlan> {
         let CompactionLimits { records, tombstones } = self.compaction_limits();
         let first_tombstone = self.applied.cleaned.as_ref().and_then(|c| c.first_tombstone);
         let is_due = records.offset > self.cleaned_offset()
@@ -64,7 +64,7 @@ impl Replica {
         if let Some(index) = tail.index_of(records.offset.saturating_sub(1)) {
             tail.evict(index, 0);
         }
-        Some(Plan {
+        Some(PassPlan {
             group: self.id,
             replica: self.replica,
             checkpoints: points.iter().take(last + 1).map(|c| (c.index, c.log_bytes)).collect(),

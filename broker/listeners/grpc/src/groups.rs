@@ -5,7 +5,7 @@ use prost::Message as _;
 use tonic::{Request, Response, Status};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::groups::consumer_protocol::{CONSUMER, assigned_partitions};
-use weir_engine::groups::records::{Member, Offset};
+use weir_engine::groups::records::{MemberRecord, Offset};
 use weir_engine::groups::requests::GroupError;
 use weir_engine::groups::{GroupFailure, GroupName, TopicOffsets};
 use weir_proto::v1;
@@ -32,7 +32,7 @@ fn to_wire(topics: Vec<TopicOffsets>) -> Vec<v1::GroupTopic> {
     topics.into_iter().map(topic).collect()
 }
 
-fn member(member: Member, is_consumer: bool) -> v1::GroupMember {
+fn member(member: MemberRecord, is_consumer: bool) -> v1::GroupMember {
     let assigned = is_consumer.then(|| assigned_partitions(&member.assignment)).flatten();
     let topic = |(topic, partitions): (&str, Vec<u32>)| v1::GroupAssignment {
         topic: topic.into(),

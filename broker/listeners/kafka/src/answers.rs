@@ -28,13 +28,13 @@ pub(crate) struct Holdings {
 }
 
 /// The reply to a request. The turns of the connection bound the queue of them.
-pub(crate) type Answer = (Reply<Frame>, Holdings);
+pub(crate) type QueuedAnswer = (Reply<Frame>, Holdings);
 
 /// Writes answers until the queue ends, a reply closes the connection, or the client fails.
 pub(crate) async fn write_all(
     broker: &Broker,
     output: &mut (impl AsyncWrite + Unpin),
-    mut queue: mpsc::UnboundedReceiver<Answer>,
+    mut queue: mpsc::UnboundedReceiver<QueuedAnswer>,
 ) -> io::Result<()> {
     let mut ready = Vec::new();
     loop {

@@ -2,7 +2,7 @@
 //! advertised exactly if it has a row.
 
 use crate::codec::*;
-use crate::context::{Context, Reply};
+use crate::context::{Reply, RequestContext};
 use crate::fetch_session::{FetchSession, Sessions};
 use crate::memory::Reservation;
 use crate::sasl::{self, Access};
@@ -33,7 +33,7 @@ pub(crate) struct State {
 
 /// Everything that a handler can be given, besides its request.
 pub(crate) struct Call<'a> {
-    pub(crate) cx: &'a mut Context,
+    pub(crate) cx: &'a mut RequestContext,
     pub(crate) shared: &'a Shared,
     pub(crate) state: &'a mut State,
     pub(crate) access: &'a mut Access,
@@ -114,7 +114,7 @@ apis! { |call, request|
 
 /// Decodes a request, and puts its header into the context. Also returns its correlation id.
 fn begin<R: Request>(
-    cx: &mut Context,
+    cx: &mut RequestContext,
     frame: Bytes,
     memory: &mut Reservation,
 ) -> Result<(i32, R), Malformed> {
@@ -144,7 +144,7 @@ fn is_software(text: &str) -> bool {
         && text.chars().all(|c| is_letter(c) || c == '-' || c == '.')
 }
 
-async fn api_versions(cx: &Context, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+async fn api_versions(cx: &RequestContext, request: &ApiVersionsRequest) -> ApiVersionsResponse {
     let software = [&request.client_software_name, &request.client_software_version];
     if cx.version >= 3 && !software.into_iter().all(|text| is_software(text)) {
         return ApiVersionsResponse { error_code: Code::INVALID_REQUEST, ..Default::default() };

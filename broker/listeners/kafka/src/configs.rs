@@ -2,7 +2,7 @@
 //! and cannot be configured here.
 
 use crate::codec::*;
-use crate::context::{Context, Reply};
+use crate::context::{Reply, RequestContext};
 use crate::errors::{self, Refusal, outcome};
 use crate::topic_configs::{Config, Configs, Type, type_of};
 use crate::topics::{self, SOURCE_DEFAULT, SOURCE_TOPIC, is_too_long, once_each};
@@ -27,7 +27,7 @@ const BROKER_NAMES: [(&str, &str); 6] = [
     ("retention.ms", "log.retention.ms"),
 ];
 
-fn of_broker(cx: &Context) -> Result<Vec<Config>, Refusal> {
+fn of_broker(cx: &RequestContext) -> Result<Vec<Config>, Refusal> {
     if cx.broker.cluster(&cx.session)?.is_hidden() {
         return Err(Refusal::new(Code::CLUSTER_AUTHORIZATION_FAILED, "the caller has no grant"));
     }
@@ -46,7 +46,7 @@ fn of_broker(cx: &Context) -> Result<Vec<Config>, Refusal> {
     Ok(all)
 }
 
-fn find(cx: &Context, resource: &DescribeConfigsResource) -> Result<Vec<Config>, Refusal> {
+fn find(cx: &RequestContext, resource: &DescribeConfigsResource) -> Result<Vec<Config>, Refusal> {
     match resource.resource_type {
         TOPIC => {
             let name = cx.topic_name(&resource.resource_name)?;
@@ -63,7 +63,7 @@ fn find(cx: &Context, resource: &DescribeConfigsResource) -> Result<Vec<Config>,
 
 /// Handles DescribeConfigs.
 pub(crate) async fn describe(
-    cx: &Context,
+    cx: &RequestContext,
     request: DescribeConfigsRequest,
 ) -> Reply<DescribeConfigsResponse> {
     if is_too_long(cx, request.resources.len()) {
@@ -118,7 +118,7 @@ fn edit_list(configs: &mut Configs, name: &str, edit: &str, adds: bool) -> Resul
 }
 
 async fn alter_one(
-    cx: &Context,
+    cx: &RequestContext,
     resource: &IncrementalResource,
     replaces_all: bool,
     validate_only: bool,
@@ -132,7 +132,7 @@ async fn alter_one(
 }
 
 fn edit_all(
-    cx: &Context,
+    cx: &RequestContext,
     configs: &mut Configs,
     resource: &IncrementalResource,
     replaces_all: bool,
@@ -157,7 +157,7 @@ fn edit_all(
 }
 
 async fn alter_all(
-    cx: &Context,
+    cx: &RequestContext,
     IncrementalAlterConfigsRequest { resources, validate_only }: IncrementalAlterConfigsRequest,
     replaces_all: bool,
 ) -> Reply<Vec<AlterConfigsResourceResponse>> {
@@ -180,7 +180,7 @@ async fn alter_all(
 
 /// Handles IncrementalAlterConfigs.
 pub(crate) async fn alter_incrementally(
-    cx: &Context,
+    cx: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> Reply<IncrementalAlterConfigsResponse> {
     let reply = alter_all(cx, request, false).await;
@@ -189,7 +189,7 @@ pub(crate) async fn alter_incrementally(
 
 /// Handles AlterConfigs, which resets every configuration that it does not name.
 pub(crate) async fn alter(
-    cx: &Context,
+    cx: &RequestContext,
     AlterConfigsRequest { resources, validate_only }: AlterConfigsRequest,
 ) -> Reply<AlterConfigsResponse> {
     let set = |AlterableConfig { name, value }| {

@@ -2,13 +2,13 @@
 //! while earlier ones wait for their commit; any other request waits until all earlier ones are
 //! answered. Whatever the protocol has no answer for closes the connection.
 
-use crate::answers::{self, Answer, Holdings};
+use crate::answers::{self, Holdings, QueuedAnswer};
 use crate::apis::{self, APIS, Call, Shared, State};
 use crate::codec::{
     ApiVersionsRequest, Frame, Malformed, ProduceRequest, Request as _, SaslAuthenticateRequest,
     SaslHandshakeRequest,
 };
-use crate::context::{Context, Reply};
+use crate::context::{Reply, RequestContext};
 use crate::memory::{self, Reservation};
 use crate::sasl::{self, Access};
 use bytes::{BufMut as _, Bytes};
@@ -60,20 +60,20 @@ impl From<Malformed> for End {
 
 struct Requests<'a> {
     input: &'a mut Input,
-    cx: Context,
+    cx: RequestContext,
     shared: &'a Shared,
     state: State,
     access: Access,
     /// a Produce takes one, and any other request all
     turns: Arc<Semaphore>,
-    answers: mpsc::UnboundedSender<Answer>,
+    answers: mpsc::UnboundedSender<QueuedAnswer>,
 }
 
 /// Serves a connection until it ends.
 pub(crate) async fn serve(broker: &Broker, shared: &Shared, accepted: Accepted) {
     let (input, mut output) = tokio::io::split(accepted.stream);
     let (mut input, (answers, queue)) = (BufReader::new(input), mpsc::unbounded_channel());
-    let cx = Context::new(broker.clone(), accepted.connection, accepted.stop);
+    let cx = RequestContext::new(broker.clone(), accepted.connection, accepted.stop);
     let (state, access) = Default::default();
     let turns = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
     let requests = Requests { input: &mut input, cx, shared, state, access, turns, answers };

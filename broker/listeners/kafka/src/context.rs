@@ -18,7 +18,7 @@ pub(crate) const NAME_BYTES_MAX: usize = 249;
 const UNCHARGED_BYTES_MAX: usize = 8 << 10;
 
 /// A connection and its current request.
-pub(crate) struct Context {
+pub(crate) struct RequestContext {
     pub(crate) broker: Broker,
     pub(crate) connection: Arc<Connection>,
     /// The caller. It also names the namespace and the listener.
@@ -76,7 +76,7 @@ fn is_topic_name(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
-impl Context {
+impl RequestContext {
     /// Creates the context of a caller that has not proved its identity yet.
     pub(crate) fn new(
         broker: Broker,

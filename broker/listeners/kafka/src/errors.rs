@@ -1,7 +1,7 @@
 //! The table from the engine's errors to Kafka's codes.
 
 use crate::codec::{Code, Text};
-use crate::context::Context;
+use crate::context::RequestContext;
 use weir_engine::error::{Error, ErrorKind};
 
 /// Returns the code of an error about a topic or a partition. A handler replaces those that its
@@ -101,7 +101,10 @@ impl From<Error> for Refusal {
 
 /// Returns the code and the message of an element, and counts a refusal. Other tasks may run
 /// before the next element.
-pub(crate) async fn outcome<T>(cx: &Context, result: &Result<T, Refusal>) -> (Code, Option<Text>) {
+pub(crate) async fn outcome<T>(
+    cx: &RequestContext,
+    result: &Result<T, Refusal>,
+) -> (Code, Option<Text>) {
     tokio::task::coop::consume_budget().await;
     let Err(Refusal { code, error }) = result else { return (Code::NONE, None) };
     cx.count_refusal(error.kind.reason());

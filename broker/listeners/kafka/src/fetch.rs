@@ -2,7 +2,7 @@
 //! sent as they are, behind 16 new bytes with their offset and leader epoch.
 
 use crate::codec::*;
-use crate::context::{Context, NAME_BYTES_MAX, Reply};
+use crate::context::{NAME_BYTES_MAX, Reply, RequestContext};
 use crate::fetch_session::{FetchSession, Key, Sessions};
 use crate::partition::{self, PARTITIONS_MAX, code, epoch, leader_hint, throttle_time};
 use bytes::{BufMut as _, BytesMut};
@@ -58,7 +58,7 @@ fn size(bytes: i32) -> usize {
 }
 
 pub(crate) async fn fetch(
-    cx: &mut Context,
+    cx: &mut RequestContext,
     sessions: &Sessions,
     kept: &mut Option<FetchSession>,
     request: FetchRequest,
@@ -97,7 +97,7 @@ pub(crate) async fn fetch(
 
 /// Examines partitions as they change, until there is enough to answer or the time is over.
 async fn wait_for<'a>(
-    cx: &'a Context,
+    cx: &'a RequestContext,
     session: &mut FetchSession,
     bytes_min: usize,
     deadline: Instant,
@@ -126,12 +126,12 @@ async fn wait_for<'a>(
     }
 }
 
-fn id_of(cx: &Context, key: &Key) -> Option<Uuid> {
+fn id_of(cx: &RequestContext, key: &Key) -> Option<Uuid> {
     (cx.version >= TOPIC_IDS_FROM).then_some(key.topic_id)
 }
 
 async fn open<'a>(
-    cx: &'a Context,
+    cx: &'a RequestContext,
     key: &Key,
     wanted: &FetchPartition,
 ) -> Result<OpenLog<'a>, Refusal> {
@@ -170,7 +170,11 @@ fn has_enough(partitions: &Partitions<'_>, bytes_min: usize) -> bool {
 }
 
 /// Reads batches within memory that it reserves, and returns that memory.
-async fn read(cx: &Context, partitions: &mut Partitions<'_>, bytes_max: usize) -> Option<Held> {
+async fn read(
+    cx: &RequestContext,
+    partitions: &mut Partitions<'_>,
+    bytes_max: usize,
+) -> Option<Held> {
     partitions.values().find_map(Examined::unread)?;
     let answers = cx.broker.budget().answers(cx.connection.clone());
     let bytes_max = bytes_max.min(answers.answer_bytes_max());
@@ -226,7 +230,11 @@ fn records(batches: Vec<LogBatch>) -> Records {
 }
 
 /// Answers for the partitions about which the client learns something.
-fn respond(cx: &Context, session: &mut FetchSession, partitions: Partitions<'_>) -> FetchResponse {
+fn respond(
+    cx: &RequestContext,
+    session: &mut FetchSession,
+    partitions: Partitions<'_>,
+) -> FetchResponse {
     let mut response = FetchResponse { session_id: session.id, ..Default::default() };
     for Examined { key, log, batches, .. } in partitions.into_values() {
         let bounds = |log: &OpenLog<'_>| (log.start_offset() as i64, log.high_watermark() as i64);

@@ -1,7 +1,7 @@
 //! Metadata and DescribeCluster: the brokers that run, and the leaders of the caller's topics.
 
 use crate::codec::*;
-use crate::context::{Context, Reply};
+use crate::context::{Reply, RequestContext};
 use crate::{errors, topics};
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -32,7 +32,7 @@ const BROKERS: i8 = 1;
 pub(crate) struct Delayed(Option<Instant>);
 
 /// Returns the addresses of the brokers that run. There are none for a caller without any grant.
-async fn endpoints(cx: &Context, cluster: &ClusterView<'_>) -> Vec<NodeEndpoint> {
+async fn endpoints(cx: &RequestContext, cluster: &ClusterView<'_>) -> Vec<NodeEndpoint> {
     let end = Instant::now() + REGISTERED_WITHIN;
     while cx.endpoint(cluster.this_broker()).is_none() && Instant::now() < end {
         sleep(CHECK).await;
@@ -48,7 +48,7 @@ fn controller(cluster: &ClusterView<'_>, brokers: &[NodeEndpoint]) -> i32 {
 
 /// Handles Metadata.
 pub(crate) async fn handle(
-    cx: &Context,
+    cx: &RequestContext,
     delayed: &mut Delayed,
     request: MetadataRequest,
 ) -> Reply<MetadataResponse> {
@@ -102,7 +102,7 @@ pub(crate) async fn handle(
 /// Describes the named topics, or else all. Returns `None` while this broker cannot answer, so that
 /// the client asks another one.
 async fn describe(
-    cx: &Context,
+    cx: &RequestContext,
     asked: Option<&[MetadataRequestTopic]>,
 ) -> Option<MetadataResponse> {
     let cluster = cx.broker.cluster(&cx.session).ok()?;
@@ -137,7 +137,7 @@ async fn describe(
 }
 
 struct Lookup<'a> {
-    cx: &'a Context,
+    cx: &'a RequestContext,
     cluster: &'a ClusterView<'a>,
     /// the brokers that the answer lists
     running: BTreeSet<i32>,
@@ -166,7 +166,7 @@ impl Lookup<'_> {
     }
 
     fn by_name(&mut self, name: &str) -> Result<MetadataResponseTopic, Code> {
-        let Context { broker, session, .. } = self.cx;
+        let RequestContext { broker, session, .. } = self.cx;
         let name = self.cx.topic_name(name).map_err(|error| errors::code(error.kind))?;
         if let Some(found) = self.cluster.topic(&name).and_then(|topic| self.topic(topic)) {
             return Ok(found);
@@ -223,7 +223,7 @@ impl Lookup<'_> {
 
 /// Handles DescribeCluster.
 pub(crate) async fn describe_cluster(
-    cx: &Context,
+    cx: &RequestContext,
     DescribeClusterRequest { endpoint_type, .. }: DescribeClusterRequest,
 ) -> Reply<DescribeClusterResponse> {
     let refuse = |error_code, text: &str| {

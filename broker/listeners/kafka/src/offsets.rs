@@ -1,7 +1,7 @@
 //! ListOffsets, OffsetForLeaderEpoch and DeleteRecords: the positions in a partition's log.
 
 use crate::codec::*;
-use crate::context::{Context, Reply};
+use crate::context::{Reply, RequestContext};
 use crate::partition::{self, code, epoch, is_excessive, throttle_time};
 use futures::future::join_all;
 use std::collections::HashSet;
@@ -15,7 +15,7 @@ const LATEST_TIERED: i64 = -5;
 const DELETIONS_MAX: usize = 256;
 
 pub(crate) async fn list_offsets(
-    cx: &Context,
+    cx: &RequestContext,
     request: ListOffsetsRequest,
 ) -> Reply<ListOffsetsResponse> {
     if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
@@ -39,7 +39,7 @@ pub(crate) async fn list_offsets(
 }
 
 async fn list_offset(
-    cx: &Context,
+    cx: &RequestContext,
     topic: &str,
     wanted: &ListOffsetsPartition,
     searched: &mut HashSet<(String, u32)>,
@@ -70,7 +70,7 @@ async fn list_offset(
 }
 
 pub(crate) async fn offset_for_leader_epoch(
-    cx: &Context,
+    cx: &RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> Reply<OffsetForLeaderEpochResponse> {
     if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
@@ -92,7 +92,7 @@ pub(crate) async fn offset_for_leader_epoch(
 
 /// Every term up to the current one counts as an epoch, which may have no records.
 async fn end_of_epoch(
-    cx: &Context,
+    cx: &RequestContext,
     topic: &str,
     wanted: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, Code> {
@@ -107,7 +107,7 @@ async fn end_of_epoch(
 }
 
 pub(crate) async fn delete_records(
-    cx: &Context,
+    cx: &RequestContext,
     request: DeleteRecordsRequest,
 ) -> Reply<DeleteRecordsResponse> {
     if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
@@ -125,7 +125,7 @@ pub(crate) async fn delete_records(
 }
 
 async fn delete(
-    cx: &Context,
+    cx: &RequestContext,
     topic: &str,
     &DeleteRecordsPartition { partition_index, offset }: &DeleteRecordsPartition,
 ) -> DeleteRecordsPartitionResult {

@@ -2,7 +2,7 @@
 //! the leader in a refusal (KIP-951). A leader epoch is a Raft term. Nothing is forwarded.
 
 use crate::codec::{Code, LeaderIdAndEpoch, NodeEndpoint, Uuid};
-use crate::context::Context;
+use crate::context::RequestContext;
 use crate::errors;
 use std::cmp::Ordering;
 use weir_engine::error::{Error, ErrorKind};
@@ -33,7 +33,7 @@ pub(crate) fn code(error: &Error) -> Code {
 }
 
 /// Returns true, and counts a refusal, if a request has too many partitions.
-pub(crate) fn is_excessive(cx: &Context, partitions: impl Iterator<Item = usize>) -> bool {
+pub(crate) fn is_excessive(cx: &RequestContext, partitions: impl Iterator<Item = usize>) -> bool {
     let is_excessive = partitions.sum::<usize>() > PARTITIONS_MAX;
     if is_excessive {
         cx.count_refusal("KAFKA_FRAME");
@@ -43,7 +43,7 @@ pub(crate) fn is_excessive(cx: &Context, partitions: impl Iterator<Item = usize>
 
 /// Finds a partition by the id of its topic if the version has one, and otherwise by its name.
 pub(crate) fn find(
-    cx: &Context,
+    cx: &RequestContext,
     name: &str,
     id: Option<Uuid>,
     partition: i32,
@@ -57,7 +57,7 @@ pub(crate) fn find(
 }
 
 /// A caller that may not describe a topic learns neither its name nor that its id exists.
-fn visible_by_id(cx: &Context, id: Uuid) -> Result<(String, u64), Code> {
+fn visible_by_id(cx: &RequestContext, id: Uuid) -> Result<(String, u64), Code> {
     let (name, id) = cx.topic_by_uuid(id).ok_or(Code::UNKNOWN_TOPIC_ID)?;
     match cx.broker.check_visible(&cx.session, Action::Describe, Resource::Topic(&name)) {
         Ok(()) => Ok((name, id)),
@@ -68,7 +68,7 @@ fn visible_by_id(cx: &Context, id: Uuid) -> Result<(String, u64), Code> {
 
 /// Opens a partition that is led here in the epoch that the client expects; -1 accepts any.
 pub(crate) async fn open<'a>(
-    cx: &'a Context,
+    cx: &'a RequestContext,
     at: &Position,
     expected_epoch: i32,
 ) -> Result<OpenLog<'a>, Code> {
@@ -82,7 +82,7 @@ pub(crate) async fn open<'a>(
 
 /// Returns the leader that a refusal names, and adds its address to `endpoints`.
 pub(crate) fn leader_hint(
-    cx: &Context,
+    cx: &RequestContext,
     refusal: Code,
     at: &Position,
     endpoints: &mut Vec<NodeEndpoint>,

@@ -1,7 +1,7 @@
 //! Produce and InitProducerId. Batches are stored as they arrive. `acks=1` is served as `acks=all`.
 
 use crate::codec::*;
-use crate::context::{Context, Reply};
+use crate::context::{Reply, RequestContext};
 use crate::partition::{self, leader_hint, throttle_time};
 use bytes::Bytes;
 use std::time::Duration;
@@ -28,7 +28,7 @@ type Sent = Result<(Position, Bytes), Code>;
 
 /// Submits the batches of a request. The reply follows once all of them are committed or refused.
 pub(crate) async fn produce(
-    cx: &mut Context,
+    cx: &mut RequestContext,
     appender: &mut Option<Appender>,
     request: ProduceRequest,
 ) -> Reply<ProduceResponse> {
@@ -82,7 +82,7 @@ fn batch(at: &Position, data: &Bytes, frame_bytes: usize) -> Batch {
 }
 
 fn respond(
-    cx: &Context,
+    cx: &RequestContext,
     request: ProduceRequest,
     sent: Vec<Sent>,
     outcomes: Vec<Result<(u64, u64), Error>>,
@@ -138,7 +138,7 @@ fn code(error: &Error, batch: &[u8]) -> Code {
 
 /// Gives an idempotent producer a new id, also if it names its previous one, as Kafka does.
 pub(crate) async fn init_producer_id(
-    cx: &Context,
+    cx: &RequestContext,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
     let refused = |error_code| InitProducerIdResponse {

@@ -6,7 +6,7 @@ use crate::codec::{
     Code, Frame, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
     SaslHandshakeResponse, Text,
 };
-use crate::context::{Context, Reply};
+use crate::context::{Reply, RequestContext};
 use std::sync::Arc;
 use std::task::Poll;
 use weir_engine::authenticate::{Credential, SaslExchange};
@@ -53,7 +53,7 @@ impl Access {
 
     /// Begins a session without a credential unless there is one. Returns false if that is refused,
     /// or if an exchange is unfinished.
-    pub(crate) async fn require_session(&mut self, cx: &mut Context) -> bool {
+    pub(crate) async fn require_session(&mut self, cx: &mut RequestContext) -> bool {
         if self.step.is_some() || self.login.is_some() {
             return self.step.is_none();
         }
@@ -76,7 +76,7 @@ impl Access {
 
     async fn begin(
         &mut self,
-        cx: &mut Context,
+        cx: &mut RequestContext,
         presented: &[u8],
         credential: Credential<'_>,
     ) -> Result<(), Error> {
@@ -95,7 +95,7 @@ impl Access {
     /// Takes a message of the client, and returns the one for it.
     async fn exchange(
         &mut self,
-        cx: &mut Context,
+        cx: &mut RequestContext,
         step: Step,
         message: &[u8],
     ) -> Result<String, Error> {
@@ -120,7 +120,7 @@ impl Access {
     }
 
     /// Returns the time within which the client must authenticate again, in ms; 0 for never.
-    fn lifetime_ms(&self, cx: &Context) -> i64 {
+    fn lifetime_ms(&self, cx: &RequestContext) -> i64 {
         let login = self.login.as_ref().filter(|_| self.step.is_none());
         let until_ms = login.and_then(|login| cx.broker.authenticator.until_ms(login));
         let left_ms = until_ms.map(|until_ms| until_ms.saturating_sub(weir_records::now_ms()));
@@ -147,7 +147,7 @@ fn bearer(message: &[u8]) -> Option<Credential<'_>> {
 
 /// Returns the mechanisms of the caller's listener. Without TLS there are none, so that a client
 /// does not send a secret that the broker would refuse.
-fn offered(cx: &Context) -> Vec<&'static str> {
+fn offered(cx: &RequestContext) -> Vec<&'static str> {
     let (origin, settings) = (&cx.connection.origin, cx.broker.settings().borrow());
     let listener = settings.listener(&origin.listener).filter(|listener| {
         listener.allow_plaintext_credentials || matches!(origin.channel, Channel::Tls(_))
@@ -164,7 +164,7 @@ fn offered(cx: &Context) -> Vec<&'static str> {
 
 /// Handles SaslHandshake.
 pub(crate) fn handshake(
-    cx: &Context,
+    cx: &RequestContext,
     access: &mut Access,
     request: &SaslHandshakeRequest,
 ) -> Reply<SaslHandshakeResponse> {
@@ -186,7 +186,7 @@ pub(crate) fn handshake(
 /// Handles SaslAuthenticate. Clients give up after an error, so a broker that cannot decide now
 /// only closes the connection.
 pub(crate) async fn authenticate(
-    cx: &mut Context,
+    cx: &mut RequestContext,
     access: &mut Access,
     request: SaslAuthenticateRequest,
 ) -> Reply<SaslAuthenticateResponse> {
@@ -211,7 +211,7 @@ pub(crate) async fn authenticate(
 
 /// Handles a message of an exchange that began with version 0 of the handshake.
 pub(crate) async fn bare_token(
-    cx: &mut Context,
+    cx: &mut RequestContext,
     access: &mut Access,
     message: &bytes::Bytes,
 ) -> Reply<Frame> {

@@ -2,7 +2,7 @@
 //! only through that resource.
 
 use crate::codec::*;
-use crate::context::{Context, Reply};
+use crate::context::{Reply, RequestContext};
 use crate::errors::{Refusal, outcome};
 use crate::topic_configs::Configs;
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ pub(crate) const SOURCE_TOPIC: i8 = 1;
 pub(crate) const SOURCE_DEFAULT: i8 = 5;
 
 /// Returns true, and counts the refusal, if a request has too many elements.
-pub(crate) fn is_too_long(cx: &Context, elements: usize) -> bool {
+pub(crate) fn is_too_long(cx: &RequestContext, elements: usize) -> bool {
     let is_too_long = elements > ELEMENTS_MAX;
     if is_too_long {
         cx.count_refusal(ErrorKind::TooManyTopics.reason());
@@ -48,12 +48,12 @@ pub(crate) fn once_each<T: Ord>(all: impl Iterator<Item = T>) -> impl Fn(T) -> R
 }
 
 /// Returns the spec of a topic that is created without any value.
-pub(crate) fn defaults(cx: &Context) -> Result<v1::TopicSpec, Refusal> {
+pub(crate) fn defaults(cx: &RequestContext) -> Result<v1::TopicSpec, Refusal> {
     Ok(weir_rpc::declare::topic_defaults(&cx.broker, &cx.session)?)
 }
 
 /// Finds a topic that the caller may change.
-fn changeable(cx: &Context, name: &str) -> Result<Topic, Refusal> {
+fn changeable(cx: &RequestContext, name: &str) -> Result<Topic, Refusal> {
     let name = cx.topic_name(name)?;
     cx.broker.topic_route(&cx.session, Action::Manage, &name)?;
     let topic = cx.broker.visible_topic(&cx.session, Action::Manage, &name)?;
@@ -67,7 +67,7 @@ fn changeable(cx: &Context, name: &str) -> Result<Topic, Refusal> {
 
 /// Stores the spec of the topic with a full name. It is new unless it was `read`.
 async fn store(
-    cx: &Context,
+    cx: &RequestContext,
     (name, read): (&str, Option<&Topic>),
     configs: &Configs,
     validate_only: bool,
@@ -82,7 +82,7 @@ async fn store(
 
 /// Edits the spec of a topic. Begins again if another change is faster, so that it is not undone.
 pub(crate) async fn change(
-    cx: &Context,
+    cx: &RequestContext,
     name: &str,
     validate_only: bool,
     edit: impl Fn(&mut Configs) -> Result<(), Refusal>,
@@ -100,7 +100,7 @@ pub(crate) async fn change(
 }
 
 /// Waits until the partitions of topics have leaders, so that a client can use them at once.
-async fn await_leaders(cx: &Context, names: impl Iterator<Item = &Text>, timeout_ms: i32) {
+async fn await_leaders(cx: &RequestContext, names: impl Iterator<Item = &Text>, timeout_ms: i32) {
     let end = Instant::now() + LEADERS_WITHIN.min(Duration::from_millis(timeout_ms.max(0) as u64));
     for name in names.filter_map(|name| cx.topic_name(name).ok()).collect::<Vec<_>>() {
         while !cx.broker.has_leaders(&name) && Instant::now() < end {
@@ -115,7 +115,7 @@ fn no_assignments<T>() -> Result<T, Refusal> {
 }
 
 /// Returns the id of a topic that the caller may manage; `None` if it is not known to exist.
-fn existing(cx: &Context, name: &str) -> Result<Option<u64>, Refusal> {
+fn existing(cx: &RequestContext, name: &str) -> Result<Option<u64>, Refusal> {
     match cx.broker.topic_route(&cx.session, Action::Manage, name) {
         Ok(route) => Ok(Some(route.id)),
         Err(error) if matches!(error.kind, ErrorKind::UnknownTopic | ErrorKind::NotReady) => {
@@ -127,7 +127,7 @@ fn existing(cx: &Context, name: &str) -> Result<Option<u64>, Refusal> {
 
 /// Creates a topic. Returns its id, or 0 if it is only validated, and its configurations.
 async fn create_one(
-    cx: &Context,
+    cx: &RequestContext,
     topic: &CreatableTopic,
     validate_only: bool,
 ) -> Result<(u64, Configs), Refusal> {
@@ -160,13 +160,13 @@ async fn create_one(
 }
 
 /// Returns true if Metadata creates the topics that it names at the caller's listener.
-pub(crate) fn creates_automatically(cx: &Context) -> bool {
+pub(crate) fn creates_automatically(cx: &RequestContext) -> bool {
     let settings = cx.broker.settings().borrow();
     settings.listener(&cx.session.origin.listener).is_some_and(|l| l.auto_create_topics)
 }
 
 /// Creates a topic with the defaults, unless it exists. The error is one for Metadata.
-pub(crate) async fn create_automatically(cx: &Context, name: &Text) -> Result<(), Code> {
+pub(crate) async fn create_automatically(cx: &RequestContext, name: &Text) -> Result<(), Code> {
     let (name, num_partitions, replication_factor) = (name.clone(), -1, -1);
     let topic = CreatableTopic { name, num_partitions, replication_factor, ..Default::default() };
     match create_one(cx, &topic, false).await.map_err(|refusal| refusal.code) {
@@ -179,7 +179,7 @@ pub(crate) async fn create_automatically(cx: &Context, name: &Text) -> Result<()
 
 /// Handles CreateTopics.
 pub(crate) async fn create(
-    cx: &Context,
+    cx: &RequestContext,
     request: CreateTopicsRequest,
 ) -> Reply<CreateTopicsResponse> {
     if is_too_long(cx, request.topics.len()) {
@@ -230,7 +230,7 @@ fn grow(configs: &mut Configs, to: &CreatePartitionsTopic) -> Result<(), Refusal
 
 /// Handles CreatePartitions.
 pub(crate) async fn create_partitions(
-    cx: &Context,
+    cx: &RequestContext,
     request: CreatePartitionsRequest,
 ) -> Reply<CreatePartitionsResponse> {
     if is_too_long(cx, request.topics.len()) {
@@ -252,7 +252,7 @@ pub(crate) async fn create_partitions(
 }
 
 /// Deletes a topic by its name or by its id, and completes both.
-async fn delete_one(cx: &Context, asked: &mut DeleteTopicState) -> Result<(), Refusal> {
+async fn delete_one(cx: &RequestContext, asked: &mut DeleteTopicState) -> Result<(), Refusal> {
     let unknown = || Refusal::new(Code::UNKNOWN_TOPIC_ID, "no topic has this id");
     let topic = match (&asked.name, asked.topic_id == Uuid::default()) {
         (Some(name), true) => changeable(cx, name)?,
@@ -273,7 +273,7 @@ async fn delete_one(cx: &Context, asked: &mut DeleteTopicState) -> Result<(), Re
 
 /// Handles DeleteTopics.
 pub(crate) async fn delete(
-    cx: &Context,
+    cx: &RequestContext,
     DeleteTopicsRequest { topics, topic_names, .. }: DeleteTopicsRequest,
 ) -> Reply<DeleteTopicsResponse> {
     if is_too_long(cx, topics.len() + topic_names.len()) {

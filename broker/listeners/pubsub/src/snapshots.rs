@@ -15,12 +15,12 @@ use weir_engine::subscribe::seek::Target;
 use weir_security::Action::Seek;
 
 /// A snapshot and its subscription.
-pub(crate) struct Snapshot<'a> {
+pub(crate) struct StoredSnapshot<'a> {
     pub(crate) stored: &'a Subscription,
     pub(crate) of: &'a Subscription,
 }
 
-impl Snapshot<'_> {
+impl StoredSnapshot<'_> {
     pub(crate) fn describe(&self) -> wire::Snapshot {
         let name = format!("{}/{}", split(&self.of.name).0, self.stored.snapshot_name);
         wire::Snapshot { name: SNAPSHOTS.path(&name), topic: TOPICS.path(&self.of.spec.topic) }
@@ -35,11 +35,11 @@ fn split(full_name: &str) -> (&str, &str) {
 pub(crate) fn snapshots<'a>(
     cluster: &'a ClusterView<'_>,
     after: String,
-) -> impl Iterator<Item = Snapshot<'a>> {
+) -> impl Iterator<Item = StoredSnapshot<'a>> {
     let by_id: HashMap<_, _> = cluster.subscriptions(Unbounded).map(|s| (s.id, s)).collect();
-    cluster
-        .subscriptions(Excluded(after))
-        .filter_map(move |stored| Some(Snapshot { stored, of: by_id.get(&stored.snapshot_of)? }))
+    cluster.subscriptions(Excluded(after)).filter_map(move |stored| {
+        Some(StoredSnapshot { stored, of: by_id.get(&stored.snapshot_of)? })
+    })
 }
 
 /// A snapshot as the facade names it, and as clients see it.

@@ -4,7 +4,7 @@ use super::*;
 use crate::Faults;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use weir_core::compaction::Plan;
+use weir_core::compaction::PassPlan;
 use weir_core::entry::{EntryContext, EntryKind, entry_bytes};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::ReplicaId;
@@ -57,7 +57,7 @@ fn records_of(entries: &[Entry]) -> Vec<(u64, Keyed)> {
 }
 
 /// Runs a pass for a number of steps. Returns its result if it has ended.
-fn run_pass(store: &MemStore, plan: Plan, steps: usize) -> Option<Cleaned> {
+fn run_pass(store: &MemStore, plan: PassPlan, steps: usize) -> Option<Cleaned> {
     let mut pass = Pass::new(plan, weir_records::retain, Hasher::default());
     (0..steps).find_map(|_| {
         let step = pass.step(store);
@@ -79,7 +79,7 @@ proptest! {
         let unreadable = batches.iter().find(|b| weir_records::decode(&b.data).is_err());
         let unreadable = unreadable.map_or(u64::MAX, |batch| batch.base_offset);
         let bytes = |entries: &[Entry]| entries.iter().map(entry_bytes).sum::<u64>();
-        let mut plan = Plan {
+        let mut plan = PassPlan {
             group: GROUP,
             replica: ReplicaId(1),
             checkpoints: vec![(1, 0), (last.index, bytes(&entries))],

@@ -14,7 +14,7 @@ use weir_proto::levels;
 use weir_proto::v1::SecurityReport;
 use weir_security::settings::InternalMode;
 use weir_tls::Error;
-use weir_tls::internal::{Member, Role};
+use weir_tls::internal::{MemberIdentity, Role};
 
 /// Annotation that lists the CAs to replace, and optionally the word `compromised`.
 pub(super) const ROTATE: &str = "weir.dev/rotate-ca";
@@ -106,9 +106,9 @@ pub(super) fn operator(
     cluster: &StreamCluster,
     ca: &Authority,
     mode: InternalMode,
-    old: Option<Member>,
+    old: Option<MemberIdentity>,
     now_ms: u64,
-) -> Result<Option<Member>, Error> {
+) -> Result<Option<MemberIdentity>, Error> {
     if mode == InternalMode::Accepted {
         return Ok(None);
     }
@@ -116,7 +116,7 @@ pub(super) fn operator(
     let wanted = Role::Operator.leaf(&trust_domain, INTERNAL_LIFETIME);
     let old = old.map(|member| member.identity).unwrap_or_default();
     let identity = ca.leaf(old, &wanted, &[], false, now_ms)?;
-    Ok(Some(Member { trust_domain, bundle: ca.bundle(), identity }))
+    Ok(Some(MemberIdentity { trust_domain, bundle: ca.bundle(), identity }))
 }
 
 /// Decides the next contents of the Secrets.

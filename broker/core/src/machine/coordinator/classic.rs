@@ -11,7 +11,7 @@
 //! The start of a generation and its assignment are replicated. Deadlines, waiting requests and ids
 //! that wait for their join are not: the next coordinator gives every member a full session.
 
-use super::records::{GROUP_BYTES, GroupPhase, MEMBER_BYTES, Member, Membership};
+use super::records::{GROUP_BYTES, GroupPhase, MEMBER_BYTES, MemberRecord, Membership};
 use super::requests::*;
 use crate::ids::Ticket;
 use crate::limits::GroupLimits;
@@ -46,7 +46,7 @@ impl Step<'_> {
 
 /// A member with its session.
 struct Seat {
-    member: Member,
+    member: MemberRecord,
     /// End of the session, monotonic ms.
     expires_ms: u64,
     /// Its join or its request for the assignment, depending on the phase.
@@ -56,7 +56,7 @@ struct Seat {
 }
 
 impl Seat {
-    fn new(member: Member, now_ms: u64) -> Self {
+    fn new(member: MemberRecord, now_ms: u64) -> Self {
         let expires_ms = now_ms + u64::from(member.session_ms);
         Self { member, expires_ms, waiting: None, is_new: false }
     }
@@ -103,7 +103,7 @@ impl Classic {
         &self.head
     }
 
-    pub(super) fn members(&self) -> impl ExactSizeIterator<Item = &Member> {
+    pub(super) fn members(&self) -> impl ExactSizeIterator<Item = &MemberRecord> {
         self.seats.values().map(|seat| &seat.member)
     }
 
@@ -127,7 +127,7 @@ impl Classic {
     /// Estimated size in memory, which is at least that of the encoded membership.
     pub(super) fn bytes(&self) -> usize {
         let pending = self.pending.keys().map(|id| id.len() + MEMBER_BYTES);
-        2 * GROUP_BYTES + self.members().map(Member::bytes).chain(pending).sum::<usize>()
+        2 * GROUP_BYTES + self.members().map(MemberRecord::bytes).chain(pending).sum::<usize>()
     }
 
     /// Time before which [`Self::expire`] has nothing to do. Heartbeats only postpone it.
@@ -140,7 +140,7 @@ impl Classic {
             .fold(self.phase_ends_ms, u64::min)
     }
 
-    fn holder_of(&self, instance_id: &str) -> Option<&Member> {
+    fn holder_of(&self, instance_id: &str) -> Option<&MemberRecord> {
         self.members().find(|member| member.instance_id.as_deref() == Some(instance_id))
     }
 
@@ -178,7 +178,7 @@ impl Classic {
         new_id: String,
         step: &mut Step<'_>,
     ) -> Result<(), GroupError> {
-        let Member { id, instance_id, session_ms, rebalance_ms, .. } = &mut join.member;
+        let MemberRecord { id, instance_id, session_ms, rebalance_ms, .. } = &mut join.member;
         if !(step.limits.session_ms_min..=SESSION_MS_MAX).contains(session_ms) {
             return Err(GroupError::InvalidSessionTimeout);
         }
@@ -201,7 +201,7 @@ impl Classic {
             if self.pending.len() >= MEMBERS_MAX {
                 return Err(GroupError::TooManyMembers);
             }
-            let Member { id, session_ms, .. } = join.member;
+            let MemberRecord { id, session_ms, .. } = join.member;
             self.pending.insert(id.clone(), step.now_ms + u64::from(session_ms));
             return Err(GroupError::MemberIdRequired(id));
         }
@@ -230,7 +230,7 @@ impl Classic {
         if !fits {
             return Err(GroupError::InconsistentProtocol);
         }
-        let size = |member: &Member| member.bytes() - member.assignment.len();
+        let size = |member: &MemberRecord| member.bytes() - member.assignment.len();
         let (bytes, had) =
             (size(&join.member), previous.map_or(0, |id| size(&self.seats[id].member)));
         let has_room = others().count() < MEMBERS_MAX
@@ -260,7 +260,7 @@ impl Classic {
         let is_same = seat.member.protocols == join.member.protocols;
         let error = if is_restart { GroupError::FencedInstance } else { GroupError::Rebalancing };
         step.answer(seat.waiting.take(), Err(error));
-        seat.member = Member { assignment: seat.member.assignment.clone(), ..join.member };
+        seat.member = MemberRecord { assignment: seat.member.assignment.clone(), ..join.member };
         seat.extend(step.now_ms);
         self.seats.insert(id.clone(), seat);
         if is_leader {
@@ -321,7 +321,11 @@ impl Classic {
     }
 
     /// Answers all waiting members. Their sessions begin again.
-    fn release(&mut self, step: &mut Step<'_>, outcome: impl Fn(&Self, &Member) -> GroupOutcome) {
+    fn release(
+        &mut self,
+        step: &mut Step<'_>,
+        outcome: impl Fn(&Self, &MemberRecord) -> GroupOutcome,
+    ) {
         for seat in self.seats.values().filter(|seat| seat.waiting.is_some()) {
             step.answer(seat.waiting, outcome(self, &seat.member));
         }

@@ -50,7 +50,7 @@ pub struct Protocol {
 
 /// A member of a group.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Member {
+pub struct MemberRecord {
     /// Id that the coordinator chose.
     #[prost(string, tag = "1")]
     pub id: String,
@@ -77,7 +77,7 @@ pub struct Member {
     pub assignment: Bytes,
 }
 
-impl Member {
+impl MemberRecord {
     /// Estimated size in memory, bytes.
     pub fn bytes(&self) -> usize {
         MEMBER_BYTES + self.encoded_len()
@@ -109,7 +109,7 @@ pub struct Membership {
     pub leader: String,
     /// Members, by id.
     #[prost(message, repeated, tag = "6")]
-    pub members: Vec<Member>,
+    pub members: Vec<MemberRecord>,
     /// Log time of the record, ms since the epoch. An empty group has been empty since then.
     #[prost(uint64, tag = "7")]
     pub changed_ms: u64,

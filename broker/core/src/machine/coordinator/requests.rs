@@ -1,6 +1,6 @@
 //! Requests to a coordinator, their answers, and their limits.
 
-use super::records::{Group, Member, Membership, Offset};
+use super::records::{Group, MemberRecord, Membership, Offset};
 use bytes::Bytes;
 use std::sync::Arc;
 use thiserror::Error;
@@ -31,7 +31,7 @@ pub struct Caller {
 #[derive(Clone, Debug, Default)]
 pub struct Join {
     /// The member; its id is empty if it has none yet. A `rebalance_ms` of 0 means its session.
-    pub member: Member,
+    pub member: MemberRecord,
     /// Kind of the member, which must be that of all others.
     pub protocol_type: String,
     /// Whether a new dynamic member first receives its id, and then joins with it (KIP-394).

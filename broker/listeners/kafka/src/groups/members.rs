@@ -3,10 +3,10 @@
 
 use super::{ask, code, outcome};
 use crate::codec::*;
-use crate::context::Context;
+use crate::context::RequestContext;
 use bytes::Bytes;
 use weir_engine::groups::GroupFailure;
-use weir_engine::groups::records::{Member, Protocol};
+use weir_engine::groups::records::{MemberRecord, Protocol};
 use weir_engine::groups::requests::*;
 
 pub(super) fn caller(member_id: &str, instance_id: Option<&str>, generation: i32) -> Caller {
@@ -14,12 +14,12 @@ pub(super) fn caller(member_id: &str, instance_id: Option<&str>, generation: i32
 }
 
 /// Answers JoinGroup, once the generation begins.
-pub(crate) async fn join(cx: &Context, request: JoinGroupRequest) -> JoinGroupResponse {
+pub(crate) async fn join(cx: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let protocol = |protocol: &JoinGroupRequestProtocol| Protocol {
         name: protocol.name.to_string(),
         metadata: Bytes::copy_from_slice(&protocol.metadata),
     };
-    let member = Member {
+    let member = MemberRecord {
         id: request.member_id.to_string(),
         instance_id: request.group_instance_id.as_deref().map(Into::into),
         client_id: cx.client_id.to_string(),
@@ -46,7 +46,7 @@ pub(crate) async fn join(cx: &Context, request: JoinGroupRequest) -> JoinGroupRe
 }
 
 fn joined(Joined { member_id, membership, skips_assignment }: Joined) -> JoinGroupResponse {
-    let member = |member: Member| JoinGroupResponseMember {
+    let member = |member: MemberRecord| JoinGroupResponseMember {
         metadata: member.metadata(&membership.protocol).cloned().unwrap_or_default(),
         member_id: member.id.into(),
         group_instance_id: member.instance_id.map(Text::from),
@@ -64,7 +64,7 @@ fn joined(Joined { member_id, membership, skips_assignment }: Joined) -> JoinGro
 }
 
 /// Answers SyncGroup, once the assignment is replicated.
-pub(crate) async fn sync(cx: &Context, request: SyncGroupRequest) -> SyncGroupResponse {
+pub(crate) async fn sync(cx: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
     let assignments = request.assignments.iter().take(MEMBERS_MAX);
     let sync = SyncAssignment {
         caller: caller(
@@ -92,7 +92,7 @@ pub(crate) async fn sync(cx: &Context, request: SyncGroupRequest) -> SyncGroupRe
 }
 
 /// Answers Heartbeat.
-pub(crate) async fn heartbeat(cx: &Context, request: HeartbeatRequest) -> HeartbeatResponse {
+pub(crate) async fn heartbeat(cx: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let HeartbeatRequest { group_id, generation_id, member_id, group_instance_id } = request;
     let by = caller(&member_id, group_instance_id.as_deref(), generation_id);
     let error_code = match outcome(cx, &ask(cx, &group_id, GroupRequest::Heartbeat(by)).await) {
@@ -104,7 +104,7 @@ pub(crate) async fn heartbeat(cx: &Context, request: HeartbeatRequest) -> Heartb
 }
 
 /// Answers LeaveGroup.
-pub(crate) async fn leave(cx: &Context, request: LeaveGroupRequest) -> LeaveGroupResponse {
+pub(crate) async fn leave(cx: &RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let LeaveGroupRequest { group_id, member_id, mut members } = request;
     if cx.version < 3 {
         members.push(MemberIdentity { member_id, ..Default::default() });

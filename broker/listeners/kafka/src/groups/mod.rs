@@ -8,11 +8,11 @@ pub(crate) use members::{heartbeat, join, leave, sync};
 pub(crate) use offsets::{commit, delete_offsets, fetch_offsets};
 
 use crate::codec::*;
-use crate::context::{Context, Reply};
+use crate::context::{Reply, RequestContext};
 use crate::topics::is_too_long;
 use futures::{Stream, StreamExt as _};
 use weir_engine::error::{Error, ErrorKind, Retry};
-use weir_engine::groups::records::{GroupPhase, Member, Membership};
+use weir_engine::groups::records::{GroupPhase, MemberRecord, Membership};
 use weir_engine::groups::requests::{GroupAnswer, GroupError, GroupRequest};
 use weir_engine::groups::{GroupFailure, GroupName, GroupSummary};
 
@@ -24,7 +24,7 @@ const ANSWER_BYTES_MAX: usize = 32 << 20;
 const CLASSIC: &str = "classic";
 
 /// Returns the code of a failure, and counts it unless it is a step of the protocol.
-fn code(cx: &Context, failure: &GroupFailure) -> Code {
+fn code(cx: &RequestContext, failure: &GroupFailure) -> Code {
     let refusal = match failure {
         GroupFailure::Group(refusal) => refusal,
         GroupFailure::Broker(error) => {
@@ -61,17 +61,21 @@ fn broker_code(kind: ErrorKind) -> Code {
     }
 }
 
-fn name(cx: &Context, id: &str) -> Result<GroupName, Error> {
+fn name(cx: &RequestContext, id: &str) -> Result<GroupName, Error> {
     GroupName::new(&cx.session.namespace, id)
 }
 
-async fn ask(cx: &Context, id: &str, request: GroupRequest) -> Result<GroupAnswer, GroupFailure> {
+async fn ask(
+    cx: &RequestContext,
+    id: &str,
+    request: GroupRequest,
+) -> Result<GroupAnswer, GroupFailure> {
     let group = name(cx, id)?;
     let answer = cx.broker.groups.request(&cx.session, &group, request);
     cx.stop.run_until_cancelled(answer).await.unwrap_or_else(|| Err(Error::stopping().into()))
 }
 
-fn outcome<T>(cx: &Context, result: &Result<T, GroupFailure>) -> Code {
+fn outcome<T>(cx: &RequestContext, result: &Result<T, GroupFailure>) -> Code {
     result.as_ref().err().map_or(Code::NONE, |failure| code(cx, failure))
 }
 
@@ -82,7 +86,7 @@ fn each<T, F: Future>(all: Vec<T>, handle: impl FnMut(T) -> F) -> impl Stream<It
 
 /// Collects the parts of an answer, each of which comes with the bytes of all so far. They are
 /// charged while the next one is awaited. Returns `None` if there is no memory for them.
-async fn collect<T>(cx: &Context, parts: impl Stream<Item = (T, usize)>) -> Option<Vec<T>> {
+async fn collect<T>(cx: &RequestContext, parts: impl Stream<Item = (T, usize)>) -> Option<Vec<T>> {
     let (mut parts, mut all, mut held) = (std::pin::pin!(parts), Vec::new(), None);
     while let Some((part, bytes)) = parts.next().await {
         all.push(part);
@@ -96,7 +100,7 @@ async fn collect<T>(cx: &Context, parts: impl Stream<Item = (T, usize)>) -> Opti
 
 /// Answers FindCoordinator.
 pub(crate) async fn find(
-    cx: &Context,
+    cx: &RequestContext,
     request: FindCoordinatorRequest,
 ) -> Reply<FindCoordinatorResponse> {
     let FindCoordinatorRequest { key, key_type, coordinator_keys } = request;
@@ -113,7 +117,7 @@ pub(crate) async fn find(
         .into()
 }
 
-async fn locate(cx: &Context, key: Text, key_type: i8) -> Coordinator {
+async fn locate(cx: &RequestContext, key: Text, key_type: i8) -> Coordinator {
     let found = async {
         if key_type != 0 {
             // A code that clients retry would let them wait for minutes.
@@ -150,7 +154,7 @@ async fn locate(cx: &Context, key: Text, key_type: i8) -> Coordinator {
 }
 
 /// Answers ListGroups with the groups that this broker coordinates. Clients ask every broker.
-pub(crate) async fn list(cx: &Context, request: ListGroupsRequest) -> ListGroupsResponse {
+pub(crate) async fn list(cx: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     let passes = |filter: &[Text], name: &str| {
         filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
     };
@@ -172,7 +176,7 @@ pub(crate) async fn list(cx: &Context, request: ListGroupsRequest) -> ListGroups
 
 /// Answers DescribeGroups.
 pub(crate) async fn describe(
-    cx: &Context,
+    cx: &RequestContext,
     request: DescribeGroupsRequest,
 ) -> Reply<DescribeGroupsResponse> {
     if is_too_long(cx, request.groups.len()) {
@@ -185,7 +189,7 @@ pub(crate) async fn describe(
     let described = |(group_id, found): (Text, Result<Membership, _>), bytes: &mut usize| {
         let error_code = match found {
             Ok(membership) if *bytes < ANSWER_BYTES_MAX => {
-                *bytes += membership.members.iter().map(Member::bytes).sum::<usize>();
+                *bytes += membership.members.iter().map(MemberRecord::bytes).sum::<usize>();
                 return described(group_id, membership);
             }
             Ok(_) => Code::INVALID_REQUEST,
@@ -213,7 +217,7 @@ fn described(group_id: Text, membership: Membership) -> DescribedGroup {
     let phase = membership.phase();
     // As in Kafka, only a stable group shows its protocol, metadata and assignments.
     let protocol = Some(&*membership.protocol).filter(|_| phase == GroupPhase::Stable);
-    let member = |member: Member| DescribedGroupMember {
+    let member = |member: MemberRecord| DescribedGroupMember {
         member_metadata: protocol
             .and_then(|name| member.metadata(name).cloned())
             .unwrap_or_default(),
@@ -235,7 +239,7 @@ fn described(group_id: Text, membership: Membership) -> DescribedGroup {
 
 /// Answers DeleteGroups.
 pub(crate) async fn delete(
-    cx: &Context,
+    cx: &RequestContext,
     request: DeleteGroupsRequest,
 ) -> Reply<DeleteGroupsResponse> {
     if is_too_long(cx, request.groups_names.len()) {

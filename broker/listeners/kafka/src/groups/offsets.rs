@@ -3,7 +3,7 @@
 use super::members::caller;
 use super::{ANSWER_BYTES_MAX, ask, code, collect, each, name, outcome};
 use crate::codec::*;
-use crate::context::{Context, Reply};
+use crate::context::{Reply, RequestContext};
 use crate::partition::is_excessive;
 use crate::topics::is_too_long;
 use futures::StreamExt as _;
@@ -17,7 +17,7 @@ use weir_engine::groups::requests::*;
 /// Bytes of an offset in a response, beside its metadata.
 const OFFSET_BYTES: usize = 64;
 
-fn topic_code(cx: &Context, error: &Error) -> Code {
+fn topic_code(cx: &RequestContext, error: &Error) -> Code {
     cx.count_refusal(error.kind.reason());
     match error.kind {
         ErrorKind::Denied => Code::TOPIC_AUTHORIZATION_FAILED,
@@ -27,7 +27,7 @@ fn topic_code(cx: &Context, error: &Error) -> Code {
 }
 
 /// Returns the id of a topic whose offsets the caller may change, and its number of partitions.
-fn resolve(cx: &Context, topic: &str) -> Result<(u64, u32), Code> {
+fn resolve(cx: &RequestContext, topic: &str) -> Result<(u64, u32), Code> {
     let found = cx.topic_name(topic).and_then(|full| cx.broker.groups.topic_id(&cx.session, &full));
     found.map_err(|error| topic_code(cx, &error))
 }
@@ -40,7 +40,10 @@ fn place(topic: Result<(u64, u32), Code>, index: i32) -> Result<(u64, u32), Code
 }
 
 /// Answers OffsetCommit, once the offsets are replicated.
-pub(crate) async fn commit(cx: &Context, request: OffsetCommitRequest) -> OffsetCommitResponse {
+pub(crate) async fn commit(
+    cx: &RequestContext,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
     let mut offsets = BTreeMap::new();
     let check = |topic: OffsetCommitRequestTopic| {
         let found = resolve(cx, &topic.name);
@@ -82,7 +85,7 @@ pub(crate) async fn commit(cx: &Context, request: OffsetCommitRequest) -> Offset
 
 /// Answers OffsetFetch.
 pub(crate) async fn fetch_offsets(
-    cx: &Context,
+    cx: &RequestContext,
     request: OffsetFetchRequest,
 ) -> Reply<OffsetFetchResponse> {
     let OffsetFetchRequest { group_id, topics, mut groups, require_stable: _ } = request;
@@ -128,7 +131,7 @@ pub(crate) async fn fetch_offsets(
 
 /// Returns the requested offsets of one group. `bytes` counts the offsets of the response.
 fn fetched(
-    cx: &Context,
+    cx: &RequestContext,
     OffsetFetchRequestGroup { group_id, topics, .. }: OffsetFetchRequestGroup,
     stored: Result<Option<Arc<Group>>, GroupFailure>,
     bytes: &mut usize,
@@ -185,7 +188,7 @@ fn fetched(
 
 /// Answers OffsetDelete.
 pub(crate) async fn delete_offsets(
-    cx: &Context,
+    cx: &RequestContext,
     request: OffsetDeleteRequest,
 ) -> Reply<OffsetDeleteResponse> {
     if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len().max(1))) {

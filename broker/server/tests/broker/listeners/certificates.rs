@@ -130,7 +130,8 @@ async fn connections_of_a_removed_internal_ca_are_closed_and_the_others_stay() {
     let bundle = old.chain.clone() + &new.chain;
     let connect = async |by: &Identity| {
         let identity = by.issue(&own_leaf(), now_ms()).unwrap();
-        let member = Member { trust_domain: TRUST_DOMAIN.into(), bundle: bundle.clone(), identity };
+        let member =
+            MemberIdentity { trust_domain: TRUST_DOMAIN.into(), bundle: bundle.clone(), identity };
         Raw::open(s.running.peer, internal(&member)).await
     };
     let mut by_old = connect(old).await.unwrap();

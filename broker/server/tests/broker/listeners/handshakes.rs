@@ -76,7 +76,7 @@ async fn the_peer_and_admin_ports_refuse_all_but_the_members_of_this_cluster_in_
     let broker = files.member(&role);
     let issued = |by: &Identity, domain| {
         let identity = by.issue(&role.leaf(domain, DAY), now_ms()).unwrap();
-        internal(&Member { identity, ..broker.clone() })
+        internal(&MemberIdentity { identity, ..broker.clone() })
     };
     // as the holder of a token, which it could send only after the handshake
     let mut without_certificate = files.tls(None);

@@ -22,7 +22,7 @@ use weir_security::settings::{
     AuthorizationMode, InternalMode, Listener, Mechanism, Settings, TlsMode,
 };
 use weir_tls::dial::Stream;
-use weir_tls::internal::{Admits, Member, Role};
+use weir_tls::internal::{Admits, MemberIdentity, Role};
 use weir_tls::{Certificate, Identity};
 
 const HANDSHAKE_FAILURES: &str = "weir_tls_handshake_failures_total{listener=\"grpc\"}";
@@ -42,7 +42,7 @@ fn fingerprint(identity: &Identity) -> String {
     identity.certificate().unwrap().fingerprint
 }
 
-fn internal(member: &Member) -> Option<ClientConfig> {
+fn internal(member: &MemberIdentity) -> Option<ClientConfig> {
     Some(member.client(Admits::Brokers).unwrap())
 }
 

@@ -20,7 +20,7 @@ use weir_security::settings::{
     Settings, TlsMode,
 };
 use weir_tls::dial::{Connector, Dialer};
-use weir_tls::internal::{Member, Role};
+use weir_tls::internal::{MemberIdentity, Role};
 use weir_tls::{Identity, Leaf, config};
 
 pub(crate) const TRUST_DOMAIN: &str = "test.weir";
@@ -112,8 +112,8 @@ impl Files {
     }
 
     /// Issues an internal certificate.
-    pub(crate) fn member(&self, role: &Role) -> Member {
-        Member {
+    pub(crate) fn member(&self, role: &Role) -> MemberIdentity {
+        MemberIdentity {
             trust_domain: TRUST_DOMAIN.into(),
             bundle: self.internal_ca.chain.clone(),
             identity: self.internal_ca.issue(&role.leaf(TRUST_DOMAIN, DAY), now_ms()).unwrap(),

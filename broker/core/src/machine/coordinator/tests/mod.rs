@@ -34,7 +34,7 @@ fn entry(kind: EntryKind, data: Vec<u8>) -> Entry {
 fn consumer(id: &str, instance_id: Option<&str>, protocols: &[&str]) -> Join {
     let metadata = Bytes::from_static(SUBSCRIPTION);
     let protocol = |name: &&str| Protocol { name: (*name).into(), metadata: metadata.clone() };
-    let member = Member {
+    let member = MemberRecord {
         id: id.into(),
         instance_id: instance_id.map(Into::into),
         session_ms: SESSION_MS as u32,

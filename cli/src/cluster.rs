@@ -89,11 +89,16 @@ impl Status<'_> {
     /// answer. The metadata is one of the partitions.
     fn under_replicated(&self) -> usize {
         let statuses: HashMap<u64, _> = self.partitions.iter().map(|s| (s.group, s)).collect();
+        let answers = |broker: &u64| self.answering.contains(broker);
         let lacks = |p: &v1::Partition| {
+            // Only administrators see the status of the metadata.
+            if p.group == 0 && !statuses.contains_key(&0) {
+                return !answers(&self.metadata.controller) || !p.replicas.iter().all(answers);
+            }
             let replicas = statuses.get(&p.group).into_iter().flat_map(|s| &s.replicas);
             // Only the metadata has replicas that do not vote permanently.
             let is_complete = |r: &&v1::ReplicaStatus| {
-                r.in_sync && (r.voter || p.group == 0) && self.answering.contains(&r.broker)
+                r.in_sync && (r.voter || p.group == 0) && answers(&r.broker)
             };
             replicas.filter(is_complete).count() < p.replicas.len()
         };
@@ -257,6 +262,7 @@ mod tests {
         let metadata = &v1::GetMetadataResponse {
             topics: vec![topic],
             metadata_group: Some(partition(0)),
+            controller: 1,
             ..Default::default()
         };
         let count = |answering: &[u64], partitions| {
@@ -267,6 +273,8 @@ mod tests {
         assert_eq!(count(&[1, 2], all.clone()), 0);
         assert_eq!(count(&[1], all.clone()), 3, "a broker that does not answer");
         assert_eq!(count(&[1, 2], all[..2].to_vec()), 1, "a leader that does not answer");
+        assert_eq!(count(&[1, 2], all[1..].to_vec()), 0, "the metadata is hidden");
+        assert_eq!(count(&[1], all[1..].to_vec()), 3, "the same, and a broker does not answer");
         let behind = [all[0].clone(), all[1].clone(), reported(8, [(1, true), (2, false)])];
         assert_eq!(count(&[1, 2], behind.to_vec()), 1, "a replica that is behind");
     }

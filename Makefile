@@ -23,7 +23,7 @@ help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
 
 run: deps rocksdb ## build weir, start an embedded broker, publish and consume
-	@[ -x $(WEIR_BIN_DIR)/weir ] || echo "compiling weir and its dependencies: about 8 minutes on two cores, the first time only"
+	@[ -x $(WEIR_BIN_DIR)/weir ] || echo "compiling weir and its dependencies: about 12 minutes on two cores, the first time only"
 	cargo build --release --locked -p weir-cli
 	./examples/run.sh
 

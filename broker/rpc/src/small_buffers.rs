@@ -4,9 +4,9 @@
 use crate::forwarded::ForwardChannel;
 use futures::Stream;
 use http::uri::PathAndQuery;
-use prost::Message as _;
-use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec};
 use tonic::{Request, Status, Streaming};
+use tonic_prost::{ProstDecoder, ProstEncoder};
 use weir_proto::v1::{PullRequest, PullResponse};
 
 /// Size with which a buffer begins, in bytes.
@@ -31,40 +31,14 @@ struct PullCodec;
 impl Codec for PullCodec {
     type Encode = PullRequest;
     type Decode = PullResponse;
-    type Encoder = Self;
-    type Decoder = Self;
+    type Encoder = ProstEncoder<PullRequest>;
+    type Decoder = ProstDecoder<PullResponse>;
 
-    fn encoder(&mut self) -> Self {
-        Self
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstEncoder::new(BufferSettings::new(BUFFER_BYTES, YIELD_BYTES))
     }
 
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for PullCodec {
-    type Item = PullRequest;
-    type Error = Status;
-
-    fn encode(&mut self, request: PullRequest, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        request.encode(to).map_err(|why| Status::internal(why.to_string()))
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
-    }
-}
-
-impl Decoder for PullCodec {
-    type Item = PullResponse;
-    type Error = Status;
-
-    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<PullResponse>, Status> {
-        PullResponse::decode(from).map(Some).map_err(|why| Status::internal(why.to_string()))
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
+    fn decoder(&mut self) -> Self::Decoder {
+        ProstDecoder::new(BufferSettings::new(BUFFER_BYTES, YIELD_BYTES))
     }
 }

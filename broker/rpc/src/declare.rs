@@ -247,7 +247,7 @@ fn push(push: v1::Push) -> core::Push {
 /// are proposed by the metadata leader only, and it verifies a broker that joins itself.
 pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(), Error> {
     match &command.kind {
-        Some(CommandKind::ApplyTopic(change)) => topic_handed_on(change),
+        Some(CommandKind::ApplyTopic(change)) => check_forwarded_topic(change),
         Some(CommandKind::ApplySubscription(change)) => {
             full_name(&change.name)?;
             owner_uid(change.owner_uid.clone())?;
@@ -313,7 +313,7 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
     }
 }
 
-fn topic_handed_on(change: &ApplyTopic) -> Result<(), Error> {
+fn check_forwarded_topic(change: &ApplyTopic) -> Result<(), Error> {
     owner_uid(change.owner_uid.clone())?;
     let mut declared = change.spec.clone();
     annotation(std::mem::take(&mut declared.annotation))?;

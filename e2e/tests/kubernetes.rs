@@ -345,7 +345,7 @@ async fn drift(k: &Kubernetes) -> anyhow::Result<()> {
             && budgets.get("default-broker").await.is_ok();
         both.then_some(())
     };
-    let took = k.until("what was deleted is back", LONG, back).await?;
+    let took = k.until("what was deleted is back", Duration::from_secs(30), back).await?;
     println!("drift put right after {:.1} s", took.as_secs_f64());
     Ok(())
 }

@@ -33,8 +33,11 @@ pub const LEVEL_REACH: FeatureLevel = FeatureLevel(4);
 /// The cluster has coordinators of consumer groups, and the state that Kafka's clients need.
 pub const LEVEL_KAFKA: FeatureLevel = FeatureLevel(5);
 
+/// Coordinators assign the partitions of consumer groups themselves (KIP-848).
+pub const LEVEL_ASSIGNORS: FeatureLevel = FeatureLevel(6);
+
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = FeatureLevel(5);
+pub const LEVEL_MAX: FeatureLevel = FeatureLevel(6);
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

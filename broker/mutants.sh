@@ -16,7 +16,7 @@ survived=0
 # tests of the crate that a mutation changes
 suite() {
   local tests=(-p weir-core -p weir-sim)
-  [[ $1 != broker/engine/* ]] || tests=(-p weir-engine --lib -- subscribe::tests access::tests)
+  [[ $1 != broker/engine/* ]] || tests=(-p weir-engine --lib -- subscribe::tests access::tests latest::tests)
   [[ $1 != broker/gateway/* ]] || tests=(-p weir-broker --test broker -- gateway::)
   [[ $1 != clients/rust/* ]] || tests=(-p weir-client --lib -- follow::)
   (cd "$scratch" && timeout 900 cargo test --locked --offline "${@:2}" "${tests[@]}")
@@ -74,7 +74,7 @@ mutate "a new leader ignores the times of records that it has not applied" $core
 mutate "lease not checked on ack" $core/delivery/mod.rs 'self.finish(range, |slot| slot.leases > 0)' 'self.finish(range, |_| true)'
 mutate "messages of a consumer that closes its stream count as failed" $core/delivery/mod.rs 'self.remove(id, Return::Uncounted);' 'self.remove(id, Return::Failed { delay_ms: Some(0) });'
 mutate "retention above the smallest cursor" $core/node/maintenance.rs 'now_ms, keep);' 'now_ms, keep.and(None));'
-mutate "positions of redrives hold back retention of dead letters" $core/node/maintenance.rs 'positions.filter(|(id, _)| !redrives.contains(id))' 'positions'
+mutate "positions of redrives hold back retention of dead letters" $core/node/maintenance.rs 'positions.filter(|(id, _)| !exempt.contains(id))' 'positions'
 mutate "scheduled messages are removed before it is known which were published" $core/replica/retention.rs 'let published = !spec.schedule_for.is_empty() && keep_from.is_some();' 'let published = !spec.schedule_for.is_empty();'
 mutate "a checkpoint whose response was lost is not sent again" $core/replica/checkpoint.rs 'self.raft.report_snapshot(id, SnapshotStatus::Failure);' ''
 mutate "a membership change that waits for a lost broker is not replaced" $core/machine/metadata/plan.rs 'assignment.replicas.iter().any(|r| lost(r.broker))' 'assignment.replicas.iter().any(|r| lost(r.broker)) && false'
@@ -130,12 +130,21 @@ mutate "a restarted broker decides by its former policies" $core/node/replicas.r
 mutate "a delayed change restores a former policy" $core/machine/metadata/access.rs 'generation < stored' 'false'
 mutate "a re-created partition begins with the first term" $core/node/replicas.rs '|assignment| assignment.first_term' '|_| 0'
 mutate "records that a subscription needs are deleted on request" $core/node/maintenance.rs '.filter(|from| *from < offset)' '.filter(|_| false)'
+mutate "replicas remember the producers that their leader forgets" $core/machine/partition/mod.rs 'self.producers.forget_before(control.forget_producers_before);' ''
+mutate "a producer is forgotten before it has been idle for long" $core/replica/partition.rs 'idle_offset: marks.next_offset' 'idle_offset: end'
+mutate "a record has the leader's time instead of its append time" $core/replica/partition.rs 'with_append_time(&data, append_time_ms)' 'with_append_time(&data, now_ms)'
+mutate "a settled replica remains a joining one" $core/machine/metadata/topics.rs 'assignment.joining_from = 0;' ''
 mutate "a producer that resumes is not checked for repetitions" $core/replica/partition.rs '|| partition.producers.contains(stamp.id)' ''
 mutate "a consumer group is answered before its records are committed" $core/replica/coordinator.rs 'self.answer_after(self.last_index(), answers);' 'self.answer_after(0, answers);'
 mutate "a replaced coordinator reports the offsets of a consumer group" $core/replica/coordinator.rs 'matches!(request.1, GroupRequest::Read)' 'false'
 mutate "an old generation of a consumer group commits" $core/machine/coordinator/classic.rs 'caller.generation != self.head.generation' 'caller.generation > self.head.generation'
+mutate "consumer protocol: a replaced coordinator assigns partitions" $core/replica/coordinator.rs 'out.answers.iter().any(assigns)' 'out.answers.iter().take(0).any(assigns)'
+mutate "consumer protocol: a partition is assigned before it is revoked" $core/machine/coordinator/consumer.rs 'free.remove(&held.partition);' 'if !held.is_revoked { free.remove(&held.partition); }'
+mutate "consumer protocol: a heartbeat without a report revokes" $core/machine/coordinator/consumer.rs 'owned.is_none_or(' 'owned.is_some_and('
+mutate "consumer protocol: an earlier epoch commits in any partition" $core/machine/coordinator/consumer.rs 'holding.is_some_and(' 'holding.is_none_or('
+mutate "consumer protocol: replicas keep a member that has left" $core/machine/coordinator/records.rs '!removed.contains(&member.id)' '!removed.contains(&member.client_host)'
 mutate "a checkpoint forgets the consumer groups" $core/machine/coordinator/mod.rs 'self.groups.values().map(' 'self.groups.values().take(0).map('
-mutate "compaction: a rewritten batch has fewer sequences" $core/machine/partition/mod.rs 'BatchHeader::check_stored(data)' 'BatchHeader::check_shape(data)'
+mutate "compaction: a rewritten batch has fewer sequences" $core/machine/partition/mod.rs 'BatchHeader::check_stored(data)' 'BatchHeader::validate(data)'
 mutate "compaction: the last record of a key is removed" $core/compaction/pass.rs 'last > offset' 'last >= offset'
 mutate "compaction: tombstones do not wait for the other replicas" $core/node/cleaner.rs 'reports.get(member).copied().unwrap_or(0)' 'reports.get(member).map_or(u64::MAX, |_| u64::MAX)'
 mutate "compaction: tombstones do not wait for the limit" $core/replica/compaction.rs 'tombstones_end: tombstones.offset' 'tombstones_end: records.offset'
@@ -167,6 +176,14 @@ mutate "reach: older brokers ignore rejections" $core/entry.rs 'reason: _ }| LEV
 mutate "reach: older brokers ignore the limits of a subscription" $core/machine/metadata/levels.rs 'if has_limits ||' 'if has_limits && false ||'
 mutate "reach: a rejection is accepted before its feature level" $dispatcher/settle.rs 'if level < LEVEL_REACH {' 'if level < LEVEL_REACH && false {'
 mutate "reach: a header expires a message before its feature level" $dispatcher/limits.rs '>= LEVEL_REACH)' '>= LEVEL_REACH || true)'
+mutate "adoption: the offsets of an adopted group expire" $core/node/coordinators.rs '.any(|s| s.as_deref() == Some(group))' '.any(|s| s.as_deref() == Some(group) && false)'
+mutate "adoption: retention ignores a group that holds it" $core/node/maintenance.rs '|group| !group.holds_retention' '|_| true'
+mutate "adoption: every adopted group holds retention" $core/node/maintenance.rs '|group| !group.holds_retention' '|_| false'
+mutate "adoption: older brokers ignore the adopted group" $core/machine/metadata/levels.rs 'return LEVEL_ADOPTION;' 'return LEVEL_ADOPTION.min(LEVEL_KAFKA);'
+latest=broker/engine/src/latest.rs
+mutate "lookup: a key is lost while it is compacted" $latest '|| weir_records::is_compacted(&batch.data)' ''
+mutate "lookup: a superseded record counts as a deleted key" $latest 'removed = found;' 'removed = found; if removed.is_some() { return Ok(None); }'
+mutate "lookup: records before the start of the log are found" $latest 'batch.base_offset.max(log.tail.start_offset())' 'batch.base_offset'
 gateway=broker/gateway/src
 mutate "reach: combined calls get the same offset" $gateway/combine.rs 'base + index' 'base + index.min(0)'
 mutate "reach: combined calls share a refusal" $gateway/combine.rs 'BacklogFull | InvalidRecords | TooLarge, .. }) =>' 'BacklogFull | InvalidRecords | TooLarge, .. }) if false =>'

@@ -59,13 +59,7 @@ pub(crate) async fn group(client: &Client, command: Group, output: Output) -> an
         Group::Reset { name, topic, to, dry_run } => {
             let topic = positions(client, &topic, to).await?;
             if !dry_run {
-                let request =
-                    &v1::ResetGroupRequest { name: name.clone(), topics: vec![topic.clone()] };
-                at_coordinator(
-                    client,
-                    |mut at| async move { at.reset_group(request.clone()).await },
-                )
-                .await?;
+                reset(client, &name, vec![topic.clone()]).await?;
             }
             let line = |o: &v1::GroupOffset| {
                 format!("{}/{}\toffset {}\n", topic.name, o.partition, o.offset)
@@ -82,6 +76,17 @@ pub(crate) async fn group(client: &Client, command: Group, output: Output) -> an
             Ok(output.done(format_args!("{lines}group {name} {result}"), json)?)
         }
     }
+}
+
+/// Sets offsets of a group without members, all or none.
+pub(crate) async fn reset(
+    client: &Client,
+    name: &str,
+    topics: Vec<v1::GroupTopic>,
+) -> Result<(), Error> {
+    let request = &v1::ResetGroupRequest { name: name.to_owned(), topics };
+    at_coordinator(client, |mut at| async move { at.reset_group(request.clone()).await }).await?;
+    Ok(())
 }
 
 /// Calls one broker after the other until the coordinator answers.
@@ -111,7 +116,11 @@ where
 }
 
 /// Returns the offset of a position in each partition of a topic.
-async fn positions(client: &Client, topic: &str, to: From) -> Result<v1::GroupTopic, Error> {
+pub(crate) async fn positions(
+    client: &Client,
+    topic: &str,
+    to: From,
+) -> Result<v1::GroupTopic, Error> {
     let found = client.topic(topic, v1::Action::Read).await?;
     let position = |partition: u32| async move {
         let time_ms = if let From::Time(time_ms) = to { Some(time_ms) } else { None };
@@ -191,13 +200,16 @@ fn summary(group: &v1::Group, rows: &[Row]) -> (String, Value) {
         Some(Lag { end: 0, records: sum.records + records, seconds: sum.seconds.max(seconds) })
     };
     let lag = rows.iter().try_fold(Lag { end: 0, records: 0, seconds: 0 }, add);
-    let v1::Group { name, state, members, .. } = group;
-    let text =
-        format!("{name}\t{state}\t{}\t{}", counted((*members).into(), "member"), lag_text(lag));
+    let v1::Group { name, state, members, group_type, .. } = group;
+    let text = format!(
+        "{name}\t{state}\t{}\t{}\t{group_type}",
+        counted((*members).into(), "member"),
+        lag_text(lag)
+    );
     let (records, seconds) = lag.map(|lag| (lag.records, lag.seconds)).unzip();
     (
         text,
-        json!({"name": name, "state": state, "memberCount": members,
+        json!({"name": name, "state": state, "type": group_type, "memberCount": members,
             "lag": records, "lagSeconds": seconds}),
     )
 }

@@ -27,6 +27,8 @@ pub mod levels {
     pub const REACH: u32 = 4;
     /// Brokers serve Kafka's protocol and coordinate consumer groups.
     pub const KAFKA: u32 = 5;
+    /// Coordinators assign the partitions of consumer groups themselves (KIP-848).
+    pub const ASSIGNORS: u32 = 6;
 }
 
 /// Metadata of a publish stream whose client accepts acknowledgements without an outcome. They

@@ -91,6 +91,8 @@ fn until(what: &str, ask: impl Fn() -> bool) {
 
 const ORDERS: &str = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: orders}\n\
     spec: {partitions: 1, retention: {time: 1h}}\n";
+const ADDRESSES: &str = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: addresses}\n\
+    spec: {partitions: 1, cleanup: {policy: compact}}\n";
 const MAIL: &str = "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata: {name: mail}\n\
     spec: {topic: orders, start: earliest}\n";
 
@@ -339,6 +341,35 @@ fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_
             && !text.contains("dead letters"),
         "{text}"
     );
+}
+
+#[test]
+fn a_seek_in_the_mode_group_sets_the_offsets_of_the_adopted_group() {
+    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let served = Served::start(data.path(), manifests.path());
+    let spec = "mode: group, groupId: billing, holdRetention: true";
+    let mail = MAIL.replace("start: earliest", spec);
+    served.good(&["topic", "apply", "-f", "-"], format!("{ORDERS}---\n{mail}"));
+    served.good(&["publish", "orders"], "a\nb\nc\n");
+    let is_at = |offset: u64| {
+        let group = served.json(&["group", "describe", "billing", "-o", "json"]);
+        assert_eq!(group["partitions"][0]["offset"], offset);
+        until("the subscription follows its group", || {
+            served.json(&["subscription", "describe", "mail", "-o", "json"])["backlog"]
+                == 3 - offset
+        });
+    };
+    served.good(&["subscription", "seek", "mail", "--to", "1"], "");
+    is_at(1);
+    served.good(&["subscription", "snapshot", "mail", "x"], "");
+    served.good(&["subscription", "seek", "mail", "--to", "latest"], "");
+    is_at(3);
+    served.good(&["subscription", "seek", "mail", "--to-snapshot", "x"], "");
+    is_at(1);
+    let text = served.good(&["subscription", "describe", "mail"], "");
+    assert!(text.contains("  mode         group billing, holds retention\n"), "{text}");
+    let (code, _, said) = served.run(&["consume", "--subscription", "mail", "--max", "1"], "");
+    assert!(code == 1 && said.contains("consume with a Kafka client"), "{said}");
 }
 
 /// Creates a topic `orders` with messages for the keys `a`, `b` and `c`, and subscriptions to it.
@@ -897,6 +928,7 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
         ("group list", r#"[{"name": "default/g", "state": "Empty", "lag": 0}]"#, &[]),
         ("group reset", r#"{"partitions": [{"offset": 1}]}"#, &["g", "--topic=orders", "--to=1"]),
         ("group describe", r#"{"members": [], "partitions": [{"offset": 1}]}"#, &["g"]),
+        ("group describe", r#"{"type": "classic"}"#, &["g"]),
         ("subscription delete", r#"{"name": "default/mail", "deleted": true}"#, &["mail"]),
         ("topic delete", r#"{"name": "default/orders", "deleted": true}"#, &["orders"]),
         ("topic list", r#"[{"name": "default/dead"}]"#, &[]),
@@ -960,6 +992,29 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
     }
 }
 
+#[test]
+fn the_latest_value_of_a_key_is_printed_also_after_a_restart() {
+    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let served = Served::start(data.path(), manifests.path());
+    served.good(&["topic", "apply", "-f", "-"], format!("{ORDERS}---\n{ADDRESSES}"));
+    served.good(&["publish", "addresses", "--key", "ann"], "Oslo\nRome\n");
+    assert_eq!(served.good(&["topic", "get", "addresses", "ann"], ""), "Rome\n");
+    served.good(&["publish", "addresses", "--key", "ann"], "Bern\n");
+    served.stop();
+    let served = Served::start(data.path(), manifests.path());
+    let printed = served.json(&["topic", "get", "addresses", "ann", "-o", "json"]);
+    let expected = serde_json::json!({"topic": "default/addresses", "offset": 2, "value": "Bern"});
+    assert!(has(&printed, &expected), "{printed}");
+    let (mut found, documented) = (Vec::new(), documented("topic get") + &documented("consume"));
+    fields(&printed, &mut found);
+    assert_eq!(found.iter().find(|field| !documented.contains(&format!("`{field}`"))), None);
+    for (topic, reason) in [("addresses", "NO_KEY"), ("orders", "NOT_COMPACTED"), ("x", "NO_TOPIC")]
+    {
+        let (code, _, error) = served.run(&["topic", "get", topic, "bob", "-o", "json"], "");
+        assert!(code == 1 && error.contains(reason), "{error}");
+    }
+}
+
 /// Returns true if a value contains all fields and elements of `part`.
 fn has(value: &Value, part: &Value) -> bool {
     match (value, part) {
@@ -998,6 +1053,8 @@ fn output_that_cannot_be_written_is_an_error_of_every_command() {
         served.run(&["subscription", "describe", "mail"], "").0 == 0
     });
     served.good(&["publish", "orders"], "one\ntwo\nthree\n");
+    served.good(&["topic", "apply", "-f", "-"], ADDRESSES);
+    served.good(&["publish", "addresses", "--key", "ann"], "Oslo\n");
     served.good(&["subscription", "snapshot", "mail", "before"], "");
     served.good(&["publish", "orders", "--delay", "1h"], "later\n");
     let (one, three) = (data.path().join("one"), data.path().join("three"));

@@ -54,6 +54,10 @@ pub struct Limits {
     pub fetch_bytes: u64,
     /// Times of consumer groups.
     pub groups: GroupLimits,
+    /// Time without a batch after which a partition may forget a producer, ms.
+    pub producer_idle_ms: u64,
+    /// Number of the last producers of a partition that it does not forget for being idle.
+    pub idle_producers_kept: usize,
     /// Ticks between two decisions about each compacted partition.
     pub compaction_ticks: u64,
     /// Keys that one pass of compaction remembers, with 32 bytes each.
@@ -74,11 +78,21 @@ pub struct GroupLimits {
     pub rebalance_delay_ms: u64,
     /// Time for which a group without members keeps an offset.
     pub retention_ms: u64,
+    /// Session timeout of a member of the consumer protocol.
+    pub consumer_session_ms: u32,
+    /// Time between its heartbeats. librdkafka also waits only this long for their answers.
+    pub consumer_heartbeat_ms: u32,
 }
 
 impl Default for GroupLimits {
     fn default() -> Self {
-        Self { session_ms_min: 6_000, rebalance_delay_ms: 500, retention_ms: 7 * 86_400_000 }
+        Self {
+            session_ms_min: 6_000,
+            rebalance_delay_ms: 500,
+            retention_ms: 7 * 86_400_000,
+            consumer_session_ms: 45_000,
+            consumer_heartbeat_ms: 3_000,
+        }
     }
 }
 
@@ -106,6 +120,8 @@ impl Default for Limits {
             behind_bytes_min: BEHIND_BYTES_MIN,
             fetch_bytes: 4 << 20,
             groups: GroupLimits::default(),
+            producer_idle_ms: 86_400_000,
+            idle_producers_kept: 100,
             compaction_ticks: 20,
             compaction_keys_max: 2 << 20,
             compaction_step_bytes: 1 << 20,

@@ -4,6 +4,8 @@
 //! Grants name a group like a subscription: joining and committing need `Consume`, deleting and
 //! resetting need `Seek`. Committing an offset also needs `Read` on its topic.
 
+mod consumers;
+
 use crate::engine::{Engine, no_partition};
 use crate::error::{Error, ErrorKind};
 use std::collections::BTreeMap;
@@ -127,6 +129,7 @@ impl Groups {
             GroupRequest::Join(_)
             | GroupRequest::Sync(_)
             | GroupRequest::Heartbeat(_)
+            | GroupRequest::Beat(_)
             | GroupRequest::Leave(_)
             | GroupRequest::Commit(..) => Action::Consume,
             GroupRequest::Read | GroupRequest::Describe => Action::Describe,
@@ -190,8 +193,7 @@ impl Groups {
         let meta = self.engine.view.metadata();
         let named = |offsets: &[Offset]| {
             let topic = &meta.topic(TopicId(offsets[0].topic))?.name;
-            let is_visible =
-                self.engine.access.shows(session, Action::Describe, Resource::Topic(topic));
+            let is_visible = self.shows_topic(session, topic);
             is_visible.then(|| TopicOffsets { topic: topic.clone(), offsets: offsets.to_vec() })
         };
         group.offsets.chunk_by(|a, b| a.topic == b.topic).filter_map(named).collect()

@@ -14,9 +14,10 @@ pub mod small_buffers;
 pub mod status;
 
 pub use request_body::Reservation;
-use weir_core::features::{LEVEL_KAFKA, LEVEL_REACH, LEVEL_SECURITY};
+use weir_core::features::{LEVEL_ASSIGNORS, LEVEL_KAFKA, LEVEL_REACH, LEVEL_SECURITY};
 use weir_proto::levels;
 
 const _: () = assert!(levels::SECURITY == LEVEL_SECURITY.number());
 const _: () = assert!(levels::REACH == LEVEL_REACH.number());
 const _: () = assert!(levels::KAFKA == LEVEL_KAFKA.number());
+const _: () = assert!(levels::ASSIGNORS == LEVEL_ASSIGNORS.number());

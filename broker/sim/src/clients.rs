@@ -68,6 +68,8 @@ pub(crate) struct Sent {
     pub(crate) commit: Option<(usize, i64)>,
     pub(crate) newest_generation: i32,
     pub(crate) committed: [i64; SHARED],
+    /// Highest epoch in which each partition was assigned, and the client that received it.
+    pub(crate) holders: [(i32, usize); SHARED],
 }
 
 /// Specification of the allocation of producer ids: a counter that only grows.
@@ -155,7 +157,9 @@ impl World {
                 let wait = (data.len() as u64 * 1_000).div_ceil(*limit);
                 self.paced_until.insert(group, self.now + wait);
             }
-            let header = BatchHeader::validate(&data).expect("a right batch");
+            let mut header = BatchHeader::validate(&data).expect("a right batch");
+            // With one outstanding batch, a producer can continue where it may be forgotten.
+            header.resumes = self.limits.idle_producers_kept == 0;
             let ticket = self.ticket(to, Asked::Publish(at));
             if let Some(node) = self.node(to) {
                 node.publish(ticket, group, Bytes::from(data), &header);

@@ -1,6 +1,8 @@
 //! Members of a consumer group that join, commit, leave, hang and restart, and the properties that
 //! the answers of their coordinator must have.
 
+mod consumers;
+
 use crate::clients::{Asked, SHARED, Sent};
 use crate::{Faults, TOPIC, World, first_state, small_limits};
 use bytes::Bytes;
@@ -34,6 +36,8 @@ enum Stage {
 struct Client {
     caller: Caller,
     stage: Stage,
+    /// Replaces `stage` in the consumer protocol.
+    member: consumers::Member,
     /// Time of its next request.
     due_ms: u64,
     /// Number of its last request. It ignores answers to earlier ones.
@@ -52,6 +56,9 @@ pub(crate) struct Consumers {
     newest: (u64, i32),
     /// Clients by generation and partition.
     owners: BTreeMap<(i32, u8), usize>,
+    is_classic: bool,
+    /// See [`Sent::holders`].
+    holders: [(i32, usize); SHARED],
 }
 
 impl Consumers {
@@ -77,9 +84,15 @@ impl World {
             committed: [0; SHARED],
             newest: (0, 0),
             owners: BTreeMap::new(),
+            is_classic: true,
+            holders: Default::default(),
         };
-        let groups =
-            GroupLimits { session_ms_min: 1, rebalance_delay_ms: 50, ..Default::default() };
+        let groups = GroupLimits {
+            session_ms_min: 1,
+            rebalance_delay_ms: 50,
+            consumer_session_ms: SESSION_MS,
+            ..Default::default()
+        };
         let mut world = Self::of(seed, meta, Limits { groups, ..small_limits() });
         world.consumers = Some(consumers);
         world.producers.truncate(1);
@@ -110,9 +123,10 @@ impl World {
             let mut claims = self.claims_of(id);
             claims.retain(|(_, at)| self.hosts[at].paused_until <= self.now);
             let Some((_, to)) = self.dice.pick(&claims) else { continue };
-            let Some(request) = self.next_request(client, faults) else { continue };
+            let next = if self.members().is_classic { Self::next_request } else { Self::next_beat };
+            let Some(request) = next(self, client, faults) else { continue };
             let due_ms = self.now + u64::from(SESSION_MS);
-            let Consumers { clients, committed, newest, .. } = self.members();
+            let Consumers { clients, committed, newest, holders, .. } = self.members();
             let Client { serial, caller, .. } = &mut clients[client];
             *serial += 1;
             let commit = match &request {
@@ -120,8 +134,15 @@ impl World {
                 _ => None,
             };
             let (serial, generation, committed) = (*serial, caller.generation, *committed);
-            let sent =
-                Sent { client, serial, generation, commit, newest_generation: newest.1, committed };
+            let sent = Sent {
+                client,
+                serial,
+                generation,
+                commit,
+                newest_generation: newest.1,
+                committed,
+                holders: *holders,
+            };
             clients[client].due_ms = due_ms;
             let ticket = self.ticket(to, Asked::Group(sent));
             self.node(to).expect("it leads").coordinate(ticket, id, GROUP, request);
@@ -133,6 +154,9 @@ impl World {
     fn read_at_replaced_leader(&mut self, id: RaftGroupId) {
         let claims = self.claims_of(id);
         let Some(&(_, to)) = claims.iter().min().filter(|_| claims.len() > 1) else { return };
+        if !self.members().is_classic {
+            return self.beat_at_replaced_leader(id, to);
+        }
         let sent =
             Sent { serial: u64::MAX, committed: self.members().committed, ..Default::default() };
         let ticket = self.ticket(to, Asked::Group(sent));
@@ -207,11 +231,15 @@ impl World {
         if let Ok(answer) = &outcome {
             self.check_answer(broker, sent, answer);
         }
-        let client = &mut self.members().clients[sent.client];
+        let Consumers { clients, is_classic, .. } = self.members();
+        let client = &mut clients[sent.client];
         if client.serial != sent.serial {
             return;
         }
         client.due_ms = due_ms;
+        if !*is_classic {
+            return client.on_beaten(outcome);
+        }
         match outcome {
             Ok(GroupAnswer::Joined(Joined { member_id, membership, .. })) => {
                 (client.caller.member_id, client.caller.generation) =
@@ -235,6 +263,9 @@ impl World {
         let coordinator = self.members().coordinator;
         let term = self.group_at(broker, coordinator).map_or(0, |replica| replica.term());
         let all = self.members();
+        if !all.is_classic {
+            all.check_beaten(sent, answer);
+        }
         match (answer, sent.commit) {
             (GroupAnswer::Joined(joined), _) if term >= all.newest.0 => {
                 let (generation, newest) = (joined.membership.generation, all.newest.1);
@@ -279,6 +310,6 @@ impl World {
             let state = held.and_then(|replica| replica.machine().coordinator());
             all.check_offsets(state.and_then(|s| s.group(GROUP)).map(|group| &**group), committed);
         }
-        all.newest.1
+        all.holders.iter().map(|(epoch, _)| *epoch).fold(all.newest.1, i32::max)
     }
 }

@@ -135,13 +135,22 @@ fn one_seed_is_one_schedule() {
 /// Has a fifth as many schedules as the test of records, and the same variables.
 #[test]
 fn a_consumer_group_keeps_its_owners_and_offsets_whatever_breaks() {
+    break_consumer_groups(World::with_consumer_group);
+}
+
+#[test]
+fn the_consumer_protocol_keeps_one_owner_for_each_partition_whatever_breaks() {
+    break_consumer_groups(World::with_consumer_protocol);
+}
+
+fn break_consumer_groups(create: fn(u64, u64) -> World) {
     let all = 0..number("RUNS").unwrap_or(100).div_ceil(5);
     let mut generations = 0;
     for seed in number("SEED").map_or(all, |seed| seed..seed + 1) {
         let run = || {
             let (brokers, faults) =
                 if seed % 2 == 1 { (3, Faults::Crashes) } else { (5, Faults::All) };
-            let mut world = World::with_consumer_group(seed, brokers);
+            let mut world = create(seed, brokers);
             world.run(20_000, faults);
             world.settle();
             world.check();

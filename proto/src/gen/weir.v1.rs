@@ -265,6 +265,37 @@ pub struct ListOffsetsResponse {
     pub topic_id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetLatestRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// At most 16 KiB. It may be empty.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// Default: all partitions are searched, and the message that was appended last is returned.
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
+    /// The request is refused if the topic has another id; 0 accepts any id.
+    #[prost(uint64, tag = "4")]
+    pub topic_id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetLatestResponse {
+    /// Absent if no message has the key. A message without a value is a tombstone: the key is deleted.
+    #[prost(message, optional, tag = "1")]
+    pub message: ::core::option::Option<Message>,
+    /// Partition and offset of the message.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// Time at which the leader appended the message.
+    #[prost(uint64, tag = "4")]
+    pub append_time_ms: u64,
+    /// Id of the topic.
+    #[prost(uint64, tag = "5")]
+    pub topic_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PullMessagesRequest {
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
@@ -954,7 +985,8 @@ pub struct SubscriptionStatus {
     /// Why the leader does not connect to the push endpoint; empty if the endpoint is allowed.
     #[prost(string, tag = "7")]
     pub push_refusal: ::prost::alloc::string::String,
-    /// Number of attached consumers, including those that have pulled lately.
+    /// Number of attached consumers, including those that have pulled lately. In the mode GROUP, the
+    /// number of members of the group.
     #[prost(uint32, tag = "8")]
     pub consumers: u32,
     /// True if the backlog has at least nine tenths of its quota.
@@ -1103,7 +1135,7 @@ pub struct TopicSpec {
     /// Retention size of each partition, 1 byte to 1024 TiB. Default: no limit.
     #[prost(uint64, optional, tag = "4")]
     pub retention_bytes: ::core::option::Option<u64>,
-    /// Largest accepted batch, 64 bytes to 32 MiB. Default: 1 MiB.
+    /// Largest accepted batch, 64 bytes to 32 MiB. Default: 1 MiB and 12 bytes, as in Kafka.
     #[prost(uint32, optional, tag = "5")]
     pub message_bytes_max: ::core::option::Option<u32>,
     /// Acknowledges messages once a majority of the replicas has them in memory, before they are
@@ -1117,6 +1149,9 @@ pub struct TopicSpec {
     /// Default: retention alone removes records. Requires feature level 5.
     #[prost(message, optional, tag = "8")]
     pub cleanup: ::core::option::Option<Cleanup>,
+    /// Replaces the timestamp of each record by its append time. Requires feature level 6.
+    #[prost(bool, tag = "9")]
+    pub log_append_time: bool,
 }
 /// Cleanup policy of a topic, and the settings of its compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1260,6 +1295,13 @@ pub struct SubscriptionSpec {
     /// Default: never.
     #[prost(uint64, optional, tag = "21")]
     pub expire_after_ms: ::core::option::Option<u64>,
+    /// Id of the consumer group that the mode GROUP adopts, in the namespace of the subscription and
+    /// written like its name. It cannot change. Default: the name of the subscription.
+    #[prost(string, tag = "22")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Retention keeps the records that the adopted group has not committed. Requires the mode GROUP.
+    #[prost(bool, tag = "23")]
+    pub hold_retention: bool,
 }
 /// Limits of the backlog of a subscription in each partition; at least one is required.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1308,7 +1350,7 @@ pub struct Group {
     /// Full name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// `Empty`, `PreparingRebalance`, `CompletingRebalance` or `Stable`.
+    /// `Empty`, `PreparingRebalance`, `CompletingRebalance`, `Reconciling` or `Stable`.
     #[prost(string, tag = "2")]
     pub state: ::prost::alloc::string::String,
     /// Number of members.
@@ -1317,6 +1359,9 @@ pub struct Group {
     /// Committed offsets in the topics that the caller may describe.
     #[prost(message, repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<GroupTopic>,
+    /// `classic`, or `consumer` if the coordinator assigns the partitions (KIP-848).
+    #[prost(string, tag = "5")]
+    pub group_type: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupTopic {
@@ -1614,6 +1659,31 @@ pub struct PositionedResponse {
     /// Raft groups of the partitions.
     #[prost(uint64, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupPositionsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub hello: ::core::option::Option<PeerHello>,
+    /// Full names of the groups. Default: all groups that have metrics of their own.
+    #[prost(string, repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupPositionsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<GroupPositions>,
+}
+/// The committed offsets of one consumer group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupPositions {
+    /// Full name of the group.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub members: u32,
+    /// Offsets by the Raft group of their partition.
+    #[prost(map = "uint64, uint64", tag = "3")]
+    pub offsets: ::std::collections::HashMap<u64, u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardRequest {
@@ -1984,6 +2054,10 @@ pub enum SubscriptionMode {
     Shared = 2,
     /// Messages with the same key are delivered in order, to one consumer at a time.
     KeyShared = 3,
+    /// Kafka's clients consume in a consumer group, whose offsets the position follows. The other
+    /// fields of the spec are limited to the topic, the start, group_id and hold_retention. The mode
+    /// cannot change to or from this one. Requires feature level 6.
+    Group = 4,
 }
 impl SubscriptionMode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1996,6 +2070,7 @@ impl SubscriptionMode {
             Self::Failover => "FAILOVER",
             Self::Shared => "SHARED",
             Self::KeyShared => "KEY_SHARED",
+            Self::Group => "GROUP",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2005,6 +2080,7 @@ impl SubscriptionMode {
             "FAILOVER" => Some(Self::Failover),
             "SHARED" => Some(Self::Shared),
             "KEY_SHARED" => Some(Self::KeyShared),
+            "GROUP" => Some(Self::Group),
             _ => None,
         }
     }
@@ -2746,6 +2822,30 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Log", "ListOffsets"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the latest message with a key in a compacted topic. Other topics are refused with the
+        /// reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
+        /// and fails with UNAVAILABLE, a repetition continues it.
+        pub async fn get_latest(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetLatestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetLatestResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/GetLatest");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Log", "GetLatest"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2786,6 +2886,16 @@ pub mod log_server {
             request: tonic::Request<super::ListOffsetsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Returns the latest message with a key in a compacted topic. Other topics are refused with the
+        /// reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
+        /// and fails with UNAVAILABLE, a repetition continues it.
+        async fn get_latest(
+            &self,
+            request: tonic::Request<super::GetLatestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetLatestResponse>,
             tonic::Status,
         >;
     }
@@ -2983,6 +3093,49 @@ pub mod log_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListOffsetsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Log/GetLatest" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetLatestSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::GetLatestRequest>
+                    for GetLatestSvc<T> {
+                        type Response = super::GetLatestResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetLatestRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::get_latest(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetLatestSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -6875,6 +7028,32 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "Positioned"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the offsets that the consumer groups of the receiver's coordinators have committed in
+        /// the partitions that the caller leads.
+        pub async fn group_positions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GroupPositionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GroupPositionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Peer/GroupPositions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Peer", "GroupPositions"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
         /// while quotas are used, and replaces the previous report.
         pub async fn report_demand(
@@ -6975,6 +7154,15 @@ pub mod peer_server {
             request: tonic::Request<super::PositionedRequest>,
         ) -> std::result::Result<
             tonic::Response<super::PositionedResponse>,
+            tonic::Status,
+        >;
+        /// Returns the offsets that the consumer groups of the receiver's coordinators have committed in
+        /// the partitions that the caller leads.
+        async fn group_positions(
+            &self,
+            request: tonic::Request<super::GroupPositionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GroupPositionsResponse>,
             tonic::Status,
         >;
         /// Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
@@ -7479,6 +7667,51 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PositionedSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Peer/GroupPositions" => {
+                    #[allow(non_camel_case_types)]
+                    struct GroupPositionsSvc<T: Peer>(pub Arc<T>);
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::GroupPositionsRequest>
+                    for GroupPositionsSvc<T> {
+                        type Response = super::GroupPositionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GroupPositionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::group_positions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GroupPositionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

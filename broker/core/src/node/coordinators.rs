@@ -1,6 +1,7 @@
 //! Requests and deadlines of the coordinators that this broker leads.
 
 use crate::effects::{Now, Refusal};
+use crate::features::LEVEL_ASSIGNORS;
 use crate::ids::{RaftGroupId, Ticket, TopicId};
 use crate::machine::coordinator::requests::GroupRequest;
 use crate::node::Node;
@@ -12,6 +13,10 @@ impl Node {
     /// Passes a request about the consumer group with a full name to its coordinator `id`.
     pub fn coordinate(&mut self, ticket: Ticket, id: RaftGroupId, name: &str, ask: GroupRequest) {
         let (now, seed) = (self.stamped_now(), self.seed);
+        if matches!(ask, GroupRequest::Beat(_)) && self.meta.feature_level() < LEVEL_ASSIGNORS {
+            let level = self.meta.feature_level().number();
+            return self.with_group(ticket, id, |_| Err(Refusal::FeatureNotEnabled { level }));
+        }
         if ask.needs_space() && !self.disk.accepts_control() {
             return self.with_group(ticket, id, |_| Err(Refusal::DiskFull));
         }
@@ -21,7 +26,14 @@ impl Node {
     /// Ends overdue sessions and rebalances, also in quiescent Raft groups, and removes offsets.
     pub(super) fn run_coordinators(&mut self) {
         let (now, meta) = (self.stamped_now(), &self.meta);
-        let confirmed_ms = self.clocks.confirmed_ms(self.now.log_ms);
+        // Outdated metadata may lack the subscription that has adopted a group.
+        let confirmed_ms = self.clocks.confirmed_ms(self.now.log_ms).filter(|_| !self.is_outdated);
+        let is_adopted = |group: &str, topic| {
+            let readers = meta.subscriptions_of(TopicId(topic));
+            let readers = readers.filter_map(|id| meta.subscription_by_id(id));
+            let mut adopted = readers.map(|s| Some(s.spec.group.as_ref()?.name(&s.name)));
+            adopted.any(|s| s.as_deref() == Some(group))
+        };
         // An earlier leader may have known topics that the metadata here lacks yet.
         let is_deleted = |topic| topic <= meta.last_id && meta.topic(TopicId(topic)).is_none();
         for (shard, id) in (0..).zip(meta.coordinators()) {
@@ -31,7 +43,7 @@ impl Node {
             replica.run_coordinator(now, self.seed, |coordinator, out| {
                 coordinator.tick(now, out);
                 if (self.ticks + shard).is_multiple_of(RETENTION_TICKS) {
-                    coordinator.enforce_retention(confirmed_ms, is_deleted, out);
+                    coordinator.enforce_retention(confirmed_ms, is_deleted, is_adopted, out);
                 }
             });
             if replica.has_work() {

@@ -6,7 +6,7 @@ use crate::entry::{Control, EntryKind};
 use crate::hash::mix;
 use crate::ids::Ticket;
 use crate::machine::coordinator::leader::{Coordinator, GroupSummary, Output};
-use crate::machine::coordinator::requests::{GroupError, GroupOutcome, GroupRequest};
+use crate::machine::coordinator::requests::{GroupAnswer, GroupError, GroupOutcome, GroupRequest};
 use crate::replica::Replica;
 use crate::replica::leader::Waiter;
 use bytes::Bytes;
@@ -34,6 +34,14 @@ impl Replica {
         match self.coordinator(now, seed) {
             Some(coordinator) => coordinator.handle(ticket, request, now, &mut out),
             None => out.answers.push((ticket, Err(GroupError::Starting))),
+        }
+        let assigns = |(_, outcome): &(_, GroupOutcome)| match outcome {
+            Ok(GroupAnswer::Beaten(beaten)) => beaten.assignment.is_some(),
+            _ => false,
+        };
+        if out.records.is_empty() && out.answers.iter().any(assigns) {
+            // As for a read: its successor may have given these partitions to another member.
+            self.propose_in_order(EntryKind::Control, Control::default().to_bytes(), now)?;
         }
         if is_heartbeat {
             // It promises nothing that the log must keep, and must not wait for a slow disk.

@@ -6,7 +6,7 @@ use tonic::{Request, Response, Status};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::groups::consumer_protocol::{CONSUMER, assigned_partitions};
 use weir_engine::groups::records::{MemberRecord, Offset};
-use weir_engine::groups::requests::GroupError;
+use weir_engine::groups::requests::{GroupError, NamedPartitions};
 use weir_engine::groups::{GroupFailure, GroupName, TopicOffsets};
 use weir_proto::v1;
 use weir_proto::v1::groups_server::Groups;
@@ -32,14 +32,18 @@ fn to_wire(topics: Vec<TopicOffsets>) -> Vec<v1::GroupTopic> {
     topics.into_iter().map(topic).collect()
 }
 
-fn member(member: MemberRecord, is_consumer: bool) -> v1::GroupMember {
+/// `held` is the assignment of a member of the consumer protocol.
+fn member(member: MemberRecord, is_consumer: bool, held: Vec<NamedPartitions>) -> v1::GroupMember {
+    let held = held.iter().map(|of| {
+        (of.name.split_once('/').map_or(&*of.name, |(_, short)| short), of.partitions.clone())
+    });
     let assigned = is_consumer.then(|| assigned_partitions(&member.assignment)).flatten();
     let topic = |(topic, partitions): (&str, Vec<u32>)| v1::GroupAssignment {
         topic: topic.into(),
         partitions,
     };
     v1::GroupMember {
-        assignment: assigned.into_iter().flatten().map(topic).collect(),
+        assignment: assigned.into_iter().flatten().chain(held).map(topic).collect(),
         id: member.id,
         instance_id: member.instance_id,
         client_id: member.client_id,
@@ -66,14 +70,20 @@ impl GrpcContext {
         let group = v1::Group {
             name: name.full().to_owned(),
             state: membership.phase().name().to_owned(),
+            group_type: membership.group_type().name().to_owned(),
             members: membership.members.len() as u32,
             topics: to_wire(groups.offsets(session, &name).await?),
+        };
+        let describe = |of: MemberRecord| {
+            let assigned = of.consumer.iter().flat_map(|state| state.assigned());
+            let held = groups.visible_partitions(session, assigned);
+            member(of, is_consumer, held)
         };
         Ok(v1::DescribeGroupResponse {
             group: Some(group),
             generation: membership.generation,
             protocol: membership.protocol,
-            members: membership.members.into_iter().map(|m| member(m, is_consumer)).collect(),
+            members: membership.members.into_iter().map(describe).collect(),
         })
     }
 
@@ -109,6 +119,7 @@ impl Groups for GrpcContext {
             let topics = found.stored.map(|stored| groups.visible_offsets(&session, &stored));
             let (state, members) = (found.phase.name().to_owned(), found.members as u32);
             let group = v1::Group {
+                group_type: found.group_type.name().to_owned(),
                 name: found.name,
                 state,
                 members,

@@ -7,11 +7,12 @@ use crate::fetch_session::{FetchSession, Sessions};
 use crate::memory::Reservation;
 use crate::sasl::{self, Access};
 use crate::{acls, configs, fetch, groups, metadata, offsets, produce, topics};
+use crate::{replicas, topic_pages, users};
 use bytes::Bytes;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use weir_engine::publish::Appender;
-use weir_proto::levels::{KAFKA, REACH};
+use weir_proto::levels::{ASSIGNORS, KAFKA, REACH};
 
 /// Longest wait for current metadata, whose feature level decides what is advertised.
 const CURRENT_WITHIN: Duration = Duration::from_secs(2);
@@ -96,6 +97,9 @@ apis! { |call, request|
     DescribeGroupsRequest, 0..=6, KAFKA => groups::describe(call.cx, request).await;
     ListGroupsRequest, 0..=5, KAFKA => groups::list(call.cx, request).await;
     DeleteGroupsRequest, 0..=2, KAFKA => groups::delete(call.cx, request).await;
+    ConsumerGroupHeartbeatRequest, 0..=1, ASSIGNORS => groups::beat(call.cx, request).await;
+    ConsumerGroupDescribeRequest, 0..=1, ASSIGNORS =>
+        groups::describe_consumers(call.cx, request).await;
     MetadataRequest, 0..=13, 0 => metadata::handle(call.cx, &mut call.state.delayed, request).await;
     DescribeClusterRequest, 0..=2, 0 => metadata::describe_cluster(call.cx, request).await;
     CreateTopicsRequest, 2..=7, REACH => topics::create(call.cx, request).await;
@@ -105,6 +109,18 @@ apis! { |call, request|
     AlterConfigsRequest, 0..=2, REACH => configs::alter(call.cx, request).await;
     IncrementalAlterConfigsRequest, 0..=1, REACH =>
         configs::alter_incrementally(call.cx, request).await;
+    ListConfigResourcesRequest, 0..=1, 0 => configs::list(call.cx, request).await;
+    DescribeTopicPartitionsRequest, 0..=0, 0 =>
+        topic_pages::describe(call.cx, &mut call.state.delayed, request).await;
+    DescribeLogDirsRequest, 1..=4, 0 => replicas::describe_log_dirs(call.cx, request).await;
+    ListPartitionReassignmentsRequest, 0..=0, 0 => replicas::list_moves(call.cx, request).await;
+    AlterPartitionReassignmentsRequest, 0..=1, 0 => replicas::reassign(call.cx, request).await;
+    ElectLeadersRequest, 0..=2, 0 => replicas::elect_leaders(call.cx, request).await;
+    DescribeClientQuotasRequest, 0..=1, 0 => users::describe_quotas(call.cx, request).await;
+    AlterClientQuotasRequest, 0..=1, 0 => users::alter_quotas(call.cx, request).await;
+    DescribeUserScramCredentialsRequest, 0..=0, 0 =>
+        users::describe_passwords(call.cx, request).await;
+    AlterUserScramCredentialsRequest, 0..=0, 0 => users::alter_passwords(call.cx, request).await;
     DescribeAclsRequest, 1..=3, 0 => acls::describe(request);
     CreateAclsRequest, 1..=3, 0 => acls::create(request);
     DeleteAclsRequest, 1..=3, 0 => acls::delete(request);

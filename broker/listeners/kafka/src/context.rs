@@ -3,12 +3,14 @@
 
 use crate::codec::{NodeEndpoint, Text, Uuid};
 use futures::future::BoxFuture;
+use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 use tokio_util::sync::CancellationToken;
 use weir_engine::Broker;
 use weir_engine::budget::{Connection, Held};
+use weir_engine::cluster::ClusterView;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::BrokerId;
+use weir_engine::model::{BrokerId, Topic};
 use weir_engine::names::check_not_internal;
 use weir_security::Session;
 
@@ -70,7 +72,14 @@ impl<T: 'static> Reply<T> {
     }
 }
 
-fn is_topic_name(name: &str) -> bool {
+/// Returns Kafka's id of a broker. Java numbers its connections to coordinators from the largest
+/// 32-bit number downwards, so only the lower half can be used.
+pub(crate) fn node_id(broker: u64) -> Option<i32> {
+    i32::try_from(broker).ok().filter(|id| *id <= i32::MAX / 2)
+}
+
+/// Returns true if Kafka allows a name for a topic.
+pub(crate) fn is_topic_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
         && !matches!(name, "." | "..")
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
@@ -119,6 +128,18 @@ impl RequestContext {
         (is_topic_name(name) && !weir_engine::names::is_internal(full)).then_some(name)
     }
 
+    /// Returns the topics that the caller can use, with their short names, starting at `first`.
+    pub(crate) fn topics<'a>(
+        &'a self,
+        cluster: &'a ClusterView<'_>,
+        first: &str,
+    ) -> impl Iterator<Item = (&'a str, &'a Topic)> {
+        let prefix = format!("{}/", self.session.namespace);
+        let all = cluster.topics(Bound::Included(format!("{prefix}{first}")));
+        let own = all.take_while(move |topic| topic.name.starts_with(&prefix));
+        own.filter_map(|topic| Some((self.short_name(&topic.name)?, topic)))
+    }
+
     /// Returns Kafka's id of a topic: 8 bytes of the hash of the cluster's id, then its own id.
     pub(crate) fn topic_uuid(&self, id: u64) -> Uuid {
         let prefix = self.id_prefix.get().copied().unwrap_or_else(|| {
@@ -143,7 +164,7 @@ impl RequestContext {
         let (address, rack) = self.broker.address(broker, &self.session.origin.listener)?;
         let (host, port) = address.rsplit_once(':')?;
         Some(NodeEndpoint {
-            node_id: broker.0.try_into().ok()?,
+            node_id: node_id(broker.0)?,
             host: host.trim_matches(['[', ']']).into(),
             port: port.parse().ok()?,
             rack: (!rack.is_empty()).then(|| rack.into()),

@@ -11,7 +11,7 @@
 //! The start of a generation and its assignment are replicated. Deadlines, waiting requests and ids
 //! that wait for their join are not: the next coordinator gives every member a full session.
 
-use super::records::{GROUP_BYTES, GroupPhase, MEMBER_BYTES, MemberRecord, Membership};
+use super::records::{GROUP_BYTES, GroupPhase, GroupType, MEMBER_BYTES, MemberRecord, Membership};
 use super::requests::*;
 use crate::ids::Ticket;
 use crate::limits::GroupLimits;
@@ -88,9 +88,9 @@ pub(super) struct Classic {
 
 /// State.
 impl Classic {
-    /// Continues with a replicated generation.
+    /// Continues with a replicated generation, or with any group without members.
     pub(super) fn restore(stored: &Membership, now_ms: u64) -> Self {
-        let mut head = stored.clone();
+        let mut head = Membership { group_type: GroupType::Classic.into(), ..stored.clone() };
         let members = std::mem::take(&mut head.members).into_iter();
         let seats = members.map(|m| (m.id.clone(), Seat::new(m, now_ms))).collect();
         let pending = BTreeMap::new();
@@ -272,7 +272,7 @@ impl Classic {
             GroupPhase::Stable => is_same && !is_leader,
             // The assignment that is being computed has the previous id (KAFKA-9801).
             GroupPhase::CompletingRebalance => is_same && !is_restart,
-            GroupPhase::Empty | GroupPhase::PreparingRebalance => false,
+            GroupPhase::Empty | GroupPhase::PreparingRebalance | GroupPhase::Reconciling => false,
         };
         if !keeps_generation {
             self.rebalance(step);

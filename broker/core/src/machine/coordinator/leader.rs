@@ -1,6 +1,8 @@
 //! The leader of a coordinator. It decides by the state that its log will have once all its records
 //! are committed, so its answers must wait until they are. It exists for one term at most.
 
+mod consumers;
+
 use super::CoordinatorState;
 use super::classic::{Classic, Step};
 use super::consumer_protocol::{CONSUMER, subscribed_topics};
@@ -42,6 +44,8 @@ pub struct GroupSummary {
     pub name: String,
     /// Phase of its membership.
     pub phase: GroupPhase,
+    /// Protocol of its members.
+    pub group_type: GroupType,
     /// Kind of its members.
     pub protocol_type: String,
     /// Number of its members.
@@ -62,6 +66,8 @@ pub(crate) struct Coordinator {
     /// The applied state with all proposed records.
     state: CoordinatorState,
     active: BTreeMap<String, Active>,
+    /// Groups of the consumer protocol that have members. They are never in `active`.
+    consumers: BTreeMap<String, consumers::Sessions>,
     active_bytes: Shares,
     limits: GroupLimits,
     /// Source of member ids.
@@ -71,10 +77,14 @@ pub(crate) struct Coordinator {
 impl Coordinator {
     /// Continues from a state that contains the whole log. Each leader needs another `seed`.
     pub(crate) fn new(state: CoordinatorState, limits: GroupLimits, seed: u64, now: Now) -> Self {
-        let (active, active_bytes) = Default::default();
-        let mut new = Self { state, active, active_bytes, limits, seed };
+        let (active, consumers, active_bytes) = Default::default();
+        let mut new = Self { state, active, consumers, active_bytes, limits, seed };
         for stored in new.state.groups.clone().into_values() {
-            new.keep(stored.name.clone(), Classic::restore(&stored.membership, now.mono_ms));
+            if stored.membership.group_type() == GroupType::Consumer {
+                new.restore_consumers(&stored, now);
+            } else {
+                new.keep(stored.name.clone(), Classic::restore(&stored.membership, now.mono_ms));
+            }
         }
         new
     }
@@ -94,8 +104,9 @@ impl Coordinator {
             Some(GroupSummary {
                 name: name.clone(),
                 phase: head.phase(),
+                group_type: head.group_type(),
                 protocol_type: head.protocol_type.clone(),
-                members: active.map_or(0, |group| group.members().len()),
+                members: active.map_or(head.members.len(), |group| group.members().len()),
                 stored: stored.cloned(),
             })
         })
@@ -110,7 +121,11 @@ impl Coordinator {
         out: &mut Output,
     ) {
         let done = |()| Some(GroupAnswer::Done);
+        let has_consumers = self.with_consumers(name).is_some();
         let outcome = match request {
+            GroupRequest::Beat(beat) => self.beat(name, &beat, now, out).map(Some),
+            GroupRequest::Join(_) if has_consumers => Err(GroupError::InconsistentProtocol),
+            GroupRequest::Sync(_) if has_consumers => Err(GroupError::UnknownMember),
             GroupRequest::Join(join) => self.join(ticket, name, *join, now, out).map(|()| None),
             GroupRequest::Sync(sync) => self
                 .step(name, now, out, |group, step| group.sync(ticket, *sync, step))
@@ -120,6 +135,9 @@ impl Coordinator {
                 other => other.map(drop).map(done),
             },
             GroupRequest::Leave(all) if all.len() > MEMBERS_MAX => Err(GroupError::TooManyMembers),
+            GroupRequest::Leave(all) if has_consumers => {
+                Ok(Some(self.remove_consumers(name, &all, now, out)))
+            }
             GroupRequest::Leave(all) => {
                 Ok(Some(self.step(name, now, out, |g, s| g.leave(&all, s))))
             }
@@ -138,7 +156,8 @@ impl Coordinator {
 
     fn record(&mut self, name: &str, change: Change, out: &mut Output) {
         self.state.change(name, &change);
-        out.records.push(Record { group: name.to_owned(), change: Some(change), level: 0 });
+        let level = change.level().stored();
+        out.records.push(Record { group: name.to_owned(), change: Some(change), level });
     }
 }
 
@@ -150,6 +169,11 @@ impl Coordinator {
         for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.step(&name, now, out, Classic::expire);
         }
+        self.expire_consumers(now, out);
+    }
+
+    fn has_members(&self, name: &str) -> bool {
+        self.with_members(name).is_some() || self.with_consumers(name).is_some()
     }
 
     fn with_members(&self, name: &str) -> Option<&Classic> {
@@ -223,7 +247,7 @@ impl Coordinator {
     }
 
     fn delete(&mut self, name: &str, out: &mut Output) -> Result<(), GroupError> {
-        if self.with_members(name).is_some() {
+        if self.has_members(name) {
             return Err(GroupError::NotEmpty);
         }
         self.state.group(name).ok_or(GroupError::UnknownGroup)?;
@@ -242,9 +266,12 @@ impl Coordinator {
         now: Now,
         out: &mut Output,
     ) -> Result<(), GroupError> {
-        let is_free = caller.generation < 0 && self.with_members(name).is_none();
-        // While a rebalance is prepared, members commit before they give up their partitions.
-        if !is_free && self.admit(name, caller, now)? == GroupPhase::CompletingRebalance {
+        let is_free = caller.generation < 0 && !self.has_members(name);
+        if let Some(group) = self.with_consumers(name) {
+            let member = group.member(&caller.member_id).ok_or(GroupError::UnknownMember)?;
+            member.state().check_commit(caller.generation, &offsets)?;
+        } else if !is_free && self.admit(name, caller, now)? == GroupPhase::CompletingRebalance {
+            // While a rebalance is prepared, members commit before they give up their partitions.
             return Err(GroupError::Rebalancing);
         }
         offsets.reverse(); // the last offset of a partition wins
@@ -284,9 +311,13 @@ impl Coordinator {
         let protocols = active.into_iter().flat_map(Classic::members).flat_map(|m| &m.protocols);
         let lists: Option<Vec<_>> = protocols.map(|p| subscribed_topics(&p.metadata)).collect();
         let read: Option<BTreeSet<&str>> = lists.map(|lists| lists.into_iter().flatten().collect());
+        let consumers = self.with_consumers(name).into_iter().flat_map(|group| &group.members);
+        let ids: BTreeSet<_> = consumers.flat_map(|m| &m.state().topics).map(|t| t.id).collect();
         let mut keys = BTreeSet::new();
         let remove = |of: &NamedPartitions| {
-            if read.as_ref().is_none_or(|read| read.contains(of.name.as_str())) {
+            if ids.contains(&of.topic)
+                || read.as_ref().is_none_or(|read| read.contains(of.name.as_str()))
+            {
                 return Err(GroupError::Subscribed);
             }
             keys.extend(
@@ -303,16 +334,18 @@ impl Coordinator {
     }
 
     /// Removes the offsets of deleted topics, and what has expired in groups without members
-    /// (KIP-211). Nothing expires if `now_ms`, the log time, is not known.
+    /// (KIP-211). Nothing expires if `now_ms`, the log time, is not known, nor in a topic for which
+    /// a subscription has adopted the group.
     pub(crate) fn enforce_retention(
         &mut self,
         now_ms: Option<u64>,
         is_deleted: impl Fn(u64) -> bool,
+        is_adopted: impl Fn(&str, u64) -> bool,
         out: &mut Output,
     ) {
         let retention_ms = self.limits.retention_ms;
         let removal = |group: &Arc<Group>| {
-            let now_ms = now_ms.filter(|_| self.with_members(&group.name).is_none());
+            let now_ms = now_ms.filter(|_| !self.has_members(&group.name));
             let age_ms = |since_ms: u64| {
                 now_ms
                     .map(|now_ms| now_ms.saturating_sub(since_ms.max(group.membership.changed_ms)))
@@ -320,8 +353,11 @@ impl Coordinator {
             let mut offsets = Vec::new();
             for of_topic in group.offsets.chunk_by(|a, b| a.topic == b.topic) {
                 let is_deleted = is_deleted(of_topic[0].topic);
-                let is_over =
-                    |o: &&Offset| is_deleted || age_ms(o.committed_ms) >= Some(retention_ms);
+                let has_expired = |o: &Offset| {
+                    age_ms(o.committed_ms) >= Some(retention_ms)
+                        && !is_adopted(&group.name, o.topic)
+                };
+                let is_over = |o: &&Offset| is_deleted || has_expired(o);
                 offsets.extend(of_topic.iter().filter(is_over).map(|o| Offset::of_key(o.key())));
             }
             let is_gone = offsets.len() == group.offsets.len()

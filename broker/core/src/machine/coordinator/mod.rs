@@ -9,9 +9,13 @@
 //! | `leader.rs` | what only the leader knows; commits, retention and the size of the shard |
 //! | `shares.rs` | how namespaces divide the size of the shard |
 //! | `classic.rs` | one group of Kafka's classic protocol: joins, rebalances and sessions |
-//! | `consumer_protocol.rs` | the topics in a consumer's metadata and assignment |
+//! | `consumer.rs` | one group of Kafka's consumer protocol: epochs, targets and revocations |
+//! | `assignors.rs` | how the partitions of such a group are divided |
+//! | `consumer_protocol.rs` | the topics in a classic consumer's metadata and assignment |
 
+mod assignors;
 mod classic;
+mod consumer;
 pub mod consumer_protocol;
 pub mod leader;
 pub mod records;
@@ -22,12 +26,12 @@ mod shares;
 mod tests;
 
 use crate::entry::{Control, EntryContext, EntryKind};
-use crate::features::{FeatureLevel, LEVEL_KAFKA, UnknownRecord};
+use crate::features::{FeatureLevel, LEVEL_ASSIGNORS, LEVEL_KAFKA, UnknownRecord};
 use crate::machine::StateMachine;
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::Entry;
-use records::{Change, Group, Offset, Record};
+use records::{Change, Group, GroupType, Offset, Record};
 use shares::Shares;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,6 +64,13 @@ impl CoordinatorState {
             Change::Members(membership) => {
                 let before = std::mem::replace(&mut self.edit(name).membership, membership.clone());
                 self.bytes.replace(name, before.encoded_len(), membership.encoded_len());
+            }
+            Change::Update(update) => {
+                let membership = &mut self.edit(name).membership;
+                let before = membership.encoded_len();
+                membership.update(update);
+                let after = membership.encoded_len();
+                self.bytes.replace(name, before, after);
             }
             Change::Commit(commit) => {
                 let replaced = put(&mut self.edit(name).offsets, &commit.offsets);
@@ -131,7 +142,8 @@ impl StateMachine for CoordinatorState {
     }
 
     fn level(&self) -> FeatureLevel {
-        LEVEL_KAFKA
+        let assigns = |group: &Arc<Group>| group.membership.group_type() == GroupType::Consumer;
+        if self.groups.values().any(assigns) { LEVEL_ASSIGNORS } else { LEVEL_KAFKA }
     }
 
     fn encode(&self) -> Bytes {

@@ -1,6 +1,7 @@
 //! Records and checkpoints of a coordinator. They are protobuf messages, so tags are stable. A new
 //! field needs a feature level in [`Record::level`].
 
+use crate::features::{FeatureLevel, LEVEL_ASSIGNORS, LEVEL_BASE};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -23,6 +24,8 @@ pub enum GroupPhase {
     CompletingRebalance = 2,
     /// Each member has its assignment.
     Stable = 3,
+    /// Members of the consumer protocol approach their targets.
+    Reconciling = 4,
 }
 
 impl GroupPhase {
@@ -33,8 +36,128 @@ impl GroupPhase {
             Self::PreparingRebalance => "PreparingRebalance",
             Self::CompletingRebalance => "CompletingRebalance",
             Self::Stable => "Stable",
+            Self::Reconciling => "Reconciling",
         }
     }
+}
+
+/// The protocol that the members of a group use, or that its last member has used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum GroupType {
+    /// One of the members assigns the partitions.
+    Classic = 0,
+    /// The coordinator assigns them (KIP-848); feature level 6.
+    Consumer = 1,
+}
+
+impl GroupType {
+    /// The name that Kafka's tools show.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+        }
+    }
+}
+
+/// A rule by which the coordinator divides partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum Assignor {
+    /// Equally many partitions for each member, with few moves.
+    Uniform = 0,
+    /// Consecutive partitions of each topic.
+    Range = 1,
+}
+
+impl Assignor {
+    /// The name by which clients ask for it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Uniform => "uniform",
+            Self::Range => "range",
+        }
+    }
+}
+
+/// The topics that a member subscribes to, by their short names.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Selection {
+    /// Names, sorted.
+    #[prost(string, repeated, tag = "1")]
+    pub names: Vec<String>,
+    /// Regular expression for further names; empty if the member has no such expression.
+    #[prost(string, tag = "2")]
+    pub pattern: String,
+}
+
+/// A topic of a member.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct TopicSize {
+    /// Id of the topic.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Number of its partitions.
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+}
+
+/// A partition of a topic.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct TopicPartition {
+    /// Id of the topic.
+    #[prost(uint64, tag = "1")]
+    pub topic: u64,
+    /// Number of the partition.
+    #[prost(uint32, tag = "2")]
+    pub index: u32,
+}
+
+/// A partition that no other member may receive.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Holding {
+    /// The partition.
+    #[prost(message, required, tag = "1")]
+    pub partition: TopicPartition,
+    /// Epoch of the member when it received the partition.
+    #[prost(int32, tag = "2")]
+    pub since_epoch: i32,
+    /// Whether the member must give it up, and has not confirmed that yet.
+    #[prost(bool, tag = "3")]
+    pub is_revoked: bool,
+}
+
+/// The state of a member of the consumer protocol. All lists are sorted.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Consumer {
+    /// Its epoch, at most that of the group; -2 while a static member is away.
+    #[prost(sint32, tag = "1")]
+    pub epoch: i32,
+    /// The epoch before that, which the client still has if an answer was lost.
+    #[prost(sint32, tag = "2")]
+    pub previous_epoch: i32,
+    /// Rack that the client has stated. Assignors ignore it, because only leaders serve reads.
+    #[prost(string, tag = "3")]
+    pub rack: String,
+    /// The [`Assignor`] that it prefers.
+    #[prost(enumeration = "Assignor", optional, tag = "4")]
+    pub assignor: Option<i32>,
+    /// Its subscription.
+    #[prost(message, required, tag = "5")]
+    pub selection: Selection,
+    /// The existing topics of its subscription that it may describe.
+    #[prost(message, repeated, tag = "6")]
+    pub topics: Vec<TopicSize>,
+    /// Version of the metadata with which these topics last changed.
+    #[prost(uint64, tag = "7")]
+    pub metadata_version: u64,
+    /// Its share in the group's epoch.
+    #[prost(message, repeated, tag = "8")]
+    pub target: Vec<TopicPartition>,
+    /// The partitions that it may be reading.
+    #[prost(message, repeated, tag = "9")]
+    pub held: Vec<Holding>,
 }
 
 /// A protocol that a member supports, for a consumer an assignor.
@@ -51,7 +174,7 @@ pub struct Protocol {
 /// A member of a group.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MemberRecord {
-    /// Id that the coordinator chose.
+    /// Its id. In the classic protocol, the coordinator chooses it.
     #[prost(string, tag = "1")]
     pub id: String,
     /// Identity of a static member, which it keeps when it restarts (KIP-345).
@@ -66,7 +189,7 @@ pub struct MemberRecord {
     /// Time without a heartbeat after which it is removed, ms.
     #[prost(uint32, tag = "5")]
     pub session_ms: u32,
-    /// Time that it may take to join a rebalance, ms.
+    /// Time that it may take to join a rebalance, or to revoke partitions, ms.
     #[prost(uint32, tag = "6")]
     pub rebalance_ms: u32,
     /// Its protocols, the preferred one first.
@@ -75,6 +198,9 @@ pub struct MemberRecord {
     /// What the group's leader has assigned to it.
     #[prost(bytes = "bytes", tag = "8")]
     pub assignment: Bytes,
+    /// Set in a group of the consumer protocol, where it replaces the two fields above.
+    #[prost(message, optional, boxed, tag = "9")]
+    pub consumer: Option<Box<Consumer>>,
 }
 
 impl MemberRecord {
@@ -92,7 +218,7 @@ impl MemberRecord {
 /// One generation of a group.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Membership {
-    /// Number of completed rounds of joins.
+    /// Number of completed rounds of joins, or the epoch of a group of the consumer protocol.
     #[prost(int32, tag = "1")]
     pub generation: i32,
     /// See [`GroupPhase`].
@@ -113,6 +239,44 @@ pub struct Membership {
     /// Log time of the record, ms since the epoch. An empty group has been empty since then.
     #[prost(uint64, tag = "7")]
     pub changed_ms: u64,
+    /// See [`GroupType`].
+    #[prost(enumeration = "GroupType", tag = "8")]
+    pub group_type: i32,
+}
+
+impl Membership {
+    fn position(&self, id: &str) -> Result<usize, usize> {
+        self.members.binary_search_by(|member| member.id.as_str().cmp(id))
+    }
+
+    pub(super) fn member(&self, id: &str) -> Option<&MemberRecord> {
+        self.members.get(self.position(id).ok()?)
+    }
+
+    pub(super) fn update(&mut self, Update { head, changed, removed }: &Update) {
+        *self = Self { members: std::mem::take(&mut self.members), ..head.clone() };
+        self.members.retain(|member| !removed.contains(&member.id));
+        for member in changed {
+            match self.position(&member.id) {
+                Ok(at) => self.members[at] = member.clone(),
+                Err(at) => self.members.insert(at, member.clone()),
+            }
+        }
+    }
+}
+
+/// A change of some members in a group of the consumer protocol.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Update {
+    /// The new membership, without members.
+    #[prost(message, required, tag = "1")]
+    pub(crate) head: Membership,
+    /// Members that are added or replaced.
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) changed: Vec<MemberRecord>,
+    /// Ids of the members that are removed.
+    #[prost(string, repeated, tag = "3")]
+    pub(crate) removed: Vec<String>,
 }
 
 /// The committed position of a group in a partition.
@@ -189,7 +353,7 @@ pub(crate) struct Offsets {
     pub(crate) offsets: Vec<Offset>,
 }
 
-/// A change of one group. All but the last create the group if necessary.
+/// A change of one group. All but `Delete` create the group if necessary.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub(crate) enum Change {
     /// Replaces the membership.
@@ -204,6 +368,19 @@ pub(crate) enum Change {
     /// Removes the group.
     #[prost(message, tag = "5")]
     Delete(()),
+    /// Changes some members.
+    #[prost(message, tag = "6")]
+    Update(Update),
+}
+
+impl Change {
+    /// The feature level that its record must state. That of the machine itself is omitted.
+    pub(super) fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Members(_) | Self::Commit(_) | Self::Remove(_) | Self::Delete(()) => LEVEL_BASE,
+            Self::Update(_) => LEVEL_ASSIGNORS,
+        }
+    }
 }
 
 /// An entry of a coordinator's log.
@@ -213,7 +390,7 @@ pub(crate) struct Record {
     #[prost(string, tag = "1")]
     pub(crate) group: String,
     /// `None` if the change is of a newer version.
-    #[prost(oneof = "Change", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6")]
     pub(crate) change: Option<Change>,
     /// Feature level of the record; omitted for that of the machine itself.
     #[prost(uint32, tag = "15")]

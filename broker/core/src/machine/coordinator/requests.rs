@@ -1,6 +1,8 @@
 //! Requests to a coordinator, their answers, and their limits.
 
-use super::records::{Group, MemberRecord, Membership, Offset};
+use super::records::{
+    Assignor, Group, MemberRecord, Membership, Offset, Selection, TopicPartition, TopicSize,
+};
 use bytes::Bytes;
 use std::sync::Arc;
 use thiserror::Error;
@@ -15,6 +17,14 @@ pub const MEMBERSHIP_BYTES_MAX: usize = 1 << 20;
 pub const OFFSET_METADATA_BYTES_MAX: usize = 4_096;
 /// Limit of the offsets of a group, bytes. Each counts as 64 bytes and its metadata.
 pub const OFFSETS_BYTES_MAX: usize = 4 << 20;
+/// Limit of the partitions that a coordinator assigns in one group.
+pub const GROUP_PARTITIONS_MAX: usize = 50_000;
+/// Limit of the members of the consumer protocol in a group, with topics and partitions, bytes.
+pub(super) const CONSUMERS_BYTES_MAX: usize = 4 << 20;
+/// Epoch with which a member of the consumer protocol joins. It leaves with a negative one.
+pub const JOIN_EPOCH: i32 = 0;
+/// Epoch with which a static member leaves until it has restarted.
+pub const AWAY_EPOCH: i32 = -2;
 
 /// The member that makes a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,7 +33,7 @@ pub struct Caller {
     pub member_id: String,
     /// Identity of a static member.
     pub instance_id: Option<String>,
-    /// Generation that it belongs to; -1 for a client that is not a member.
+    /// Its generation or its epoch; -1 for a client that is not a member.
     pub generation: i32,
 }
 
@@ -53,6 +63,55 @@ pub struct SyncAssignment {
     pub assignments: Vec<(String, Bytes)>,
 }
 
+/// Versions of everything that decides the topics of a [`Selection`], at one broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Versions {
+    /// Version of the metadata.
+    pub metadata: u64,
+    /// Generation of the grants.
+    pub grants: u64,
+}
+
+/// A heartbeat of the consumer protocol. It may omit what is unchanged. All lists are sorted.
+#[derive(Clone, Debug, Default)]
+pub struct ConsumerBeat {
+    /// The member, which has chosen its id.
+    pub caller: Caller,
+    /// Name that the client gave itself.
+    pub client_id: String,
+    /// Address of the client.
+    pub client_host: String,
+    /// Rack of the client.
+    pub rack: String,
+    /// Time that it may take to revoke partitions, ms.
+    pub rebalance_ms: Option<u32>,
+    /// The assignor that it prefers.
+    pub assignor: Option<Assignor>,
+    /// See [`Selection::names`].
+    pub names: Option<Vec<String>>,
+    /// See [`Selection::pattern`].
+    pub pattern: Option<String>,
+    /// The partitions that it reads.
+    pub owned: Option<Vec<TopicPartition>>,
+    /// Versions at the coordinator's broker.
+    pub versions: Versions,
+    /// The topics of its selection in these versions, after [`GroupAnswer::Unresolved`].
+    pub topics: Option<Vec<TopicSize>>,
+}
+
+/// The answer to a [`ConsumerBeat`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Beaten {
+    /// Id of the member.
+    pub member_id: String,
+    /// Its epoch.
+    pub epoch: i32,
+    /// Time until its next heartbeat, ms.
+    pub interval_ms: u32,
+    /// The partitions that it may read, sorted; `None` if it knows them.
+    pub assignment: Option<Vec<TopicPartition>>,
+}
+
 /// A request about one group.
 #[derive(Clone, Debug)]
 pub enum GroupRequest {
@@ -62,6 +121,8 @@ pub enum GroupRequest {
     Sync(Box<SyncAssignment>),
     /// Extends the session of a member.
     Heartbeat(Caller),
+    /// Is answered with [`GroupAnswer::Beaten`] or [`GroupAnswer::Unresolved`]; feature level 6.
+    Beat(Box<ConsumerBeat>),
     /// Removes members, whatever their generation. Is answered with [`GroupAnswer::Each`].
     Leave(Vec<Caller>),
     /// Sets offsets, all or none.
@@ -80,6 +141,7 @@ impl GroupRequest {
     /// Returns true if the request may add to the replicated state.
     pub(crate) fn needs_space(&self) -> bool {
         matches!(self, Self::Join(_) | Self::Sync(_) | Self::Commit(..))
+            || matches!(self, Self::Beat(beat) if beat.caller.generation == JOIN_EPOCH)
     }
 }
 
@@ -125,6 +187,10 @@ pub enum GroupAnswer {
     Joined(Joined),
     /// See [`Assigned`].
     Assigned(Assigned),
+    /// See [`Beaten`].
+    Beaten(Beaten),
+    /// The heartbeat had no effect, and must be repeated with the topics of this selection.
+    Unresolved(Selection),
     /// Results of the parts of the request, in their order.
     Each(Vec<Result<(), GroupError>>),
     /// The replicated group, if it exists.
@@ -178,4 +244,25 @@ pub enum GroupError {
     /// A member reads the topic.
     #[error("a member of the group subscribes to the topic; stop it first")]
     Subscribed,
+    /// A member of the consumer protocol joins a group with classic members.
+    #[error("the group has members of the classic protocol; stop all of them first")]
+    ClassicMembers,
+    /// A heartbeat has neither the member's epoch nor the one before.
+    #[error("the member has another epoch; give up all partitions and join again")]
+    FencedEpoch,
+    /// A commit has an epoch in which the member did not receive its partitions.
+    #[error("the member has another epoch; retry with it")]
+    StaleEpoch,
+    /// A static member joins before its predecessor has left.
+    #[error("another member has the instance id; stop it, or wait until its session ends")]
+    UnreleasedInstance,
+    /// The topics of a group exceed [`GROUP_PARTITIONS_MAX`].
+    #[error("the topics of the group have more than 50,000 partitions; use several groups")]
+    TooManyPartitions,
+    /// The member may not describe a topic that it names.
+    #[error("{0}")]
+    TopicDenied(String),
+    /// The regular expression of a member cannot be used.
+    #[error("the regular expression is invalid: {0}")]
+    InvalidPattern(String),
 }

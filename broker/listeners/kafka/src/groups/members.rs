@@ -13,6 +13,10 @@ pub(super) fn caller(member_id: &str, instance_id: Option<&str>, generation: i32
     Caller { member_id: member_id.into(), instance_id: instance_id.map(Into::into), generation }
 }
 
+pub(super) fn client_host(cx: &RequestContext) -> String {
+    cx.session.origin.peer.map_or_else(String::new, |ip| format!("/{ip}"))
+}
+
 /// Answers JoinGroup, once the generation begins.
 pub(crate) async fn join(cx: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let protocol = |protocol: &JoinGroupRequestProtocol| Protocol {
@@ -23,11 +27,11 @@ pub(crate) async fn join(cx: &RequestContext, request: JoinGroupRequest) -> Join
         id: request.member_id.to_string(),
         instance_id: request.group_instance_id.as_deref().map(Into::into),
         client_id: cx.client_id.to_string(),
-        client_host: cx.session.origin.peer.map_or_else(String::new, |ip| format!("/{ip}")),
+        client_host: client_host(cx),
         session_ms: request.session_timeout_ms.try_into().unwrap_or(0),
         rebalance_ms: request.rebalance_timeout_ms.try_into().unwrap_or(0),
         protocols: request.protocols.iter().take(PROTOCOLS_MAX + 1).map(protocol).collect(),
-        assignment: Bytes::new(),
+        ..Default::default()
     };
     let join = Join {
         member,
@@ -42,7 +46,8 @@ pub(crate) async fn join(cx: &RequestContext, request: JoinGroupRequest) -> Join
         Err(GroupFailure::Group(GroupError::MemberIdRequired(id))) => id.into(),
         _ => request.member_id,
     };
-    JoinGroupResponse { error_code, member_id, ..Default::default() }
+    let protocol_name = (cx.version < 7).then(Text::default); // earlier versions have no null
+    JoinGroupResponse { error_code, member_id, protocol_name, ..Default::default() }
 }
 
 fn joined(Joined { member_id, membership, skips_assignment }: Joined) -> JoinGroupResponse {

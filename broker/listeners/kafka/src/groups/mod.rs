@@ -1,9 +1,12 @@
 //! The APIs of consumer groups. This file finds coordinators, and lists, describes and deletes
-//! groups; `members.rs` has the protocol of members, and `offsets.rs` their commits.
+//! groups; `members.rs` has the classic protocol, `consumers.rs` the consumer protocol, and
+//! `offsets.rs` the commits of both.
 
+mod consumers;
 mod members;
 mod offsets;
 
+pub(crate) use consumers::{beat, describe_consumers};
 pub(crate) use members::{heartbeat, join, leave, sync};
 pub(crate) use offsets::{commit, delete_offsets, fetch_offsets};
 
@@ -12,7 +15,7 @@ use crate::context::{Reply, RequestContext};
 use crate::topics::is_too_long;
 use futures::{Stream, StreamExt as _};
 use weir_engine::error::{Error, ErrorKind, Retry};
-use weir_engine::groups::records::{GroupPhase, MemberRecord, Membership};
+use weir_engine::groups::records::{GroupPhase, GroupType, MemberRecord, Membership};
 use weir_engine::groups::requests::{GroupAnswer, GroupError, GroupRequest};
 use weir_engine::groups::{GroupFailure, GroupName, GroupSummary};
 
@@ -20,8 +23,6 @@ use weir_engine::groups::{GroupFailure, GroupName, GroupSummary};
 const CONCURRENT_MAX: usize = 16;
 /// Limit of what one response contains of stored groups, in bytes. Further groups are refused.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
-/// Type of all groups.
-const CLASSIC: &str = "classic";
 
 /// Returns the code of a failure, and counts it unless it is a step of the protocol.
 fn code(cx: &RequestContext, failure: &GroupFailure) -> Code {
@@ -34,7 +35,7 @@ fn code(cx: &RequestContext, failure: &GroupFailure) -> Code {
     };
     match refusal {
         GroupError::Starting => Code::COORDINATOR_LOAD_IN_PROGRESS,
-        GroupError::UnknownGroup => Code::GROUP_ID_NOT_FOUND,
+        GroupError::UnknownGroup | GroupError::ClassicMembers => Code::GROUP_ID_NOT_FOUND,
         GroupError::UnknownMember => Code::UNKNOWN_MEMBER_ID,
         GroupError::IllegalGeneration => Code::ILLEGAL_GENERATION,
         GroupError::Rebalancing => Code::REBALANCE_IN_PROGRESS,
@@ -42,10 +43,15 @@ fn code(cx: &RequestContext, failure: &GroupFailure) -> Code {
         GroupError::FencedInstance => Code::FENCED_INSTANCE_ID,
         GroupError::InconsistentProtocol => Code::INCONSISTENT_GROUP_PROTOCOL,
         GroupError::InvalidSessionTimeout => Code::INVALID_SESSION_TIMEOUT,
-        GroupError::TooManyMembers => Code::GROUP_MAX_SIZE_REACHED,
+        GroupError::TooManyMembers | GroupError::TooManyPartitions => Code::GROUP_MAX_SIZE_REACHED,
         GroupError::TooManyOffsets => Code::INVALID_COMMIT_OFFSET_SIZE,
         GroupError::NotEmpty => Code::NON_EMPTY_GROUP,
         GroupError::Subscribed => Code::GROUP_SUBSCRIBED_TO_TOPIC,
+        GroupError::FencedEpoch => Code::FENCED_MEMBER_EPOCH,
+        GroupError::StaleEpoch => Code::STALE_MEMBER_EPOCH,
+        GroupError::UnreleasedInstance => Code::UNRELEASED_INSTANCE_ID,
+        GroupError::TopicDenied(_) => Code::TOPIC_AUTHORIZATION_FAILED,
+        GroupError::InvalidPattern(_) => Code::INVALID_REGULAR_EXPRESSION,
     }
 }
 
@@ -73,6 +79,16 @@ async fn ask(
     let group = name(cx, id)?;
     let answer = cx.broker.groups.request(&cx.session, &group, request);
     cx.stop.run_until_cancelled(answer).await.unwrap_or_else(|| Err(Error::stopping().into()))
+}
+
+/// Returns the members of a group, which is unknown unless it has this type.
+async fn membership(
+    cx: &RequestContext,
+    id: &str,
+    of: GroupType,
+) -> Result<Membership, GroupFailure> {
+    let found = cx.broker.groups.describe(&cx.session, &name(cx, id)?).await?;
+    if found.group_type() == of { Ok(found) } else { Err(GroupError::UnknownGroup.into()) }
 }
 
 fn outcome<T>(cx: &RequestContext, result: &Result<T, GroupFailure>) -> Code {
@@ -158,23 +174,24 @@ pub(crate) async fn list(cx: &RequestContext, request: ListGroupsRequest) -> Lis
     let passes = |filter: &[Text], name: &str| {
         filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
     };
-    let has_type = passes(&request.types_filter, CLASSIC);
+    let types = [GroupType::Classic, GroupType::Consumer].into_iter();
+    let types: Vec<_> = types.filter(|of| passes(&request.types_filter, of.name())).collect();
     let phases = (0..).map_while(|number| GroupPhase::try_from(number).ok());
-    let phases: Vec<_> =
-        phases.filter(|p| has_type && passes(&request.states_filter, p.name())).collect();
+    let phases: Vec<_> = phases.filter(|p| passes(&request.states_filter, p.name())).collect();
     let listed = |group: GroupSummary| ListedGroup {
         group_id: GroupName::id_of(&group.name).into(),
         protocol_type: group.protocol_type.into(),
         group_state: group.phase.name().into(),
-        group_type: CLASSIC.into(),
+        group_type: group.group_type.name().into(),
     };
     let found = cx.broker.groups.list(&cx.session).await;
     let error_code = outcome(cx, &found);
     let groups = found.into_iter().flatten().filter(|group| phases.contains(&group.phase));
+    let groups = groups.filter(|group| types.contains(&group.group_type));
     ListGroupsResponse { error_code, groups: groups.map(listed).collect(), ..Default::default() }
 }
 
-/// Answers DescribeGroups.
+/// Answers DescribeGroups. As in Kafka, it does not find groups of the consumer protocol.
 pub(crate) async fn describe(
     cx: &RequestContext,
     request: DescribeGroupsRequest,
@@ -183,7 +200,7 @@ pub(crate) async fn describe(
         return Reply::Close;
     }
     let read = |id: Text| async move {
-        let found = async { cx.broker.groups.describe(&cx.session, &name(cx, &id)?).await }.await;
+        let found = membership(cx, &id, GroupType::Classic).await;
         (id, found)
     };
     let described = |(group_id, found): (Text, Result<Membership, _>), bytes: &mut usize| {

@@ -1,6 +1,8 @@
 //! Consumer groups and their offsets. Sessions and rebalances have long timeouts, so nothing here
 //! depends on the speed of the machine.
 
+mod consumers;
+
 use super::{Client, address, single, trio, with_kafka};
 use crate::secured::{Secured, until};
 use crate::trio::available;
@@ -22,6 +24,27 @@ async fn create_topic(broker: &Secured, name: &str) {
     let request = v1::ApplyTopicRequest { name: name.into(), spec, ..Default::default() };
     let mut admin = v1::admin_client::AdminClient::new(broker.operator().await);
     available(async || admin.apply_topic(request.clone()).await).await.unwrap();
+}
+
+/// Lets anonymous callers use the topic `t`, and allows them one action on groups.
+async fn grant(broker: &Secured, action: v1::Action, group: &str) {
+    let mut security = v1::security_client::SecurityClient::new(broker.operator().await);
+    let rule = |action: v1::Action| v1::AccessRule {
+        subjects: vec!["anonymous".into()],
+        actions: vec![action.into()],
+        ..Default::default()
+    };
+    let rules = vec![
+        v1::AccessRule { subscriptions: vec![group.into()], ..rule(action) },
+        v1::AccessRule { topics: vec!["t".into()], ..rule(v1::Action::Read) },
+    ];
+    let policy = v1::ApplyPolicyRequest { name: "default/p".into(), rules, ..Default::default() };
+    let version = security.apply_policy(policy).await.unwrap().get_ref().version;
+    until("the policy is in force", async || {
+        let report = security.get_security(v1::GetSecurityRequest {}).await.unwrap().into_inner();
+        report.policy_version >= version && report.authorization_mode == "Enforce"
+    })
+    .await;
 }
 
 fn is_moving(code: Code) -> bool {
@@ -70,7 +93,7 @@ async fn join(brokers: &[Running], version: i16, member_id: &str) -> JoinGroupRe
 }
 
 /// Lets the first member join and assign itself a partition. Returns its id and its generation.
-async fn form(brokers: &[Running]) -> (String, i32) {
+pub(super) async fn form(brokers: &[Running]) -> (String, i32) {
     loop {
         let required = join(brokers, 9, "").await;
         assert_eq!(required.error_code, Code::MEMBER_ID_REQUIRED);
@@ -107,7 +130,7 @@ async fn heartbeat(brokers: &[Running], (id, generation_id): (&str, i32)) -> Cod
 }
 
 /// Commits an offset with metadata of as many bytes.
-async fn commit(
+pub(super) async fn commit(
     brokers: &[Running],
     by: (&str, i32),
     (topic, partition_index): (&str, i32),
@@ -276,7 +299,7 @@ async fn members_and_offsets_survive_the_stop_of_their_coordinator() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_request_needs_its_grants_on_the_group_and_on_the_topic() {
-    use v1::Action::{Consume, Describe, Read, Seek};
+    use v1::Action::{Consume, Describe, Seek};
     let broker = Secured::start(with_kafka(Settings::open())).await;
     let all = std::slice::from_ref(&broker.running);
     for topic in ["t", "secret"] {
@@ -284,29 +307,8 @@ async fn each_request_needs_its_grants_on_the_group_and_on_the_topic() {
         assert_eq!(commit(all, NOBODY, (topic, 0), 1).await, Code::NONE);
     }
     broker.change(|settings| settings.authorization.mode = AuthorizationMode::Enforce).await;
-    let mut security = v1::security_client::SecurityClient::new(broker.operator().await);
-    let mut grant = async |action: v1::Action, group: &str| {
-        let rule = |action: v1::Action| v1::AccessRule {
-            subjects: vec!["anonymous".into()],
-            actions: vec![action.into()],
-            ..Default::default()
-        };
-        let rules = vec![
-            v1::AccessRule { subscriptions: vec![group.into()], ..rule(action) },
-            v1::AccessRule { topics: vec!["t".into()], ..rule(Read) },
-        ];
-        let policy =
-            v1::ApplyPolicyRequest { name: "default/p".into(), rules, ..Default::default() };
-        let version = security.apply_policy(policy).await.unwrap().get_ref().version;
-        until("the policy is in force", async || {
-            let report =
-                security.get_security(v1::GetSecurityRequest {}).await.unwrap().into_inner();
-            report.policy_version >= version && report.authorization_mode == "Enforce"
-        })
-        .await;
-    };
     let denied = Code::GROUP_AUTHORIZATION_FAILED;
-    grant(Consume, "other").await;
+    grant(&broker, Consume, "other").await;
     let mut client = Client::of(&broker.running).await;
     let find = FindCoordinatorRequest { key: GROUP.into(), ..Default::default() };
     let fetch = OffsetFetchRequest { group_id: GROUP.into(), ..Default::default() };
@@ -316,18 +318,18 @@ async fn each_request_needs_its_grants_on_the_group_and_on_the_topic() {
     );
     assert_eq!(client.call(4, &ListGroupsRequest::default()).await.groups, []);
 
-    grant(Describe, "#").await;
+    grant(&broker, Describe, "#").await;
     assert_eq!(offsets(all).await, ["t/0=1"]);
     assert_eq!(
         [join(all, 9, "").await.error_code, commit(all, NOBODY, ("t", 0), 2).await],
         [denied; 2]
     );
-    grant(Consume, "#").await;
+    grant(&broker, Consume, "#").await;
     assert_eq!([commit(all, NOBODY, ("t", 0), 2).await, delete(all).await], [Code::NONE, denied]);
     for topic in ["secret", "missing"] {
         assert_eq!(commit(all, NOBODY, (topic, 0), 2).await, Code::TOPIC_AUTHORIZATION_FAILED);
     }
-    grant(Seek, "#").await;
+    grant(&broker, Seek, "#").await;
     assert_eq!(delete(all).await, Code::NONE);
     broker.running.stop().await;
 }

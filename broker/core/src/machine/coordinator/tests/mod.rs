@@ -1,5 +1,6 @@
 //! A coordinator with one follower, which applies the leader's records from their bytes.
 
+mod consumers;
 mod members;
 mod model;
 mod offsets;

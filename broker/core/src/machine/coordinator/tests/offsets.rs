@@ -14,7 +14,7 @@ impl Shard {
     /// Returns topics and offsets after a check of retention; `None` if the group is gone.
     fn kept(&mut self, deleted_topic: u64) -> Option<Vec<(u64, i64)>> {
         self.act(|leader, now, out| {
-            leader.enforce_retention(Some(now.log_ms), |t| t == deleted_topic, out)
+            leader.enforce_retention(Some(now.log_ms), |t| t == deleted_topic, |_, _| false, out)
         });
         Some(self.follower.group(GROUP)?.offsets.iter().map(|o| (o.topic, o.offset)).collect())
     }
@@ -49,7 +49,7 @@ fn offsets_expire_a_week_after_the_last_member_or_commit_and_with_their_topic() 
     shard.wait(1);
     assert_eq!(shard.kept(0), Some(vec![(2, 8)]));
     shard.wait(WEEK_MS);
-    shard.act(|leader, _, out| leader.enforce_retention(None, |_| false, out));
+    shard.act(|leader, _, out| leader.enforce_retention(None, |_| false, |_, _| false, out));
     assert!(shard.follower.group(GROUP).is_some(), "nothing expires without a confirmed clock");
     assert_eq!((shard.kept(0), shard.follower), (None, CoordinatorState::default()));
 }

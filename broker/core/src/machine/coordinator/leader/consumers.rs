@@ -1,0 +1,238 @@
+//! The leader's part of the consumer protocol: heartbeats, deadlines and limits. The next leader
+//! gives every member a full session, and its full time to revoke.
+
+use super::{ACTIVE_BYTES_MAX, Coordinator, Output, STATE_BYTES_MAX};
+use crate::ids::Now;
+use crate::machine::coordinator::consumer::{Draft, reserved_bytes};
+use crate::machine::coordinator::records::*;
+use crate::machine::coordinator::requests::*;
+use std::collections::BTreeMap;
+
+/// A member that is not at its target sends this many times more heartbeats.
+const HURRY: u32 = 3;
+
+/// What only the leader knows about a member. Times are monotonic ms.
+#[derive(Clone, Copy)]
+struct Session {
+    expires_ms: u64,
+    /// Time by which it must have revoked partitions.
+    revokes_by_ms: Option<u64>,
+    /// Versions for which its topics were resolved.
+    resolved: Option<Versions>,
+    /// Whether it has reported exactly its assignment. Until then, each answer repeats that.
+    has_confirmed: bool,
+}
+
+impl Session {
+    fn new(member: &MemberRecord, now_ms: u64, session_ms: u32) -> Self {
+        let revokes_by_ms = now_ms + u64::from(member.rebalance_ms);
+        Self {
+            expires_ms: now_ms + u64::from(session_ms),
+            revokes_by_ms: member.state().is_revoking().then_some(revokes_by_ms),
+            resolved: None,
+            has_confirmed: true,
+        }
+    }
+
+    fn deadline_ms(&self) -> u64 {
+        self.expires_ms.min(self.revokes_by_ms.unwrap_or(u64::MAX))
+    }
+}
+
+/// The sessions of a group that has members.
+#[derive(Default)]
+pub(super) struct Sessions {
+    by_member: BTreeMap<String, Session>,
+    /// Size of the group.
+    bytes: usize,
+    /// No session ends before this time.
+    deadline_ms: u64,
+}
+
+impl Coordinator {
+    /// Starts the sessions of a replicated group.
+    pub(super) fn restore_consumers(&mut self, group: &Group, now: Now) {
+        let (members, session_ms) = (&group.membership.members, self.limits.consumer_session_ms);
+        if !members.is_empty() {
+            let start = |m: &MemberRecord| (m.id.clone(), Session::new(m, now.mono_ms, session_ms));
+            let (by_member, bytes) =
+                (members.iter().map(start).collect(), reserved_bytes(members.iter()));
+            self.active_bytes.replace(&group.name, 0, bytes);
+            let sessions = Sessions { by_member, bytes, deadline_ms: 0 };
+            self.consumers.insert(group.name.clone(), sessions);
+        }
+    }
+
+    /// Returns a group of the consumer protocol, if it has members.
+    pub(super) fn with_consumers(&self, name: &str) -> Option<&Membership> {
+        self.consumers.get(name).and(self.state.group(name)).map(|group| &group.membership)
+    }
+
+    /// Handles a heartbeat.
+    pub(super) fn beat(
+        &mut self,
+        name: &str,
+        beat: &ConsumerBeat,
+        now: Now,
+        out: &mut Output,
+    ) -> GroupOutcome {
+        let Caller { member_id, generation: epoch, .. } = &beat.caller;
+        if *epoch != JOIN_EPOCH && self.with_consumers(name).is_none() {
+            return Err(GroupError::UnknownMember);
+        }
+        if *epoch < JOIN_EPOCH {
+            self.shrink(name, now, out, |draft| draft.leave(&beat.caller))?;
+            self.renew(name, member_id, now, |_, _| {});
+            let left = Beaten { member_id: member_id.clone(), epoch: *epoch, ..Default::default() };
+            return Ok(GroupAnswer::Beaten(left));
+        }
+        if self.with_members(name).is_some() {
+            return Err(GroupError::ClassicMembers);
+        }
+        let (stored, new) = (self.state.group(name), Membership::default());
+        if stored.is_none() && self.state.bytes.room(name, STATE_BYTES_MAX) == 0 {
+            return Err(GroupError::TooManyMembers);
+        }
+        let mut draft = Draft::new(stored.map_or(&new, |group| &group.membership));
+        let at = draft.admit(&beat.caller)?;
+        let session = self.consumers.get(name).and_then(|all| all.by_member.get(member_id));
+        let (before, selection) = (draft.member(at).state(), draft.selection(at, beat));
+        let is_resolved = *epoch != JOIN_EPOCH
+            && selection == before.selection
+            && session.is_some_and(|session| session.resolved == Some(beat.versions));
+        if beat.topics.is_none() && !is_resolved {
+            return Ok(GroupAnswer::Unresolved(selection));
+        }
+        let (had_epoch, had): (_, Vec<_>) = (before.epoch, before.assigned().collect());
+        draft.update(at, beat, selection);
+        draft.assign()?;
+        // A heartbeat of the previous epoch is older than an answer, which is only repeated.
+        if *epoch == JOIN_EPOCH {
+            draft.reconcile(at, Some(&[]));
+        } else if *epoch == had_epoch {
+            draft.reconcile(at, beat.owned.as_deref());
+        }
+        if let Some((update, bytes)) = draft.finish(now.log_ms) {
+            let growth = bytes.saturating_sub(self.consumers.get(name).map_or(0, |all| all.bytes));
+            let room = self.active_bytes.room(name, ACTIVE_BYTES_MAX);
+            if growth > room || growth > 0 && bytes > CONSUMERS_BYTES_MAX {
+                return Err(GroupError::TooManyMembers);
+            }
+            self.store(name, (update, bytes), out);
+        }
+        Ok(GroupAnswer::Beaten(self.answer(name, beat, (had_epoch, &had), now)))
+    }
+
+    /// Answers an accepted heartbeat of a member that had this epoch and this assignment before.
+    fn answer(
+        &mut self,
+        name: &str,
+        beat: &ConsumerBeat,
+        (had_epoch, had): (i32, &[TopicPartition]),
+        now: Now,
+    ) -> Beaten {
+        let member_id = beat.caller.member_id.clone();
+        let group = self.with_consumers(name).expect("the member was admitted");
+        let state = group.member(&member_id).expect("the member was admitted").state();
+        let (epoch, assigned): (_, Vec<_>) = (state.epoch, state.assigned().collect());
+        let pace = if state.is_settled(group.generation) { 1 } else { HURRY };
+        let mut has_confirmed = false;
+        self.renew(name, &member_id, now, |new, old| {
+            let old = old.filter(|_| epoch == had_epoch);
+            // Heartbeats do not extend the time to revoke.
+            let revokes_by_ms = old.and_then(|old| old.revokes_by_ms);
+            new.revokes_by_ms = new.revokes_by_ms.map(|ms| revokes_by_ms.unwrap_or(ms));
+            has_confirmed = match &beat.owned {
+                Some(owned) => *owned == assigned,
+                None => assigned == had && old.is_some_and(|old| old.has_confirmed),
+            };
+            (new.resolved, new.has_confirmed) = (Some(beat.versions), has_confirmed);
+        });
+        // A client states its timeout only when it joins, and after an error.
+        let is_news =
+            !has_confirmed || epoch != beat.caller.generation || beat.rebalance_ms.is_some();
+        let interval_ms = self.limits.consumer_heartbeat_ms / pace;
+        Beaten { member_id, epoch, interval_ms, assignment: is_news.then_some(assigned) }
+    }
+
+    /// Gives a member a new session, if it exists. `adjust` also receives the previous one.
+    fn renew(
+        &mut self,
+        name: &str,
+        id: &str,
+        now: Now,
+        adjust: impl FnOnce(&mut Session, Option<&Session>),
+    ) {
+        let member = self.state.group(name).and_then(|group| group.membership.member(id));
+        let Some((member, all)) = member.zip(self.consumers.get_mut(name)) else { return };
+        let mut session = Session::new(member, now.mono_ms, self.limits.consumer_session_ms);
+        adjust(&mut session, all.by_member.get(id));
+        all.deadline_ms = all.deadline_ms.min(session.deadline_ms());
+        all.by_member.insert(id.to_owned(), session);
+    }
+
+    fn store(&mut self, name: &str, (update, bytes): (Update, usize), out: &mut Output) {
+        // Ids that wait for a classic join belong to the group as it was.
+        if let Some(classic) = self.active.remove(name) {
+            self.active_bytes.replace(name, classic.bytes, 0);
+        }
+        let mut all = self.consumers.remove(name).unwrap_or_default();
+        self.active_bytes.replace(name, all.bytes, 0);
+        if update.head.phase() != GroupPhase::Empty {
+            for id in &update.removed {
+                all.by_member.remove(id);
+            }
+            self.active_bytes.replace(name, 0, bytes);
+            self.consumers.insert(name.to_owned(), Sessions { bytes, ..all });
+        }
+        self.record(name, Change::Update(update), out);
+    }
+
+    /// Lets members leave a group that has some. No limit prevents that.
+    fn shrink<T>(
+        &mut self,
+        name: &str,
+        now: Now,
+        out: &mut Output,
+        change: impl FnOnce(&mut Draft<'_>) -> T,
+    ) -> T {
+        let mut draft = Draft::new(self.with_consumers(name).expect("the group has members"));
+        let result = change(&mut draft);
+        draft.assign().expect("fewer members read no more partitions");
+        if let Some(update) = draft.finish(now.log_ms) {
+            self.store(name, update, out);
+        }
+        result
+    }
+
+    /// Removes members of a group that has some, whatever their epochs.
+    pub(super) fn remove_consumers(
+        &mut self,
+        name: &str,
+        callers: &[Caller],
+        now: Now,
+        out: &mut Output,
+    ) -> GroupAnswer {
+        self.shrink(name, now, out, |draft| {
+            let remove = |caller| draft.find(caller).map(|at| draft.remove(at));
+            GroupAnswer::Each(callers.iter().map(remove).collect())
+        })
+    }
+
+    /// Removes the members that have sent no heartbeat, or have not revoked partitions in time.
+    pub(super) fn expire_consumers(&mut self, now: Now, out: &mut Output) {
+        let mut overdue = Vec::new();
+        for (name, all) in self.consumers.iter_mut().filter(|(_, a)| a.deadline_ms <= now.mono_ms) {
+            let ended = all.by_member.iter().filter(|(_, s)| s.deadline_ms() <= now.mono_ms);
+            let caller = |id: &String| Caller { member_id: id.clone(), ..Default::default() };
+            let callers: Vec<_> = ended.map(|(id, _)| caller(id)).collect();
+            all.deadline_ms = all.by_member.values().map(Session::deadline_ms).min().unwrap_or(0);
+            if !callers.is_empty() {
+                overdue.push((name.clone(), callers));
+            }
+        }
+        for (name, callers) in overdue {
+            self.remove_consumers(&name, &callers, now, out);
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Heartbeats of the consumer protocol (KIP-848). The coordinator knows neither names of topics nor
+//! grants, so it asks for the topics of a member whenever one of these may have changed.
+
+use super::records::{Selection, TopicPartition, TopicSize};
+use super::requests::*;
+use super::{GroupFailure, GroupName, Groups, unexpected};
+use crate::error::{Error, ErrorKind};
+use regex::bytes::{Regex, RegexBuilder};
+use std::collections::BTreeMap;
+use weir_core::ids::TopicId;
+use weir_core::machine::metadata::names::is_internal;
+use weir_core::machine::metadata::state::MetadataState;
+use weir_security::{Action, Resource, Session};
+
+/// Limit of a compiled regular expression, and of the memory for matching it, bytes.
+const PATTERN_BYTES_MAX: usize = 256 << 10;
+
+impl Groups {
+    /// Passes a heartbeat to a group that is coordinated here. A member without an id receives one.
+    /// A regular expression selects only topics whose short names pass `is_name`.
+    pub async fn beat(
+        &self,
+        session: &Session,
+        group: &GroupName,
+        mut beat: ConsumerBeat,
+        is_name: fn(&str) -> bool,
+    ) -> Result<Beaten, GroupFailure> {
+        if beat.caller.member_id.is_empty() {
+            beat.caller.member_id = uuid::Uuid::new_v4().to_string();
+        }
+        let (grants, meta) = (self.engine.access.generation(), self.engine.view.metadata());
+        beat.versions = Versions { metadata: meta.version, grants };
+        let ask = |beat| self.request(session, group, GroupRequest::Beat(Box::new(beat)));
+        let mut answer = ask(beat.clone()).await?;
+        if let GroupAnswer::Unresolved(selection) = answer {
+            (beat.names, beat.pattern) =
+                (Some(selection.names.clone()), Some(selection.pattern.clone()));
+            let (groups, session) = (self.clone(), session.clone());
+            let resolve = move || groups.resolve(&session, &meta, &selection, is_name);
+            let resolved = tokio::task::spawn_blocking(resolve).await;
+            beat.topics = Some(resolved.map_err(|_| Error::stopping())??);
+            answer = ask(beat).await?;
+        }
+        match answer {
+            GroupAnswer::Beaten(beaten) => Ok(beaten),
+            _ => Err(unexpected().into()),
+        }
+    }
+
+    /// Returns sorted partitions by the full name of their topic. Topics that were deleted, or that
+    /// the session may not describe, are left out.
+    pub fn visible_partitions(
+        &self,
+        session: &Session,
+        partitions: impl Iterator<Item = TopicPartition>,
+    ) -> Vec<NamedPartitions> {
+        let (meta, partitions) = (self.engine.view.metadata(), Vec::from_iter(partitions));
+        let named = |all: &[TopicPartition]| {
+            let topic = meta.topic(TopicId(all[0].topic))?;
+            self.shows_topic(session, &topic.name).then(|| NamedPartitions {
+                topic: topic.id,
+                name: topic.name.clone(),
+                partitions: all.iter().map(|partition| partition.index).collect(),
+            })
+        };
+        partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(named).collect()
+    }
+
+    pub(super) fn shows_topic(&self, session: &Session, topic: &str) -> bool {
+        self.engine.access.shows(session, Action::Describe, Resource::Topic(topic))
+    }
+
+    /// Returns the existing topics of a selection, by id.
+    fn resolve(
+        &self,
+        session: &Session,
+        meta: &MetadataState,
+        Selection { names, pattern }: &Selection,
+        is_name: fn(&str) -> bool,
+    ) -> Result<Vec<TopicSize>, GroupFailure> {
+        let (prefix, mut found) = (format!("{}/", session.namespace), Vec::new());
+        for name in names.iter().map(|name| format!("{prefix}{name}")) {
+            self.check_topic(session, &name).map_err(|error| match error.kind {
+                ErrorKind::Denied => GroupFailure::Group(GroupError::TopicDenied(error.message)),
+                _ => error.into(),
+            })?;
+            found.extend(meta.topics.get(&name));
+        }
+        if !pattern.is_empty() {
+            let pattern = compile(pattern)?;
+            for (full, topic) in meta.topics.range(prefix.clone()..) {
+                let Some(name) = full.strip_prefix(&prefix) else { break };
+                let is_match = is_name(name) && pattern.is_match(name.as_bytes());
+                found.extend((is_match && self.shows_topic(session, full)).then_some(topic));
+            }
+        }
+        found.retain(|topic| !is_internal(&topic.name));
+        let sizes: BTreeMap<_, _> = found.iter().map(|t| (t.id, t.groups.len() as u32)).collect();
+        Ok(sizes.into_iter().map(|(id, partitions)| TopicSize { id, partitions }).collect())
+    }
+}
+
+/// Compiles an expression that must match a whole name. As in RE2, its classes are ASCII.
+fn compile(pattern: &str) -> Result<Regex, GroupError> {
+    let build = |pattern: &str| {
+        let mut builder = RegexBuilder::new(pattern);
+        builder.unicode(false).size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);
+        builder.build().map_err(|error| GroupError::InvalidPattern(error.to_string()))
+    };
+    // Alone first, because the parentheses around it could complete an invalid one.
+    build(pattern).and_then(|_| build(&format!("^(?:{pattern})$")))
+}

@@ -144,7 +144,9 @@ spec:
                       rule: quantity(self).compareTo(quantity('0')) > 0 && quantity(self).compareTo(quantity('1Ti')) <= 0
                 type: object
               maxMessageBytes:
-                description: Largest record batch that is accepted, such as `1Mi` (the default); `64` to `32Mi`.
+                description: |-
+                  Largest record batch that is accepted, `64` to `32Mi`. Default: 1 MiB and 12 bytes, as in
+                  Kafka.
                 maxLength: 64
                 nullable: true
                 pattern: ^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$
@@ -198,6 +200,13 @@ spec:
                     pattern: ^([0-9]+(ms|s|m|h|d|w))*[0-9]*[1-9][0-9]*(ms|s|m|h|d|w)([0-9]+(ms|s|m|h|d|w))*$
                     type: string
                 type: object
+              timestampType:
+                description: Source of the timestamps of records. The default is `createTime`, their publisher.
+                enum:
+                - createTime
+                - logAppendTime
+                nullable: true
+                type: string
               topicName:
                 description: |-
                   Name of the topic in the brokers, for clients, policies and metrics: any text of up to 255

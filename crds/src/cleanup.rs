@@ -1,4 +1,4 @@
-//! The cleanup policy of a topic.
+//! The cleanup policy of a topic, and the source of its timestamps.
 
 use crate::{DURATION_PATTERN, DURATION_SET_PATTERN, VALUE_CHARS_MAX};
 use kube::KubeSchema;
@@ -51,6 +51,16 @@ pub enum CleanupPolicy {
     Compact,
     /// Both remove records.
     CompactAndDelete,
+}
+
+/// Source of the timestamps of records. The default is `createTime`, their publisher.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum TimestampType {
+    /// The publisher sets them.
+    CreateTime,
+    /// The leader replaces them by the time at which it appends the records.
+    LogAppendTime,
 }
 
 impl crate::TopicSpec {

@@ -184,7 +184,11 @@ pub struct TopicSpec {
     /// but loses records if a majority loses power at the same time.
     #[serde(default)]
     pub durability: Durability,
-    /// Largest record batch that is accepted, such as `1Mi` (the default); `64` to `32Mi`.
+    /// Source of the timestamps of records. The default is `createTime`, their publisher.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timestamp_type: Option<cleanup::TimestampType>,
+    /// Largest record batch that is accepted, `64` to `32Mi`. Default: 1 MiB and 12 bytes, as in
+    /// Kafka.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
     #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity('32Mi')) <= 0 && quantity(self).compareTo(quantity('64')) >= 0").message("maxMessageBytes must be 64 to 32Mi"))]
@@ -231,6 +235,8 @@ pub enum Mode {
     Shared,
     /// Messages of one key are delivered to one consumer at a time, in order.
     KeyShared,
+    /// Kafka's clients consume in a consumer group, whose offsets the position follows.
+    Group,
 }
 
 /// When an unacknowledged message is redelivered.
@@ -275,6 +281,7 @@ pub struct Redelivery {
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
     ),
     printcolumn(name = "Backlog", type_ = "integer", json_path = ".status.backlog"),
+    printcolumn(name = "Members", type_ = "integer", json_path = ".status.members", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -286,6 +293,14 @@ pub struct Redelivery {
     "has(self.subscriptionName) == has(oldSelf.subscriptionName) && \
      (!has(self.subscriptionName) || self.subscriptionName == oldSelf.subscriptionName)"
 ).message("subscriptionName cannot change: create a new subscription"))]
+#[x_kube(validation = Rule::new(
+    "(self.mode == 'group') == (oldSelf.mode == 'group') && \
+     has(self.groupId) == has(oldSelf.groupId) && \
+     (!has(self.groupId) || self.groupId == oldSelf.groupId)"
+).message("the adopted group cannot change: create a new subscription"))]
+#[x_kube(validation = Rule::new(
+    "self.mode == 'group' || !has(self.groupId) && !(has(self.holdRetention) && self.holdRetention)"
+).message("groupId and holdRetention require mode group"))]
 pub struct SubscriptionSpec {
     /// Name of the subscription in the brokers, for clients, policies and metrics: any text of up
     /// to 255 bytes, with `/ % * # @` written as `%XX`. Default: `metadata.name`. Cannot change.
@@ -301,9 +316,19 @@ pub struct SubscriptionSpec {
     /// How messages are distributed among consumers. `exclusive` (the default): one consumer in
     /// order, others are refused. `failover`: one active consumer in order, the next one takes
     /// over. `shared`: each message to one consumer, in no particular order. `keyShared`: messages
-    /// of one key to one consumer at a time, in order.
+    /// of one key to one consumer at a time, in order. `group`: Kafka's clients consume in a
+    /// consumer group, whose offsets then do not expire; it cannot change to or from this mode.
     #[serde(default)]
     pub mode: Mode,
+    /// Id of the consumer group that mode `group` adopts, written like `subscriptionName`. Default:
+    /// the name of the subscription. Cannot change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255), regex(pattern = NAME_PATTERN))]
+    pub group_id: Option<String>,
+    /// In mode `group`, keep the records that the group has not committed beyond the retention of
+    /// the topic. The other modes always keep unacknowledged messages.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hold_retention: bool,
     /// Where a new subscription starts. `latest` (the default): with the next message that is
     /// published. `earliest`: with the oldest message that is kept.
     #[serde(default)]

@@ -2,7 +2,7 @@
 //! that the command line applies.
 
 use crate::backlog::{SubscriptionDefaults, WhenFull};
-use crate::cleanup::{Cleanup, CleanupPolicy, RETENTION_MESSAGE};
+use crate::cleanup::{Cleanup, CleanupPolicy, RETENTION_MESSAGE, TimestampType};
 use crate::cluster::{StreamClusterSpec, TopicDefaults};
 use crate::{
     DeletionPolicy, Durability, Mode, Push, StartPosition, Subscription, Topic, duration, quantity,
@@ -219,6 +219,7 @@ impl Topic {
             retention_bytes: bytes(limits::RETENTION_BYTES, &retention.bytes)?,
             message_bytes_max: largest.map(|bytes| bytes as u32), // the limit fits into 32 bits
             quorum_memory: self.spec.durability == Durability::QuorumMemory,
+            log_append_time: self.spec.timestamp_type == Some(TimestampType::LogAppendTime),
             publish_bytes_per_second: bytes(limits::PUBLISH_RATE, &rate)?,
             cleanup: self.spec.cleanup.as_ref().map(Cleanup::to_wire).transpose()?,
         };
@@ -234,7 +235,9 @@ impl Topic {
 impl Subscription {
     /// Returns the resource with the limits of its cluster where it sets none.
     pub fn with_defaults(&self, cluster: &StreamClusterSpec) -> Self {
-        let defaults = cluster.subscription_defaults.clone().unwrap_or_default();
+        // An adopted group has no limits, because its clients decide what they read.
+        let defaults = cluster.subscription_defaults.clone();
+        let defaults = defaults.filter(|_| self.spec.mode != Mode::Group).unwrap_or_default();
         let mut whole = self.clone();
         whole.spec.message_ttl = whole.spec.message_ttl.or(defaults.message_ttl);
         whole.spec.backlog_quota = whole.spec.backlog_quota.or(defaults.backlog_quota);
@@ -311,6 +314,8 @@ impl Subscription {
             start_ms: time_ms(limits::START, &spec.start_time)?,
             ack_deadline_ms: millis(limits::ACK_DEADLINE, &spec.ack_deadline)?,
             mode: spec.mode as i32,
+            group_id: spec.group_id.clone().unwrap_or_default(),
+            hold_retention: spec.hold_retention,
             backoff_min_ms: millis(limits::BACKOFF_MIN, &redelivery.min_backoff)?.unwrap_or(0),
             backoff_max_ms: millis(limits::BACKOFF_MAX, &redelivery.max_backoff)?,
             in_flight_max: spec.max_in_flight,

@@ -3,12 +3,12 @@
 //! A compacted batch has fewer records than offsets, possibly none. Its records are those of the
 //! original, byte for byte. Its header differs only in length, checksum, codec and record count.
 
-use crate::{Compression, HEADER_BYTES, READ_BYTES_MAX, Reader, compression, seal};
+use crate::walk::{Walker, malformed};
+use crate::{Compression, HEADER_BYTES, READ_BYTES_MAX, compression, seal};
 use bytes::Bytes;
-use std::ops::Range;
 
-/// A batch whose records are all well formed up to their values, and have increasing offsets
-/// within those of the batch. It takes no memory beside the decompressed records.
+/// A batch whose records are all well formed, and have increasing offsets within those of the
+/// batch. It takes no memory beside the decompressed records.
 pub struct Keyed {
     records: Bytes,
     count: usize,
@@ -101,37 +101,23 @@ impl Keyed {
             (found, next) = (found + 1, i64::from(record.offset_delta) + 1);
         }
         if found < count {
-            return Err(format!("record {found} of {count} is malformed or cut off"));
+            return Err(malformed(found, count));
         }
         Ok(keyed)
     }
 
     /// The records, in order.
     pub fn records(&self) -> impl Iterator<Item = KeyedRecord<'_>> {
-        let (bytes, end) = (&self.records, self.records.len());
-        let mut reader = Reader { bytes, at: 0, end, headers_left: 0, is_full: false };
-        (0..self.count).map_while(move |_| reader.keyed_record())
-    }
-}
-
-impl<'a> Reader<'a> {
-    fn keyed_record(&mut self) -> Option<KeyedRecord<'a>> {
-        let start = self.at;
-        let length = self.length()??;
-        let end = std::mem::replace(&mut self.end, self.at + length);
-        self.at += 1; // attributes
-        self.varint()?; // timestamp
-        let offset_delta = u32::try_from(self.varint()?).ok()?;
-        let (key, value) = (self.part_range()?, self.part_range()?);
-        self.at = std::mem::replace(&mut self.end, end);
-        let (key, encoded) = (key.map(|key| &self.bytes[key]), &self.bytes[start..self.at]);
-        Some(KeyedRecord { offset_delta, key, is_tombstone: value.is_none(), encoded })
-    }
-
-    pub(crate) fn part_range(&mut self) -> Option<Option<Range<usize>>> {
-        let Some(length) = self.length()? else { return Some(None) };
-        self.at += length;
-        Some(Some(self.at - length..self.at))
+        let mut walker = Walker::<false>::new(&self.records, u64::MAX);
+        (0..self.count).map_while(move |_| {
+            let fields = walker.record(|_, _| Some(()))?;
+            Some(KeyedRecord {
+                offset_delta: fields.offset_delta.try_into().ok()?,
+                key: fields.key.map(|key| &self.records[key]),
+                is_tombstone: fields.value.is_none(),
+                encoded: &self.records[fields.encoded],
+            })
+        })
     }
 }
 

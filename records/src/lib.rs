@@ -5,14 +5,16 @@
 
 #![warn(missing_docs)]
 
+mod check;
 mod compression;
 mod decompressed_size;
 mod encoder;
 mod keyed;
-mod offsets;
 mod partitioner;
+mod walk;
 
 use bytes::Bytes;
+use walk::Walker;
 
 /// Largest decompressed size of a batch's records, in bytes. It equals the limit for an
 /// uncompressed batch, so that every accepted batch can be delivered. A larger batch is refused
@@ -31,13 +33,15 @@ const HEADER_BYTES: usize = 61;
 const RECORD_BYTES_MIN: usize = 7;
 /// Smallest size of a record's header: two lengths of one byte each.
 const RECORD_HEADER_BYTES_MIN: usize = 2;
+/// Attribute of a batch whose largest timestamp is its append time, and applies to all records.
+const APPEND_TIME: u8 = 0b1000;
 
+pub use check::{Checked, check_records};
 pub use decompressed_size::DecompressedSize;
 pub use encoder::{
     Builder, batch_bytes_max, encode, encoded_bytes_max, of_encoded, seal, with_stamp,
 };
 pub use keyed::{Keyed, KeyedRecord, is_compacted, is_emptied, retain};
-pub use offsets::check_offsets;
 pub use partitioner::{hash_of, partition_of};
 
 /// One record.
@@ -49,7 +53,7 @@ pub struct Record {
     pub value: Option<Bytes>,
     /// Headers in order. Names may repeat, and a header may have no value.
     pub headers: Vec<(String, Option<Bytes>)>,
-    /// Time of the event, in ms since the epoch.
+    /// Time of the event, in ms since the epoch. A topic may replace it by the append time.
     pub timestamp_ms: i64,
 }
 
@@ -267,23 +271,30 @@ fn decode_all<T>(
     mut make: impl FnMut(usize, Record) -> T,
 ) -> Result<Vec<T>, Undecodable> {
     let (records, count) = open(batch, decompressed_bytes_max)?;
-    if is_compacted(batch) {
-        return decode_compacted(batch, (&records, count), headers_max, &mut make);
+    if is_compacted(batch) || batch[22] & APPEND_TIME != 0 {
+        return decode_rewritten(batch, (&records, count), headers_max, &mut make);
     }
     decode_records(batch, (&records, count), headers_max, make)
 }
 
+/// Decodes a batch that brokers have compacted or given its append time.
 #[cold]
 #[inline(never)] // keeps the decoding of other batches short
-fn decode_compacted<T>(
+fn decode_rewritten<T>(
     batch: &Bytes,
     (records, count): (&Bytes, usize),
     headers_max: u64,
     make: &mut dyn FnMut(usize, Record) -> T,
 ) -> Result<Vec<T>, Undecodable> {
-    let keyed = Keyed::check(batch, records.clone(), count)?;
-    let mut deltas = keyed.records().map(|record| record.offset_delta as usize);
-    let make = |_, record| make(deltas.next().expect("each record was checked"), record);
+    let keyed = is_compacted(batch).then(|| Keyed::check(batch, records.clone(), count));
+    let keyed = keyed.transpose()?;
+    let mut deltas = keyed.iter().flat_map(Keyed::records).map(|r| r.offset_delta as usize);
+    let append_time_ms = (batch[22] & APPEND_TIME != 0)
+        .then(|| i64::from_be_bytes(batch[35..43].try_into().expect("eight bytes")));
+    let make = |index, record: Record| {
+        let timestamp_ms = append_time_ms.unwrap_or(record.timestamp_ms);
+        make(deltas.next().unwrap_or(index), Record { timestamp_ms, ..record })
+    };
     decode_records(batch, (records, count), headers_max, make)
 }
 
@@ -296,88 +307,25 @@ fn decode_records<T>(
 ) -> Result<Vec<T>, Undecodable> {
     let base_timestamp = i64::from_be_bytes(batch[27..35].try_into().expect("eight bytes"));
     let mut out = Vec::with_capacity(count);
-    let mut reader = Reader {
-        bytes: records,
-        at: 0,
-        end: records.len(),
-        headers_left: headers_max,
-        is_full: false,
-    };
+    let mut walker = Walker::<false>::new(records, headers_max);
     for at in 0..count {
-        match reader.record(base_timestamp) {
-            Some(record) => out.push(make(at, record)),
-            None if reader.is_full => return Err(Undecodable::Headers),
-            None => return Err(format!("record {at} of {count} is malformed or cut off").into()),
-        }
+        let mut headers = Vec::new();
+        let fields = walker.record(|name, value| {
+            let name = str::from_utf8(&records[name]).ok()?.to_owned();
+            headers.push((name, value.map(|value| records.slice(value))));
+            Some(())
+        });
+        let fields = match fields {
+            Some(fields) => fields,
+            None if walker.is_full => return Err(Undecodable::Headers),
+            None => return Err(walk::malformed(at, count).into()),
+        };
+        let key = fields.key.map(|key| records.slice(key));
+        let value = fields.value.map(|value| records.slice(value));
+        let timestamp_ms = base_timestamp.wrapping_add(fields.timestamp_delta);
+        out.push(make(at, Record { key, value, headers, timestamp_ms }));
     }
     Ok(out)
-}
-
-/// Decodes records one after the other.
-struct Reader<'a> {
-    bytes: &'a Bytes,
-    at: usize,
-    /// End of the current record, or of all records between two records.
-    end: usize,
-    headers_left: u64,
-    /// A record had more headers than `headers_left`.
-    is_full: bool,
-}
-
-impl Reader<'_> {
-    #[inline(always)] // called for each record
-    fn record(&mut self, base_timestamp: i64) -> Option<Record> {
-        let length = self.length()??;
-        let end = std::mem::replace(&mut self.end, self.at + length);
-        self.at += 1; // attributes
-        let timestamp_ms = base_timestamp.wrapping_add(self.varint()?);
-        self.varint()?; // offset, which only `Keyed` and `check_offsets` read
-        let (key, value) = (self.part()?, self.part()?);
-        let count = u64::try_from(self.varint()?).ok()?;
-        // A record that declares more headers than its bytes can hold is malformed and does not
-        // exceed the limit.
-        let headers_max = (self.end - self.at) / RECORD_HEADER_BYTES_MIN;
-        self.is_full = count > self.headers_left && count <= headers_max as u64;
-        self.headers_left = self.headers_left.checked_sub(count)?;
-        let mut headers = Vec::new();
-        for _ in 0..count {
-            let name = String::from_utf8(self.part()??.into()).ok()?;
-            headers.push((name, self.part()?));
-        }
-        // Bytes after the headers are skipped, because later versions may add fields.
-        self.at = std::mem::replace(&mut self.end, end);
-        Some(Record { key, value, headers, timestamp_ms })
-    }
-
-    /// Reads a length-prefixed field. The inner `None` represents a length of -1.
-    #[inline(always)]
-    fn part(&mut self) -> Option<Option<Bytes>> {
-        let Some(length) = self.length()? else { return Some(None) };
-        let from = self.at;
-        self.at += length;
-        Some(Some(self.bytes.slice(from..self.at)))
-    }
-
-    /// Reads a length that does not exceed the remaining bytes. The inner `None` represents -1.
-    fn length(&mut self) -> Option<Option<usize>> {
-        match self.varint()? {
-            -1 => Some(None),
-            length => usize::try_from(length).ok().filter(|l| *l <= self.end - self.at).map(Some),
-        }
-    }
-
-    #[inline(always)]
-    fn varint(&mut self) -> Option<i64> {
-        let mut value = 0u64;
-        for (at, byte) in self.bytes.get(self.at..self.end)?.iter().take(10).enumerate() {
-            value |= u64::from(byte & 0x7f) << (7 * at);
-            if byte & 0x80 == 0 {
-                self.at += at + 1;
-                return Some((value >> 1) as i64 ^ -((value & 1) as i64));
-            }
-        }
-        None
-    }
 }
 
 /// Reads the wall clock in ms since the epoch, the unit of timestamps and of all other times in
@@ -482,6 +430,21 @@ mod tests {
     }
 
     #[test]
+    fn the_append_time_of_a_batch_is_the_timestamp_of_all_its_records() {
+        let records = [5, 9, 7].map(|timestamp_ms| Record { timestamp_ms, ..Default::default() });
+        for codec in [Compression::None, Compression::Zstd] {
+            let published = encode(&records, codec, None).unwrap();
+            let stored = weir_core::batch::with_append_time(&published, 1_000);
+            let times = |batch| decode_as(batch, |delta, record| (delta, record.timestamp_ms));
+            assert_eq!(times(&stored).unwrap(), [(0, 1_000), (1, 1_000), (2, 1_000)]);
+            let compacted = retain(&stored, &mut |delta, _, _| delta == 1).unwrap().unwrap();
+            assert_eq!(times(&compacted).unwrap(), [(1, 1_000)]);
+            assert!(BatchHeader::check_stored(&stored).is_ok());
+            assert!(BatchHeader::validate(&stored).is_err(), "only brokers state an append time");
+        }
+    }
+
+    #[test]
     fn numbers_take_the_bytes_they_are_counted_with() {
         for value in (0..64)
             .flat_map(|bit| {
@@ -492,10 +455,8 @@ mod tests {
             let mut out = Vec::new();
             put_varint(&mut out, value);
             assert_eq!(out.len(), varint_bytes(value), "{value}");
-            let bytes = out.into();
-            let mut reader =
-                Reader { bytes: &bytes, at: 0, end: bytes.len(), headers_left: 0, is_full: false };
-            assert_eq!((reader.varint(), reader.at), (Some(value), reader.end));
+            let mut walker = Walker::<false>::new(&out, 0);
+            assert_eq!((walker.varint(10), walker.bytes_left()), (Some(value), 0));
         }
     }
 

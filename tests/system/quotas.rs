@@ -10,13 +10,15 @@ use weir_records::Record;
 async fn a_throttled_producer_blocks_no_other_request_of_its_client_and_stores_each_record_once() {
     let (cluster, client) = start(1).await;
     let unlimited = v1::TopicSpec { partitions: 6, replicas: 1, ..Default::default() };
-    let limited = v1::TopicSpec { publish_bytes_per_second: Some(1), ..unlimited };
+    let limited =
+        v1::TopicSpec { publish_bytes_per_second: Some(1), log_append_time: true, ..unlimited };
     make_topic_of(&client, "slow", limited).await;
     let mut describe = std::process::Command::new(program());
     describe.args(["topic", "describe", "slow", "-o", "json"]).env("WEIR_SERVER", &cluster.servers);
     let topic: serde_json::Value =
         serde_json::from_slice(&describe.output().unwrap().stdout).unwrap();
     assert_eq!(topic["publishBytesPerSecond"], 1);
+    assert_eq!(topic["timestampType"], "logAppendTime");
     let options = || Options { deadline: 4 * PATIENCE, ..Default::default() };
     let record = Record { value: Some(vec![1; 500_000].into()), ..Default::default() };
     let (slow, mut receipts) = (Producer::open(&client, "slow", options()).await.unwrap(), vec![]);

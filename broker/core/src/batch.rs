@@ -15,6 +15,7 @@
 //! | 43..51, 51..53, 53..57 | producer id, producer epoch, base sequence |
 //! | 57..61 | record count |
 
+use bytes::Bytes;
 use thiserror::Error;
 
 /// Bytes of a batch's header.
@@ -27,6 +28,30 @@ const RECORD_BYTES_MIN: usize = 7;
 /// <https://zlib.net/zlib_tech.html>; Snappy; LZ4, whose lengths take a byte for each 255 bytes;
 /// Zstandard, whose smallest block of 128 KiB has 4 bytes.
 const DECOMPRESSION_RATIO_MAX: [usize; 5] = [1, 1_032, 32, 255, 32 << 10];
+
+/// The attributes that name the compression codec.
+const CODEC: i16 = 0b111;
+/// The attribute by which the largest timestamp is the append time, and applies to all records.
+const APPEND_TIME: i16 = 0b1000;
+
+/// The last writer of a batch, which decides the rules for its header.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writer {
+    /// A client, or a broker that moves messages. Each offset has a record.
+    Publisher,
+    /// The partition, which may have set the append time and removed records.
+    Partition,
+}
+
+impl Writer {
+    /// The attributes that it may set. Those of transactions are not among them.
+    const fn attributes(self) -> i16 {
+        match self {
+            Self::Publisher => CODEC,
+            Self::Partition => CODEC | APPEND_TIME,
+        }
+    }
+}
 
 /// Why a batch was refused. Nothing of it was stored.
 #[derive(Debug, Error, PartialEq, Eq, Clone)]
@@ -106,7 +131,7 @@ impl BatchHeader {
     /// Reads and checks a batch as it came from a publisher: lengths, magic, checksum, counts,
     /// codec, producer fields.
     pub fn validate(bytes: &[u8]) -> Result<Self, BatchError> {
-        let header = Self::check_shape(bytes)?;
+        let header = Self::read(bytes, Writer::Publisher)?;
         header.check_count(bytes.len() - HEADER_BYTES)?;
         let declared = u32::from_be_bytes(array(bytes, 17));
         let found = crc32c::crc32c(&bytes[21..]);
@@ -116,21 +141,15 @@ impl BatchHeader {
         Ok(header)
     }
 
-    /// As [`Self::validate`], without the checksum and without comparing the record count with the
-    /// bytes: for batches out of our own log, whose entries carry a checksum of their own. All
-    /// versions must accept the same stored batches, because replicated state depends on them.
-    pub fn check_shape(bytes: &[u8]) -> Result<Self, BatchError> {
-        Self::read(bytes, false)
-    }
-
-    /// As [`Self::check_shape`], for a batch from which compaction may have removed records. The
-    /// result is that of the batch as it was published, except for codec and timestamp.
+    /// Reads a batch of our own log, whose entries have a checksum of their own. The result is that
+    /// of the batch as it was published, except for codec and timestamp. All versions must accept
+    /// the same stored batches, because replicated state depends on them.
     pub fn check_stored(bytes: &[u8]) -> Result<Self, BatchError> {
-        Self::read(bytes, true)
+        Self::read(bytes, Writer::Partition)
     }
 
     #[inline(always)] // called for each batch
-    fn read(bytes: &[u8], may_be_compacted: bool) -> Result<Self, BatchError> {
+    fn read(bytes: &[u8], writer: Writer) -> Result<Self, BatchError> {
         if bytes.len() < HEADER_BYTES {
             return Err(BatchError::Truncated(bytes.len()));
         }
@@ -143,16 +162,16 @@ impl BatchHeader {
             return Err(BatchError::Magic(magic));
         }
         let attributes = i16::from_be_bytes(array(bytes, 21));
-        if attributes & !0b1111 != 0 {
+        if attributes & !writer.attributes() != 0 {
             return Err(BatchError::Attributes(attributes));
         }
-        let codec = (attributes & 0b111) as u8;
+        let codec = (attributes & CODEC) as u8;
         if codec > 4 {
             return Err(BatchError::Codec(codec));
         }
         let last_delta = i32::from_be_bytes(array(bytes, 23));
         let mut count = i32::from_be_bytes(array(bytes, 57));
-        if may_be_compacted && count <= last_delta {
+        if writer == Writer::Partition && count <= last_delta {
             count = last_delta.saturating_add(1);
         }
         if !(1..=RECORDS_MAX).contains(&count) {
@@ -197,6 +216,17 @@ impl BatchHeader {
 /// Returns the largest record timestamp that a batch declares, or -1 if it has no records.
 pub fn max_timestamp_ms(batch: &[u8]) -> i64 {
     if batch.len() <= HEADER_BYTES { -1 } else { i64::from_be_bytes(array(batch, 35)) }
+}
+
+/// Returns a copy of a valid batch in which every record has the timestamp `time_ms`. Only the
+/// header changes, so compressed records are not opened.
+pub fn with_append_time(batch: &[u8], time_ms: u64) -> Bytes {
+    let mut out = batch.to_vec();
+    out[22] |= APPEND_TIME as u8;
+    out[35..43].copy_from_slice(&time_ms.to_be_bytes());
+    let crc = crc32c::crc32c(&out[21..]);
+    out[17..21].copy_from_slice(&crc.to_be_bytes());
+    out.into()
 }
 
 /// Writes the base offset and leader epoch into a batch's first bytes, for a reader that wants
@@ -267,23 +297,23 @@ mod tests {
         let mut bad = good.clone();
         for count in [i32::MAX, RECORDS_MAX + 1, 0, -1] {
             bad[57..61].copy_from_slice(&count.to_be_bytes());
-            let refused = BatchHeader::check_shape(&bad).unwrap_err();
+            let refused = BatchHeader::validate(&bad).unwrap_err();
             assert_eq!(refused, BatchError::Records(count));
             assert!(refused.to_string().contains("takes 1 to 1000000"), "{refused}");
         }
         bad[57..61].copy_from_slice(&3i32.to_be_bytes());
-        assert_eq!(
-            BatchHeader::check_shape(&bad),
-            Err(BatchError::Count { count: 3, last_delta: 1 })
-        );
+        assert_eq!(BatchHeader::validate(&bad), Err(BatchError::Count { count: 3, last_delta: 1 }));
         bad[23..27].copy_from_slice(&2i32.to_be_bytes());
         assert_eq!(BatchHeader::validate(&bad), Err(BatchError::Missing { count: 3, bytes: 15 }));
         let mut bad = good.clone();
         bad[22] = 6;
         assert_eq!(BatchHeader::validate(&bad), Err(BatchError::Codec(6)));
         let mut bad = good;
-        bad[22] = 0x20;
-        assert_eq!(BatchHeader::validate(&bad), Err(BatchError::Attributes(0x20)));
+        for (attribute, may_be_stored) in [(0x08, true), (0x10, false), (0x20, false)] {
+            bad[22] = attribute;
+            assert_eq!(BatchHeader::validate(&bad), Err(BatchError::Attributes(attribute.into())));
+            assert_eq!(BatchHeader::check_stored(&bad).is_ok(), may_be_stored);
+        }
     }
 
     /// A compressed batch of 62 bytes that declared 1,000,000 records was once stored. Each

@@ -10,7 +10,9 @@
 //! | 9..13 | record count |
 //! | 13..21 | append time, ms since the epoch by the leader's clock |
 
-use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, UnknownRecord};
+use crate::features::{
+    FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, UnknownRecord,
+};
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
@@ -283,6 +285,9 @@ pub struct Control {
     /// Moves the limits of compaction; feature level 5.
     #[prost(message, optional, tag = "30")]
     pub compaction: Option<CompactionLimits>,
+    /// Forgets the clients' producers whose last batch begins before this offset; feature level 6.
+    #[prost(uint64, tag = "35")]
+    pub forget_producers_before: u64,
     /// Feature level of the record; omitted for the first one.
     #[prost(uint32, tag = "15")]
     pub level: u32,
@@ -292,11 +297,18 @@ impl Control {
     /// The lowest feature level at which brokers apply this record as meant. Each new field is
     /// examined here.
     pub fn required_level(&self) -> FeatureLevel {
-        let Self { cursors, cut: None | Some(Cut { index: _, offset: _ }), compaction, level } =
-            self;
+        let Self {
+            cursors,
+            cut: None | Some(Cut { index: _, offset: _ }),
+            compaction,
+            forget_producers_before,
+            level,
+        } = self;
         let compaction =
             compaction.map(|CompactionLimits { records: _, tombstones: _ }| LEVEL_KAFKA);
-        let levels = cursors.iter().map(CursorUpdate::required_level).chain(compaction);
+        let forgetting = (*forget_producers_before > 0).then_some(LEVEL_ADMINISTRATION);
+        let levels =
+            cursors.iter().map(CursorUpdate::required_level).chain(compaction).chain(forgetting);
         levels.fold(FeatureLevel::new(*level), Ord::max)
     }
 

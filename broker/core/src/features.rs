@@ -36,6 +36,13 @@ pub const LEVEL_KAFKA: FeatureLevel = FeatureLevel(5);
 /// Coordinators assign the partitions of consumer groups themselves (KIP-848).
 pub const LEVEL_ASSIGNORS: FeatureLevel = FeatureLevel(6);
 
+/// Topics may give records their append time, partitions forget idle producers, and assignments
+/// record which replicas are joining.
+pub const LEVEL_ADMINISTRATION: FeatureLevel = FeatureLevel(6);
+
+/// Subscriptions adopt consumer groups.
+pub const LEVEL_ADOPTION: FeatureLevel = FeatureLevel(6);
+
 /// The highest level that this program supports.
 pub const LEVEL_MAX: FeatureLevel = FeatureLevel(6);
 

@@ -8,7 +8,7 @@ use crate::model::{
     self, Assignment, BrokerId, CursorStatus, GroupStatus, RaftGroupId, Subscription, Topic,
 };
 use crate::status::{Backlog, PartitionStatus};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{self, Unbounded};
 use std::sync::Arc;
 use weir_core::machine::metadata::index::Metadata;
@@ -174,6 +174,22 @@ impl ClusterView<'_> {
         let mut led = self.engine.describe(first).await;
         led.retain(|status| self.visible.as_ref().is_none_or(|v| v.topics.contains(&status.topic)));
         led
+    }
+
+    /// Returns the bytes of log of each partition that has a replica here.
+    pub async fn log_bytes(&self) -> Result<BTreeMap<RaftGroupId, u64>, Error> {
+        let sizes = self.engine.driver.inspect(|node| {
+            node.groups().map(|replica| (replica.id(), replica.kept_bytes())).collect()
+        });
+        let mut sizes: BTreeMap<_, _> = sizes.await?;
+        sizes
+            .retain(|id, _| self.meta.topic_of(*id).is_some_and(|t| self.topic(&t.name).is_some()));
+        Ok(sizes)
+    }
+
+    /// Returns the size of this broker's volume and its free bytes. Only administrators see them.
+    pub fn volume_bytes(&self) -> Option<(u64, u64)> {
+        Some(self.engine.metrics.disk()).filter(|(size, _)| *size > 0 && self.visible.is_none())
     }
 
     /// Returns why this broker does not connect to the push endpoint of a subscription.

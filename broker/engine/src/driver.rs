@@ -48,8 +48,9 @@ pub type Ack = (u64, Result<u64, Error>, Held);
 pub enum AckTo {
     /// One waiting call.
     Call(oneshot::Sender<Result<u64, Error>>),
-    /// One batch of a request, with its memory, which is held until it is answered.
-    Request(oneshot::Sender<Result<u64, Error>>, OwnedSemaphorePermit),
+    /// One batch of a request, with its memory, which is held until it is answered. It also
+    /// receives the append time.
+    Request(oneshot::Sender<Result<(u64, u64), Error>>, OwnedSemaphorePermit),
     /// A publish stream.
     Stream {
         /// Queue of the outcomes of the stream.
@@ -64,13 +65,16 @@ pub enum AckTo {
 }
 
 impl AckTo {
-    fn send(self, outcome: Result<u64, Error>) {
+    /// Sends the base offset and the append time of the batch, or its refusal.
+    fn send(self, outcome: Result<(u64, u64), Error>) {
+        let base_offset = |(base_offset, _)| base_offset;
         match self {
             // the caller may have stopped waiting
-            Self::Call(to) | Self::Request(to, _) => drop(to.send(outcome)),
+            Self::Call(to) => drop(to.send(outcome.map(base_offset))),
+            Self::Request(to, _) => drop(to.send(outcome)),
             Self::Stream { to, id, budget, unread } => {
                 drop(budget);
-                drop(to.send((id, outcome, unread)));
+                drop(to.send((id, outcome.map(base_offset), unread)));
             }
         }
     }

@@ -5,12 +5,14 @@ use crate::attendance::Attendance;
 use crate::budget::Budget;
 use crate::driver::Driver;
 use crate::error::{Error, ErrorKind};
+use crate::latest::KeyIndexes;
 use crate::metrics::Metrics;
 use crate::quota::Quotas;
 use crate::readiness::why_not_ready;
 use crate::remote::Remote;
 use crate::unpack::Unpacker;
 use crate::view::{BrokerView, PartitionReader};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -30,8 +32,8 @@ pub(crate) const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 const CUT_OFF_MAX: Duration = Duration::from_millis(1_500);
 /// Limit of repetitions of a command whose metadata changed concurrently.
 const STALE_MAX: u32 = 5;
-/// Default limit of a batch, in bytes.
-pub const BATCH_BYTES_DEFAULT: u32 = 1 << 20;
+/// Default limit of a batch, in bytes. It is Kafka's, which its producers can fill by default.
+pub const BATCH_BYTES_DEFAULT: u32 = (1 << 20) + 12;
 
 /// A running broker without its listeners. It acts without a session, so only the server and the
 /// code between brokers hold it. Clones share all state.
@@ -57,6 +59,10 @@ pub struct Engine {
     pub(crate) access: Arc<Access>,
     /// Consumers of the partitions led here.
     pub(crate) attendance: Arc<Attendance>,
+    /// Append times of the records at the offsets of consumer groups, as of the last scrape.
+    pub(crate) append_times: Arc<tokio::sync::Mutex<HashMap<(RaftGroupId, u64), u64>>>,
+    /// Indexes of the partitions in which keys were looked up.
+    pub(crate) key_indexes: Arc<KeyIndexes>,
     /// Producer ids for callers that need one each.
     pub(crate) producer_block: Arc<tokio::sync::Mutex<Block>>,
 }
@@ -89,6 +95,8 @@ pub(crate) struct Found {
     pub(crate) is_limited: bool,
     /// Whether the topic is compacted, so that its records need keys.
     pub(crate) needs_keys: bool,
+    /// Whether the timestamps of its records are their append times.
+    pub(crate) log_append_time: bool,
     /// Full name of the topic.
     pub(crate) topic: String,
     /// Id of the topic.
@@ -198,6 +206,8 @@ impl Engine {
             settings,
             access,
             attendance: Arc::default(),
+            key_indexes: Arc::default(),
+            append_times: Arc::default(),
             producer_block: Arc::default(),
             budget: Budget::default(),
             unpacker: Unpacker::default(),
@@ -241,7 +251,16 @@ impl Engine {
         let (group, topic) = (RaftGroupId(*group), topic.to_owned());
         let is_limited = found.spec.publish_bytes_per_second > 0;
         let needs_keys = found.spec.compaction().is_some();
-        Ok(Found { group, batch_bytes_max, is_limited, needs_keys, topic, topic_id: found.id })
+        let (log_append_time, topic_id) = (found.spec.log_append_time, found.id);
+        Ok(Found {
+            group,
+            batch_bytes_max,
+            is_limited,
+            needs_keys,
+            log_append_time,
+            topic,
+            topic_id,
+        })
     }
 
     /// Error for an object that the local metadata does not contain. A broker that is not ready may

@@ -94,6 +94,11 @@ impl OpenLog<'_> {
         self.partition.tail.high_watermark()
     }
 
+    /// Offset before which records can be read: Kafka's last stable offset.
+    pub fn stable_offset(&self) -> u64 {
+        self.partition.tail.stable_offset()
+    }
+
     /// Refuses an offset outside of the log. For one beyond the end it waits briefly, because a
     /// newer leader may have committed it.
     pub async fn check_offset(&self, offset: u64) -> Result<(), Error> {

@@ -388,6 +388,11 @@ impl Metrics {
         }
     }
 
+    /// Returns the size of the disk and its free bytes, or zeros before they are measured.
+    pub(crate) fn disk(&self) -> (u64, u64) {
+        (self.health.disk_size_bytes.get() as u64, self.health.disk_free_bytes.get() as u64)
+    }
+
     /// Sets the free bytes and the size of the disk.
     pub fn set_disk(&self, free: u64, size: u64) {
         self.health.disk_free_bytes.set(free as i64);

@@ -10,7 +10,7 @@ pub use weir_core::machine::metadata::command::{
 pub use weir_core::machine::metadata::security::{Issuer, Policy, Revoked, Security, User};
 pub use weir_core::machine::metadata::state::{
     Assignment, BacklogQuota, Broker, Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT,
-    DIRTY_PERCENT_DEFAULT, Push, Subscription, SubscriptionSpec, Topic, TopicSpec,
+    DIRTY_PERCENT_DEFAULT, Push, ReplicaRecord, Subscription, SubscriptionSpec, Topic, TopicSpec,
 };
 pub use weir_core::machine::partition::cursor::OffsetRange;
 pub use weir_core::node::status::{CursorStatus, GroupStatus, ReplicaStatus};

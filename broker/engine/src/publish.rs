@@ -2,7 +2,7 @@
 
 mod request;
 
-pub use request::{Appender, Submitted};
+pub use request::{Appender, Stored, Submitted};
 
 use crate::access::LastTopic;
 use crate::broker::Broker;
@@ -12,7 +12,6 @@ use crate::engine::{Engine, Found, check_bytes, no_key};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
-use crate::unpack::Unpacker;
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -53,6 +52,7 @@ struct Accepted {
     /// whether the topic has a limit
     is_limited: bool,
     needs_keys: bool,
+    log_append_time: bool,
 }
 
 impl Accepted {
@@ -78,7 +78,7 @@ impl Broker {
     ) -> Result<Appended, Error> {
         let accepted = self.engine.check_batch(batch)?;
         if accepted.needs_keys {
-            Box::pin(self.engine.check_keys(&accepted.topic, &accepted.data)).await?;
+            Box::pin(self.engine.check_records(&accepted)).await?;
         }
         self.commit(session, accepted).await
     }
@@ -140,11 +140,8 @@ impl Engine {
             }
         }
         self.check_decompressed_size(&accepted).await?;
-        if accepted.needs_keys {
-            Box::pin(self.check_keys(&accepted.topic, &accepted.data)).await?;
-        }
-        if self.has_kafka_listener() {
-            Box::pin(self.check_offsets(&accepted.data)).await?;
+        if accepted.needs_keys || self.has_kafka_listener() {
+            Box::pin(self.check_records(&accepted)).await?;
         }
         Ok(accepted)
     }
@@ -153,47 +150,50 @@ impl Engine {
         self.settings.borrow().listeners.iter().any(|l| l.protocol == Protocol::Kafka)
     }
 
-    /// Refuses a batch that would make Kafka's consumers skip the records of others, or stop. No
-    /// memory is reserved, because subscriptions may hold all of it and publishers must not wait
-    /// for them. The number of threads bounds it instead.
-    async fn check_offsets(&self, batch: &Bytes) -> Result<(), Error> {
+    /// Refuses a batch that would make Kafka's consumers skip the records of others or stop, and
+    /// one for a compacted topic unless each of its records has a key. No memory is reserved,
+    /// because subscriptions may hold all of it and publishers must not wait for them. The number
+    /// of threads bounds it instead.
+    async fn check_records(&self, batch: &Accepted) -> Result<(), Error> {
         tokio::task::coop::consume_budget().await; // a request may have thousands of batches
+        let data = batch.data.clone();
         // passing over records takes a fraction of the time of decompressing them
-        let bytes = records::decompression_bytes_max(batch).max(batch.len() / 8);
-        let data = batch.clone();
-        let checked = self.unpacker.run_encoding(bytes, move || records::check_offsets(&data));
-        checked.await.map_err(|why| {
-            let text = format!("consumers of Kafka could not read the batch: {why}");
-            Error::new(ErrorKind::InvalidRecords, text)
-        })
+        let bytes = records::decompression_bytes_max(&data).max(data.len() / 8);
+        let checked = self.unpacker.run_encoding(bytes, move || records::check_records(&data));
+        let checked = checked.await.map_err(|why| {
+            Error::new(ErrorKind::InvalidRecords, format!("the records are invalid: {why}"))
+        })?;
+        let keyless = checked.first_keyless.filter(|_| batch.needs_keys);
+        keyless.map_or(Ok(()), |at| Err(no_key(&batch.topic, at)))
     }
 
     fn check_batch(&self, batch: Batch) -> Result<Accepted, Error> {
         let Batch { topic, topic_id, partition, data } = batch;
         let found = self.find_partition(&topic, partition)?;
-        let Found { group, batch_bytes_max: limit, topic_id, is_limited, needs_keys, .. } =
-            found.of_topic(topic_id)?;
+        let Found {
+            group,
+            batch_bytes_max: limit,
+            topic_id,
+            is_limited,
+            needs_keys,
+            log_append_time,
+            ..
+        } = found.of_topic(topic_id)?;
         check_bytes(&topic, data.len(), limit as usize)?;
         let header = BatchHeader::validate(&data)?;
         if !self.view.leads(group) {
             return Err(self.view.not_leader(group));
         }
-        Ok(Accepted { topic, topic_id, group, data, header, is_limited, needs_keys })
-    }
-
-    /// Refuses a batch for a compacted topic unless each of its records has a key.
-    async fn check_keys(&self, topic: &str, batch: &Bytes) -> Result<(), Error> {
-        let memory = self.unpacker.reserve(Unpacker::need(batch)).await;
-        let data = batch.clone();
-        let find_keyless = move || {
-            let _memory = memory;
-            records::Keyed::open(&data).map(|keyed| keyed.records().position(|r| r.key.is_none()))
-        };
-        let keyless = self.unpacker.run_decoding(batch, find_keyless).await.map_err(|why| {
-            let text = format!("topic {topic} is compacted, but the keys cannot be read: {why}");
-            Error::new(ErrorKind::InvalidRecords, text)
-        })?;
-        keyless.map_or(Ok(()), |at| Err(no_key(topic, at)))
+        Ok(Accepted {
+            topic,
+            topic_id,
+            group,
+            data,
+            header,
+            is_limited,
+            needs_keys,
+            log_append_time,
+        })
     }
 
     /// Refuses a batch whose records are too large to deliver after decompression. The size is read

@@ -253,7 +253,7 @@ impl Scheduler {
 
     /// Reads new messages from the log; batches that cannot be decoded are skipped and counted.
     async fn read(&mut self, log: &PartitionReader) -> Result<(), Error> {
-        while self.next < log.tail.high_watermark() {
+        while self.next < log.tail.stable_offset() {
             let reader = self.reader().await;
             let batches = log.read(self.next, READ_BYTES).await?;
             if batches.is_empty() {
@@ -510,6 +510,14 @@ mod tests {
             leader: &Broker,
         ) -> BoxFuture<'_, Result<Vec<(RaftGroupId, u64)>, Error>> {
             Alone.committed(leader)
+        }
+
+        fn group_positions(
+            &self,
+            coordinator: &Broker,
+            names: Vec<String>,
+        ) -> BoxFuture<'_, Result<Vec<crate::remote::GroupPositions>, Error>> {
+            Alone.group_positions(coordinator, names)
         }
 
         fn positioned(

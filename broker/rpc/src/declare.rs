@@ -54,6 +54,7 @@ pub fn topic(spec: Option<v1::TopicSpec>) -> Result<core::TopicSpec, Error> {
         retention_bytes: spec.retention_bytes.unwrap_or(0),
         message_bytes_max: spec.message_bytes_max.unwrap_or(0),
         quorum_memory: spec.quorum_memory,
+        log_append_time: spec.log_append_time,
         schedule_for: String::new(),
         annotation: Default::default(),
         publish_bytes_per_second: spec.publish_bytes_per_second.unwrap_or(0),
@@ -86,7 +87,8 @@ pub fn subscription(spec: Option<v1::SubscriptionSpec>) -> Result<core::Subscrip
         spec.ok_or_else(|| Error::new(ErrorKind::InvalidSpec, "a subscription needs a spec"))?;
     limits::check_subscription(&spec).map_err(out_of_bounds)?;
     let spec = limits::with_defaults(spec);
-    let mode = Mode::try_from(spec.mode).map_err(|_| {
+    let is_group = spec.mode() == v1::SubscriptionMode::Group;
+    let mode = Mode::try_from(if is_group { 0 } else { spec.mode }).map_err(|_| {
         Error::new(ErrorKind::InvalidMode, format!("unknown subscription mode {}", spec.mode))
     })?;
     let start = if spec.from_earliest { core::Start::Earliest } else { core::Start::Latest };
@@ -122,6 +124,10 @@ pub fn subscription(spec: Option<v1::SubscriptionSpec>) -> Result<core::Subscrip
             refuse_publish: quota.refuse_publish,
         }),
         expire_after_ms: spec.expire_after_ms.unwrap_or(0),
+        group: is_group.then_some(core::AdoptedGroup {
+            id: spec.group_id,
+            holds_retention: spec.hold_retention,
+        }),
         start_ms: spec.start_ms,
     };
     let reads = |topic: &str| topic == whole.topic || pattern::matches_topic(&whole.topic, topic);
@@ -157,6 +163,7 @@ pub fn topic_declared(spec: &core::TopicSpec) -> v1::TopicSpec {
             dirty_percent: cleanup.dirty_percent,
         }),
         quorum_memory: spec.quorum_memory,
+        log_append_time: spec.log_append_time,
     }
 }
 
@@ -168,7 +175,9 @@ pub fn subscription_declared(spec: &core::SubscriptionSpec) -> v1::SubscriptionS
         from_earliest: spec.start() == core::Start::Earliest,
         start_ms: spec.start_ms,
         ack_deadline_ms: set(spec.ack_deadline_ms),
-        mode: spec.mode,
+        mode: if spec.group.is_some() { v1::SubscriptionMode::Group.into() } else { spec.mode },
+        group_id: spec.group.as_ref().map(|group| group.id.clone()).unwrap_or_default(),
+        hold_retention: spec.group.as_ref().is_some_and(|group| group.holds_retention),
         backoff_min_ms: spec.backoff_min_ms,
         backoff_max_ms: set(spec.backoff_max_ms),
         in_flight_max: set(spec.in_flight_max),

@@ -98,6 +98,10 @@ impl DiskReserve {
             // before the measurement: what is written meanwhile is not missed
             let Ok(stored) = driver.inspect(Node::stored_bytes).await else { return };
             self.update(store.unflushed_bytes());
+            // Kafka's DescribeLogDirs reads these gauges, also if nothing scrapes them.
+            if let Some((free, size)) = of(&self.folder) {
+                metrics.set_disk(free, size);
+            }
             // flushed data is no longer needed in the log
             let is_idle = flush.as_ref().is_none_or(JoinHandle::is_finished);
             if self.disk != DiskSpace::Available && is_idle && store.log_bytes() > self.bytes / 8 {

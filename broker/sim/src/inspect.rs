@@ -21,6 +21,12 @@ impl World {
             .collect()
     }
 
+    /// Number of the producers that each running replica of the first partition remembers.
+    pub fn remembered_producers(&self) -> Vec<usize> {
+        let replicas = self.hosts.keys().filter_map(|at| self.group_at(*at, self.group()));
+        replicas.filter_map(|r| Some(r.machine().partition()?.producers.len())).collect()
+    }
+
     /// All brokers of the cluster, running or not.
     pub fn brokers(&self) -> Vec<BrokerId> {
         self.hosts.iter().filter(|(_, h)| h.name != GONE).map(|(id, _)| *id).collect()

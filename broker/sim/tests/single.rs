@@ -18,7 +18,7 @@ use weir_core::machine::metadata::command::{
     Placement, Reassign,
 };
 use weir_core::machine::metadata::state::{
-    BacklogQuota, Broker, MetadataState, SubscriptionSpec, TopicSpec,
+    AdoptedGroup, BacklogQuota, Broker, MetadataState, SubscriptionSpec, TopicSpec,
 };
 use weir_core::machine::partition::cursor::CursorUpdate;
 use weir_core::node::Node;
@@ -142,6 +142,69 @@ fn a_producer_resumes_at_any_sequence_only_if_it_is_not_remembered() {
 }
 
 #[test]
+fn idle_producers_are_forgotten_late_and_only_beyond_the_last_ones_and_from_level_6_on() {
+    for (level, expected) in [(6, [3, 4, 3, 2]), (5, [3, 4, 4, 4])] {
+        let meta = MetadataState { feature_level: level, ..formed(1, TopicSpec::default()) };
+        let limits = Limits {
+            producer_idle_ms: 20_000,
+            idle_producers_kept: 2,
+            feature_level_max: weir_core::features::FeatureLevel::new(level),
+            ..Default::default()
+        };
+        let (mut node, store, group) = start(1, &meta, limits);
+        let mut remembered = Vec::new();
+        // Marks are made every 20 s. Producers 1 and 3 write again between the first two.
+        for (step, ids) in (0..).zip([&[1, 2, 3][..], &[1, 3, 4], &[], &[]]) {
+            for &id in ids {
+                let sequence = i32::from(step > 0 && id != 4);
+                let stamp = weir_core::batch::ProducerStamp { id, epoch: 0, sequence };
+                let data = synthetic(1, Some(stamp), b"value");
+                let header = BatchHeader::validate(&data).unwrap();
+                node.publish(Ticket(1), group, data.into(), &header);
+            }
+            let from_ms = [50, 27_050, 37_050, 57_050, 77_050];
+            pass_time(&mut node, &store, from_ms[step], from_ms[step + 1] - from_ms[step]);
+            let state = node.group(group).unwrap().machine().partition().unwrap();
+            remembered.push(state.producers.len());
+        }
+        assert_eq!(remembered, expected, "level {level}");
+    }
+}
+
+#[test]
+fn all_replicas_forget_idle_producers_and_these_continue_without_duplicates() {
+    for seed in 0..3 {
+        let limits =
+            Limits { producer_idle_ms: 4_000, idle_producers_kept: 0, ..Default::default() };
+        let topic = TopicSpec { log_append_time: true, ..Default::default() };
+        let mut world = World::with(seed, 3, topic, limits);
+        world.run(2_000, Faults::None);
+        assert!(world.remembered_producers().iter().all(|count| *count > 0));
+        world.lull(60_000);
+        world.run(1_000, Faults::None);
+        world.stop(world.claims()[0].1, 12_000);
+        world.run(20_000, Faults::None);
+        assert_eq!(world.remembered_producers(), [0; 3]);
+        world.settle();
+        world.check();
+    }
+}
+
+#[test]
+fn the_timestamps_of_a_topic_with_append_times_do_not_fall_when_the_clock_does() {
+    let spec = TopicSpec { log_append_time: true, ..Default::default() };
+    let (mut node, store, group) = start(1, &formed(1, spec), Limits::default());
+    for (mono_ms, log_ms) in [(50, 900), (100, 700), (150, 950)] {
+        node.tick(Now { mono_ms, log_ms });
+        publish(&mut node, 1, group, 1, b"value");
+        settle(&mut node, &store);
+    }
+    let batches = node.group(group).unwrap().log().tail().batches(0, usize::MAX).unwrap();
+    let times = batches.iter().map(|batch| weir_core::batch::max_timestamp_ms(&batch.data));
+    assert_eq!(times.collect::<Vec<_>>(), [900, 900, 950]);
+}
+
+#[test]
 fn deleted_records_free_their_space_unless_a_subscription_needs_them() {
     let mut meta = formed(1, TopicSpec::default());
     let spec = SubscriptionSpec { topic: "default/t".into(), ..Default::default() };
@@ -168,6 +231,43 @@ fn deleted_records_free_their_space_unless_a_subscription_needs_them() {
     settle(&mut node, &store);
     let log = node.group(group).unwrap().log();
     assert_eq!((log.tail().start_offset(), log.oldest().unwrap().next_offset), (25, 20));
+}
+
+#[test]
+fn an_adopted_group_keeps_its_offsets_and_holds_records_only_on_request() {
+    use weir_core::machine::coordinator::records::Offset;
+    use weir_core::machine::coordinator::requests::{Caller, GroupRequest};
+    for holds_retention in [false, true] {
+        let meta = formed(1, TopicSpec { retention_ms: 1_000, ..Default::default() });
+        let mut meta = MetadataState { feature_level: LEVEL_MAX.stored(), ..meta };
+        let group = Some(AdoptedGroup { id: "g".into(), holds_retention });
+        let spec = SubscriptionSpec { topic: "default/t".into(), group, ..Default::default() };
+        let change = ApplySubscription { name: "default/s".into(), spec, ..Default::default() };
+        meta.apply(&CommandKind::ApplySubscription(change).into()).unwrap();
+        let create = meta.place_coordinators(1).unwrap();
+        meta.apply(&CommandKind::CreateCoordinators(create).into()).unwrap();
+        let mut limits = Limits::default();
+        limits.groups.retention_ms = 1_000;
+        let (mut node, store, partition) = start(1, &meta, limits);
+        pass_time(&mut node, &store, 50, 1_000);
+        publish(&mut node, 1, partition, 10, b"value");
+        let (names, shard) = (["default/g", "default/s"], meta.coordinators().next().unwrap());
+        for name in names {
+            let offset = Offset { topic: meta.topics["default/t"].id, ..Default::default() };
+            let caller = Caller { generation: -1, ..Default::default() };
+            node.coordinate(Ticket(2), shard, name, GroupRequest::Commit(caller, vec![offset]));
+        }
+        let kept = |node: &Node| {
+            let state = node.group(shard).unwrap().machine().coordinator().unwrap();
+            names.map(|name| state.group(name).is_some_and(|group| !group.offsets.is_empty()))
+        };
+        settle(&mut node, &store);
+        assert_eq!(kept(&node), [true, true]);
+        pass_time(&mut node, &store, 1_050, 70_000);
+        assert_eq!(kept(&node), [true, false]);
+        let start_offset = node.group(partition).unwrap().log().tail().start_offset();
+        assert_eq!(start_offset, if holds_retention { 0 } else { 10 });
+    }
 }
 
 #[test]

@@ -26,11 +26,11 @@ prop_compose! {
         partitions in small(), replicas in small(),
         retention_ms in number(), retention_bytes in number(),
         message_bytes_max in small(), quorum_memory in any::<bool>(),
-        publish_bytes_per_second in number(),
+        publish_bytes_per_second in number(), log_append_time in any::<bool>(),
     ) -> TopicSpec {
         TopicSpec {
             partitions, replicas, retention_ms, retention_bytes, message_bytes_max, quorum_memory,
-            publish_bytes_per_second, ..Default::default()
+            publish_bytes_per_second, log_append_time, ..Default::default()
         }
     }
 }

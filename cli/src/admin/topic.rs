@@ -2,11 +2,13 @@
 
 use super::Listed;
 use super::apply::{Apply, apply_files};
-use crate::{Output, args};
+use crate::{Output, args, consume};
 use clap::Subcommand;
 use serde_json::json;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt as _;
 use weir_broker::outln;
-use weir_client::{Client, Error};
+use weir_client::{Client, Error, consumer};
 use weir_proto::v1;
 
 /// Argument for an existing topic.
@@ -17,12 +19,29 @@ pub(crate) struct TopicName {
     name: String,
 }
 
+#[derive(clap::Args)]
+#[command(after_help = "Examples:
+  weir topic get addresses alice
+  weir topic get addresses alice -o json
+If the key was never published or is deleted, the command fails with the reason NO_KEY.")]
+pub(crate) struct Get {
+    #[command(flatten)]
+    topic: TopicName,
+    /// The key.
+    key: OsString,
+    /// Search only this partition, instead of all.
+    #[arg(long, value_parser = args::partition, allow_hyphen_values = true)]
+    partition: Option<u32>,
+}
+
 #[derive(Subcommand)]
 pub(crate) enum Topic {
     /// Lists all topics.
     List(Listed),
     /// Prints a topic with its partitions.
     Describe(TopicName),
+    /// Prints the latest value of a key in a compacted topic.
+    Get(Get),
     /// Creates or changes the topics and subscriptions of manifest files.
     Apply(Apply),
     /// Deletes a topic with its records, its subscriptions and their snapshots.
@@ -49,6 +68,7 @@ fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json
         "cleanup": spec.cleanup.map(cleanup_json),
         "publishBytesPerSecond": spec.publish_bytes_per_second,
         "durability": if spec.quorum_memory { "quorumMemory" } else { "quorumSync" },
+        "timestampType": if spec.log_append_time { "logAppendTime" } else { "createTime" },
         "assignment": partitions.map(partition).collect::<Vec<_>>()})
 }
 
@@ -75,6 +95,18 @@ fn heading(topic: &v1::Topic) -> String {
 
 fn in_sync(status: &v1::PartitionStatus) -> Vec<u64> {
     status.replicas.iter().filter(|r| r.in_sync && r.voter).map(|r| r.broker).collect()
+}
+
+async fn print_latest(client: &Client, get: Get, output: Output) -> anyhow::Result<()> {
+    let Get { topic: TopicName { name }, key, partition } = get;
+    let latest = consumer::latest(client, &name, partition, key.clone().into_vec()).await?;
+    let latest = latest.ok_or_else(|| Error::Refused {
+        code: tonic::Code::NotFound,
+        reason: "NO_KEY".to_owned(),
+        message: format!("topic {name} has no value for the key '{}'", key.display()),
+    })?;
+    let output = if output == Output::Json { output } else { Output::Raw };
+    Ok(consume::print(&latest, output, false)?)
 }
 
 pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> anyhow::Result<()> {
@@ -134,6 +166,7 @@ pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> an
                 )?;
             }
         }
+        Topic::Get(get) => print_latest(client, get, output).await?,
         Topic::Apply(apply) => apply_files(client, &apply.file, output).await?,
         Topic::Delete(TopicName { name }) => {
             let request = v1::DeleteRequest { name: name.clone(), ..Default::default() };

@@ -65,6 +65,7 @@ impl Node {
         }
         if is_due(RETENTION_TICKS, tick) {
             self.enforce_retention();
+            self.forget_idle_producers();
         }
         if is_due(self.limits.compaction_ticks, tick) {
             self.maintain_compaction();
@@ -327,7 +328,7 @@ impl Node {
     /// Cuts the logs of partitions led here, and removes entries before the cuts of all others.
     fn enforce_retention(&mut self) {
         let meta = self.meta.clone();
-        let redrives = redrives(&meta);
+        let exempt = exempt_subscriptions(&meta);
         for topic in meta.topics.values() {
             for id in topic.groups.iter().map(|g| RaftGroupId(*g)) {
                 let Some(group) = self.groups.get_mut(&id) else { continue };
@@ -339,7 +340,7 @@ impl Node {
                 if topic.spec.retention_ms > 0 && newest.is_some_and(due) {
                     group.checkpoint(&mut self.ops);
                 }
-                self.decide_cut(id, topic, &redrives);
+                self.decide_cut(id, topic, &exempt);
                 self.remove_cut(id);
             }
         }
@@ -355,10 +356,10 @@ impl Node {
             return;
         }
         let meta = self.meta.clone();
-        let redrives = redrives(&meta);
+        let exempt = exempt_subscriptions(&meta);
         for id in large {
             if let Some(topic) = meta.topic_of(id) {
-                self.decide_cut(id, topic, &redrives);
+                self.decide_cut(id, topic, &exempt);
             }
             self.remove_cut(id);
         }
@@ -366,13 +367,13 @@ impl Node {
 
     /// Proposes a cut of a partition's log, if this broker leads the partition. Records expire only
     /// while a majority of the cluster's clocks confirms the one here.
-    fn decide_cut(&mut self, id: RaftGroupId, topic: &Topic, redrives: &BTreeSet<u64>) {
+    fn decide_cut(&mut self, id: RaftGroupId, topic: &Topic, exempt: &BTreeSet<u64>) {
         let stamp_ms = self.clocks.stamp_ms(self.now.log_ms);
         let now_ms = self.clocks.confirmed_ms(self.now.log_ms);
         let decides = |g: &&mut Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
         let Some(group) = self.groups.get_mut(&id).filter(decides) else { return };
         let Some(state) = group.machine().partition() else { return };
-        let keep = needed_from(&self.meta, TopicId(topic.id), state, redrives);
+        let keep = needed_from(&self.meta, TopicId(topic.id), state, exempt);
         let (points, sized) = (group.log().checkpoints(), group.sized_checkpoints());
         let found = retention::cut(sized, &topic.spec, group.total_bytes(), now_ms, keep);
         // Records before the start of the log were deleted on request, and still take space.
@@ -394,7 +395,8 @@ impl Node {
         let decides = |g: &&Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
         let state = self.groups.get(&id).filter(decides).and_then(|g| g.machine().partition());
         let needed = state.zip(self.meta.topic_of(id)).map(|(state, topic)| {
-            let from = needed_from(&self.meta, TopicId(topic.id), state, &redrives(&self.meta));
+            let exempt = exempt_subscriptions(&self.meta);
+            let from = needed_from(&self.meta, TopicId(topic.id), state, &exempt);
             from.map(|from| from.max(state.cut.offset)).filter(|from| *from < offset)
         });
         let refusal = match needed {
@@ -427,18 +429,21 @@ pub(super) fn needed_from(
     meta: &Metadata,
     topic: TopicId,
     state: &PartitionState,
-    redrives: &BTreeSet<u64>,
+    exempt: &BTreeSet<u64>,
 ) -> Option<u64> {
     let readers = meta.subscriptions_of(topic).map(|s| s.0);
     let declared = readers.map(|id| (id, state.cursors.get(id).map_or(0, |c| c.position())));
     // The metadata here may be outdated, so the cursors in the log count, too.
     let positions = declared.chain(state.cursors.iter().map(|(id, c)| (id, c.position())));
-    positions.filter(|(id, _)| !redrives.contains(id)).map(|(_, position)| position).min()
+    positions.filter(|(id, _)| !exempt.contains(id)).map(|(_, position)| position).min()
 }
 
-/// Subscriptions that redrive dead letters. They do not hold back retention.
-pub(super) fn redrives(meta: &MetadataState) -> BTreeSet<u64> {
-    meta.subscriptions.values().filter(|s| s.redrive_of != 0).map(|s| s.id).collect()
+/// Subscriptions that do not hold back retention: redrives, and adopted groups that do not ask to.
+pub(super) fn exempt_subscriptions(meta: &MetadataState) -> BTreeSet<u64> {
+    let is_exempt = |s: &&Subscription| {
+        s.redrive_of != 0 || s.spec.group.as_ref().is_some_and(|group| !group.holds_retention)
+    };
+    meta.subscriptions.values().filter(is_exempt).map(|s| s.id).collect()
 }
 
 /// Takes one step to the assigned membership. Returns true if it is reached.

@@ -3,7 +3,7 @@
 use crate::batch::BatchHeader;
 use crate::effects::{DiskSpace, Refusal, Reply};
 use crate::entry::{Control, ENTRY_BYTES_MORE};
-use crate::features::LEVEL_REACH;
+use crate::features::{LEVEL_ADMINISTRATION, LEVEL_REACH};
 use crate::ids::{METADATA_GROUP, RaftGroupId, ReplicaId, Ticket};
 use crate::machine::metadata::command::Command;
 use crate::node::Node;
@@ -95,6 +95,19 @@ impl Node {
             }
             g.control(ticket, control, log_ms)
         });
+    }
+
+    /// Lets the partitions that are led here forget their idle producers.
+    pub(super) fn forget_idle_producers(&mut self) {
+        if self.meta.feature_level() < LEVEL_ADMINISTRATION {
+            return;
+        }
+        let log_ms = self.clocks.stamp_ms(self.now.log_ms);
+        for (id, group) in &mut self.groups {
+            if group.forget_idle_producers(self.now.mono_ms, log_ms) {
+                self.dirty.insert(*id);
+            }
+        }
     }
 
     /// Proposes a metadata command, if this broker leads the metadata group.

@@ -95,6 +95,9 @@ pub struct Replica {
     cut_seen: u64,
     /// Size limit of the topic's retention; 0 for no limit.
     pub(crate) retention_bytes: u64,
+    /// Whether the timestamps of the topic's records are their append times.
+    pub(crate) sets_append_time: bool,
+    age_marks: partition::AgeMarks,
     pub(crate) sleep: Sleep,
 }
 
@@ -165,6 +168,8 @@ impl Replica {
             election: Election::default(),
             cut_seen: 0,
             retention_bytes: 0,
+            sets_append_time: false,
+            age_marks: Default::default(),
             sleep: Sleep::default(),
         })
     }

@@ -1,7 +1,7 @@
 //! Leadership of a partition. Its leader assigns offsets, recognizes repeated batches of idempotent
 //! producers, and proposes changes of cursors and of the start of the log.
 
-use crate::batch::BatchHeader;
+use crate::batch::{BatchHeader, with_append_time};
 use crate::effects::Refusal;
 use crate::entry::{Control, Cut, EntryContext, EntryKind};
 use crate::features::Unsupported;
@@ -26,6 +26,17 @@ pub(super) struct PartitionLeader {
     cursors_from: u64,
     /// End offset, index and bytes of each batch that is proposed and not applied yet.
     in_flight: VecDeque<(u64, u64, u64)>,
+}
+
+/// Two earlier ends of the applied log, by which a replica knows the age of producers. They follow
+/// its monotonic clock, so no wrong wall clock makes it forget one. They are not stored.
+#[derive(Clone, Copy, Default)]
+pub(super) struct AgeMarks {
+    /// The batches before this offset are older than `Limits::producer_idle_ms`.
+    idle_offset: u64,
+    /// The end of the log at `since_ms`.
+    next_offset: u64,
+    since_ms: u64,
 }
 
 impl PartitionLeader {
@@ -71,6 +82,8 @@ impl Replica {
         let context = lead.context(EntryKind::Batch, header.count, now_ms);
         let EntryContext { base_offset, append_time_ms, .. } = context;
         let bytes = data.len() as u64;
+        let data =
+            if self.sets_append_time { with_append_time(&data, append_time_ms) } else { data };
         let index = self.propose(&context, data)?;
         let lead = self.partition_lead_mut().expect("still leader");
         lead.next_offset = context.end_offset();
@@ -104,6 +117,25 @@ impl Replica {
         {
             lead.cut = cut.index;
         }
+    }
+
+    /// Notes how far the log has come. A leader also proposes to forget the producers that have
+    /// been idle for long; it then returns true.
+    pub(crate) fn forget_idle_producers(&mut self, mono_ms: u64, now_ms: u64) -> bool {
+        let (marks, end) = (self.age_marks, self.machine().next_offset());
+        if mono_ms.saturating_sub(marks.since_ms) >= self.limits.producer_idle_ms {
+            self.age_marks =
+                AgeMarks { idle_offset: marks.next_offset, next_offset: end, since_ms: mono_ms };
+        }
+        let (offset, kept) = (self.age_marks.idle_offset, self.limits.idle_producers_kept);
+        let idle = self.partition_lead().and_then(|lead| lead.producers.idle_before(offset, kept));
+        let Some(forget_producers_before) = idle else { return false };
+        let control = Control { forget_producers_before, ..Default::default() };
+        let is_proposed = self.control(Ticket::NO_REPLY, &control, now_ms).is_ok();
+        if let Some(lead) = self.partition_lead_mut().filter(|_| is_proposed) {
+            lead.producers.forget_before(forget_producers_before);
+        }
+        is_proposed
     }
 
     /// Returns true if the applied cursors include every change that this leader or an earlier one

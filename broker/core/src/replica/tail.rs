@@ -86,9 +86,15 @@ impl Tail {
         *self.write() = Inner { first: next, end_offset, ..Default::default() };
     }
 
-    /// One past the last committed record. Readers see only records below it.
+    /// One past the last committed record.
     pub fn high_watermark(&self) -> u64 {
         self.high_watermark.load(Ordering::Acquire)
+    }
+
+    /// The last stable offset: readers see only the records below it. It is the high watermark,
+    /// because there are no transactions that could hold it back.
+    pub fn stable_offset(&self) -> u64 {
+        self.high_watermark()
     }
 
     /// Moves the high watermark.
@@ -219,7 +225,7 @@ impl Tail {
         offset: u64,
         count: usize,
     ) -> Result<Vec<BatchTime>, StoreError> {
-        let limit = self.high_watermark();
+        let limit = self.stable_offset();
         let inner = self.read();
         let held_from = inner.held.front().map_or(inner.end_offset, |h| h.base_offset);
         let at = inner.held.partition_point(|h| h.end_offset <= offset);
@@ -247,7 +253,7 @@ impl Tail {
     /// Committed batches from the one that contains `offset`, up to `bytes_max` but at least one;
     /// `None` if `offset` lies before the entries held.
     pub fn batches(&self, offset: u64, bytes_max: usize) -> Option<Vec<LogBatch>> {
-        let limit = self.high_watermark();
+        let limit = self.stable_offset();
         let inner = self.read();
         if inner.held.front().map_or(inner.end_offset, |h| h.base_offset) > offset {
             return None;
@@ -273,7 +279,7 @@ impl Tail {
     /// Bytes of the committed batches from the one that contains `offset`, but at most `bytes_max`.
     /// Batches before the entries held count as `bytes_max`.
     pub fn bytes_from(&self, offset: u64, bytes_max: usize) -> usize {
-        let (limit, inner) = (self.high_watermark(), self.read());
+        let (limit, inner) = (self.stable_offset(), self.read());
         if inner.held.front().map_or(inner.end_offset, |h| h.base_offset) > offset {
             return bytes_max;
         }
@@ -298,7 +304,7 @@ impl Tail {
         offset: u64,
         bytes_max: usize,
     ) -> Result<Vec<LogBatch>, StoreError> {
-        let (high, limit) = (self.first_index(), self.high_watermark());
+        let (high, limit) = (self.first_index(), self.stable_offset());
         let low = store.locate_offset(group, offset)?.filter(|low| *low < high);
         let batches = match low {
             Some(low) => {

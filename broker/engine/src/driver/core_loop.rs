@@ -290,7 +290,9 @@ impl CoreLoop {
     fn answer(&self, waiting: Waiting, reply: Reply) {
         match waiting {
             Waiting::Append(group, to) => to.send(match reply {
-                Reply::Published { base_offset, .. } => Ok(base_offset),
+                Reply::Published { base_offset, append_time_ms } => {
+                    Ok((base_offset, append_time_ms))
+                }
                 other => Err(self.refusal(Some(group), other)),
             }),
             Waiting::Control(group, to) => drop(to.send(match reply {

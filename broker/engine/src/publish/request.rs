@@ -73,7 +73,20 @@ struct Waiting {
     group: RaftGroupId,
     header: BatchHeader,
     bytes: usize,
-    outcome: oneshot::Receiver<Result<u64, Error>>,
+    log_append_time: bool,
+    outcome: oneshot::Receiver<Result<(u64, u64), Error>>,
+}
+
+/// A batch of a request that is committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stored {
+    /// Offset of its first record.
+    pub base_offset: u64,
+    /// Start of its log.
+    pub start_offset: u64,
+    /// Its append time, if that is the timestamp of its records. A repeated batch has the time of
+    /// the last committed entry instead.
+    pub timestamp_ms: Option<u64>,
 }
 
 /// A request whose batches are being replicated.
@@ -117,7 +130,7 @@ impl Appender {
                     continue;
                 }
             };
-            let Accepted { topic, group, data, mut header, .. } = accepted;
+            let Accepted { topic, group, data, mut header, log_append_time, .. } = accepted;
             header.resumes =
                 header.producer.is_some_and(|stamp| lock(&self.refused).is_repeated(group, stamp));
             let bytes = data.len();
@@ -131,7 +144,7 @@ impl Appender {
             };
             let (to, outcome) = oneshot::channel();
             appends.push(Append { group, data, header, to: AckTo::Request(to, budget) });
-            batches.push(Ok(Waiting { topic, group, header, bytes, outcome }));
+            batches.push(Ok(Waiting { topic, group, header, bytes, log_append_time, outcome }));
         }
         engine.driver.append(appends);
         Submitted { pause_ms, engine, since, batches, refused: self.refused.clone() }
@@ -151,15 +164,14 @@ impl Appender {
 }
 
 impl Submitted {
-    /// Waits until all batches are committed or refused. Returns the base offset of each, with
-    /// the start of its log.
+    /// Waits until all batches are committed or refused.
     /// [`ErrorKind::UnknownProducer`] means that the batch must be sent again.
-    pub async fn outcomes(self) -> Vec<Result<(u64, u64), Error>> {
+    pub async fn outcomes(self) -> Vec<Result<Stored, Error>> {
         let Self { engine, since, batches, refused, .. } = self;
         let mut outcomes = Vec::with_capacity(batches.len());
         for batch in batches {
             let outcome = async {
-                let Waiting { topic, group, header, bytes, outcome } = batch?;
+                let Waiting { topic, group, header, bytes, log_append_time, outcome } = batch?;
                 let mut outcome = outcome.await.unwrap_or_else(|_| Err(Error::stopping()));
                 match (&mut outcome, header.producer) {
                     (Ok(_), stamp) => {
@@ -176,7 +188,13 @@ impl Submitted {
                     }
                     (Err(_), _) => {}
                 }
-                Ok((outcome?, engine.view.start_offset(group)))
+                let (base_offset, append_time_ms) = outcome?;
+                let timestamp_ms = log_append_time.then_some(append_time_ms);
+                Ok(Stored {
+                    base_offset,
+                    start_offset: engine.view.start_offset(group),
+                    timestamp_ms,
+                })
             };
             outcomes.push(outcome.await.inspect_err(|error: &Error| {
                 engine.metrics.rejected.with_label_values(&[error.kind.reason()]).inc();

@@ -1,5 +1,5 @@
-//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Brokers show the defaults of topics,
-//! and cannot be configured here.
+//! ListConfigResources, DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Brokers show the
+//! defaults of topics, and cannot be configured here.
 
 use crate::codec::*;
 use crate::context::{Reply, RequestContext};
@@ -11,6 +11,8 @@ use weir_security::Action;
 /// Types of resources.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+/// Loggers, subscriptions of client metrics, and groups. None of them has configurations.
+const WITHOUT_CONFIGS: [i8; 3] = [8, 16, 32];
 /// Operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -28,9 +30,7 @@ const BROKER_NAMES: [(&str, &str); 6] = [
 ];
 
 fn of_broker(cx: &RequestContext) -> Result<Vec<Config>, Refusal> {
-    if cx.broker.cluster(&cx.session)?.is_hidden() {
-        return Err(Refusal::new(Code::CLUSTER_AUTHORIZATION_FAILED, "the caller has no grant"));
-    }
+    errors::visible_cluster(cx)?;
     let defaults = Configs::new(topics::defaults(cx)?);
     let own = |name, of_type, value| Config { name, value, of_type, is_set: false };
     let creates = topics::creates_automatically(cx);
@@ -59,6 +59,37 @@ fn find(cx: &RequestContext, resource: &DescribeConfigsResource) -> Result<Vec<C
         BROKER => of_broker(cx),
         _ => Err(Refusal::new(Code::INVALID_REQUEST, "only topics and brokers are described")),
     }
+}
+
+async fn resources(cx: &RequestContext, types: &[i8]) -> Result<Vec<ConfigResource>, Refusal> {
+    let cluster = errors::visible_cluster(cx)?;
+    if types.iter().any(|kind| ![TOPIC, BROKER].contains(kind) && !WITHOUT_CONFIGS.contains(kind)) {
+        return Err(Refusal::new(Code::UNSUPPORTED_VERSION, "a type of resources is unknown"));
+    }
+    // version 0 asks only for subscriptions of client metrics
+    let is_asked = |kind| cx.version > 0 && (types.is_empty() || types.contains(&kind));
+    let mut all = Vec::new();
+    let mut add = |resource_type, resource_name| {
+        all.push(ConfigResource { resource_name, resource_type });
+    };
+    if is_asked(BROKER) {
+        cluster.running_brokers().await.iter().for_each(|id| add(BROKER, id.0.to_string().into()));
+    }
+    if is_asked(TOPIC) {
+        cx.topics(&cluster, "").for_each(|(name, _)| add(TOPIC, name.into()));
+    }
+    Ok(all)
+}
+
+/// Handles ListConfigResources.
+pub(crate) async fn list(
+    cx: &RequestContext,
+    request: ListConfigResourcesRequest,
+) -> ListConfigResourcesResponse {
+    let found = resources(cx, &request.resource_types).await;
+    let (error_code, _) = outcome(cx, &found).await;
+    let config_resources = found.unwrap_or_default();
+    ListConfigResourcesResponse { throttle_time_ms: 0, error_code, config_resources }
 }
 
 /// Handles DescribeConfigs.
@@ -139,14 +170,14 @@ fn edit_all(
 ) -> Result<(), Refusal> {
     let defaults = topics::defaults(cx)?;
     if replaces_all {
-        configs.reset_all(&defaults)?;
+        configs.reset_all(&defaults);
     }
     let check_once = once_each(resource.configs.iter().map(|config| &config.name));
     for IncrementalConfig { name, config_operation, value } in &resource.configs {
         check_once(name)?;
         match (*config_operation, value) {
-            (DELETE, _) => configs.reset(name, &defaults)?,
-            (_, None) => return Err(Refusal::no_value()),
+            (DELETE, _) => configs.reset(name, &defaults),
+            (_, None) => return Err(Refusal::no_value(Code::INVALID_REQUEST)),
             (SET, Some(value)) => configs.set(name, value)?,
             (APPEND, Some(value)) => edit_list(configs, name, value, true)?,
             (SUBTRACT, Some(value)) => edit_list(configs, name, value, false)?,

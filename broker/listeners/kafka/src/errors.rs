@@ -2,6 +2,7 @@
 
 use crate::codec::{Code, Text};
 use crate::context::RequestContext;
+use weir_engine::cluster::ClusterView;
 use weir_engine::error::{Error, ErrorKind};
 
 /// Returns the code of an error about a topic or a partition. A handler replaces those that its
@@ -45,7 +46,7 @@ pub(crate) fn code(kind: ErrorKind) -> Code {
         | InvalidMessages | WrongTopic | InvalidConsumer | InvalidOpen | InvalidAckId
         | InvalidOffsets | TooManyRanges | InvalidDelay | InvalidDeadline | InvalidSeek
         | InvalidAddress | InvalidRequest | InvalidPageToken | TooManyTopics | Invalid | InvalidMode
-        | InvalidAckDeadline | InvalidBackoff | InvalidInFlight | InvalidDeliveries
+        | NotCompacted | InvalidAckDeadline | InvalidBackoff | InvalidInFlight | InvalidDeliveries
         | InvalidDeadLetterTopic | InvalidBacklog | InvalidStart | InvalidPriorities
         | InvalidPattern | InvalidRoutingKeys | InvalidFilter | InvalidEndpoint | InvalidPush
         | InvalidOwnerUid | InvalidRack | InvalidHello | NotAPeer | NotAMember | Removed
@@ -60,6 +61,7 @@ pub(crate) fn of_lookup(kind: ErrorKind) -> Code {
 }
 
 /// The refusal of one element of an administrative request.
+#[derive(Clone)]
 pub(crate) struct Refusal {
     pub(crate) code: Code,
     error: Error,
@@ -83,8 +85,8 @@ impl Refusal {
         self.error.kind == ErrorKind::Stale
     }
 
-    pub(crate) fn no_value() -> Self {
-        Self::new(Code::INVALID_CONFIG, "a configuration has no value")
+    pub(crate) fn no_value(code: Code) -> Self {
+        Self::new(code, "a configuration has no value")
     }
 }
 
@@ -97,6 +99,13 @@ impl From<Error> for Refusal {
         };
         Self { code, error: error.shortened() }
     }
+}
+
+/// Returns the cluster, unless the caller has no grant at all.
+pub(crate) fn visible_cluster(cx: &RequestContext) -> Result<ClusterView<'_>, Refusal> {
+    let cluster = Some(cx.broker.cluster(&cx.session)?).filter(|cluster| !cluster.is_hidden());
+    cluster
+        .ok_or_else(|| Refusal::new(Code::CLUSTER_AUTHORIZATION_FAILED, "the caller has no grant"))
 }
 
 /// Returns the code and the message of an element, and counts a refusal. Other tasks may run

@@ -46,7 +46,7 @@ struct Examined<'a> {
 impl Examined<'_> {
     /// The log, if it has records for the client.
     fn unread(&self) -> Option<&OpenLog<'_>> {
-        self.log.as_ref().ok().filter(|log| self.offset < log.high_watermark())
+        self.log.as_ref().ok().filter(|log| self.offset < log.stable_offset())
     }
 }
 
@@ -218,7 +218,8 @@ async fn read_within(partitions: &mut Partitions<'_>, bytes_max: usize) -> usize
     total
 }
 
-fn records(batches: Vec<LogBatch>) -> Records {
+/// Converts stored batches to those of a response, without copying their records.
+pub fn fetched_records(batches: Vec<LogBatch>) -> Records {
     let mut heads = BytesMut::with_capacity(batches.len() * HEAD_BYTES);
     let parts = batches.into_iter().flat_map(|LogBatch { base_offset, term, mut data, .. }| {
         heads.put_u64(base_offset);
@@ -237,6 +238,8 @@ fn respond(
 ) -> FetchResponse {
     let mut response = FetchResponse { session_id: session.id, ..Default::default() };
     for Examined { key, log, batches, .. } in partitions.into_values() {
+        // It is read first, so that it does not exceed the high watermark.
+        let last_stable_offset = log.as_ref().map_or(-1, |log| log.stable_offset() as i64);
         let bounds = |log: &OpenLog<'_>| (log.start_offset() as i64, log.high_watermark() as i64);
         let bounds = log.as_ref().ok().map(bounds);
         if !session.report(&key, bounds, !batches.is_empty()) {
@@ -246,7 +249,7 @@ fn respond(
         let mut data = PartitionData {
             partition_index: key.partition,
             high_watermark,
-            last_stable_offset: high_watermark, // there are no transactions
+            last_stable_offset,
             log_start_offset,
             ..Default::default()
         };
@@ -254,7 +257,7 @@ fn respond(
             Ok(_) if batches.is_empty() => {}
             Ok(log) => {
                 log.count_delivered(&batches);
-                data.records = records(batches);
+                data.records = fetched_records(batches);
             }
             Err(Refusal::Diverging(diverging)) => data.diverging_epoch = diverging,
             Err(Refusal::Error(code)) => {

@@ -19,9 +19,14 @@ mod metadata;
 mod offsets;
 mod partition;
 mod produce;
+mod replicas;
 mod sasl;
 mod topic_configs;
+mod topic_pages;
 mod topics;
+mod users;
+
+pub use fetch::fetched_records;
 
 use futures::future::BoxFuture;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
 //! Metadata and DescribeCluster: the brokers that run, and the leaders of the caller's topics.
 
 use crate::codec::*;
-use crate::context::{Reply, RequestContext};
-use crate::{errors, topics};
+use crate::context::{Reply, RequestContext, node_id};
+use crate::partition::epoch;
+use crate::{errors, replicas, topics};
 use std::collections::BTreeSet;
-use std::ops::Bound;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_engine::cluster::ClusterView;
@@ -114,12 +114,7 @@ async fn describe(
     let mut lookup = Lookup { cx, cluster: &cluster, running, missing: None };
     let topics = match asked {
         Some(asked) => asked.iter().map(|asked| lookup.find(asked)).collect(),
-        None => {
-            let prefix = format!("{}/", cx.session.namespace);
-            let all = cluster.topics(Bound::Included(prefix.clone()));
-            let own = all.take_while(|topic| topic.name.starts_with(&prefix));
-            own.filter_map(|topic| lookup.topic(topic)).collect()
-        }
+        None => cx.topics(&cluster, "").filter_map(|(_, topic)| lookup.topic(topic)).collect(),
     };
     let broker = |NodeEndpoint { node_id, host, port, rack }| MetadataResponseBroker {
         node_id,
@@ -191,11 +186,12 @@ impl Lookup<'_> {
         })
     }
 
-    /// Only the leader knows how far each replica is, so voters that run count as in sync.
+    /// Only the leader knows how far each replica is, so those that run count as in sync, unless
+    /// they are still joining.
     fn partition(&self, group: RaftGroupId, partition_index: i32) -> MetadataResponsePartition {
-        let node = |BrokerId(id)| i32::try_from(id).ok().filter(|id| self.running.contains(id));
+        let node = |BrokerId(id)| node_id(id).filter(|id| self.running.contains(id));
         let leader = self.cluster.leader_with_epoch(group);
-        let leader = leader.and_then(|(id, term)| Some((node(id)?, i32::try_from(term).ok()?)));
+        let leader = leader.and_then(|(id, term)| Some((node(id)?, epoch(term))));
         let (leader_id, leader_epoch) = leader.unwrap_or((-1, -1));
         let error_code = if leader.is_some() { Code::NONE } else { Code::LEADER_NOT_AVAILABLE };
         let mut out = MetadataResponsePartition {
@@ -205,11 +201,12 @@ impl Lookup<'_> {
             leader_epoch,
             ..Default::default()
         };
-        for replica in self.cluster.assignment(group).iter().flat_map(|a| &a.replicas) {
-            out.replica_nodes.push(replica.broker as i32);
-            match node(BrokerId(replica.broker)) {
-                Some(id) => out.isr_nodes.extend((!replica.learner).then_some(id)),
-                None => out.offline_replicas.push(replica.broker as i32),
+        for replica in self.cluster.assignment(group).into_iter().flat_map(replicas::of) {
+            out.replica_nodes.push(replica.node_id);
+            if !self.running.contains(&replica.node_id) {
+                out.offline_replicas.push(replica.node_id);
+            } else if replica.node_id == leader_id || !replica.is_joining {
+                out.isr_nodes.push(replica.node_id);
             }
         }
         // the leader of an earlier assignment

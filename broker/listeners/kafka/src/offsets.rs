@@ -6,6 +6,7 @@ use crate::partition::{self, code, epoch, is_excessive, throttle_time};
 use futures::future::join_all;
 use std::collections::HashSet;
 
+const READ_COMMITTED: i8 = 1;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
@@ -28,7 +29,8 @@ pub(crate) async fn list_offsets(
         for wanted in &wanted {
             let refused =
                 |error_code| ListOffsetsPartitionResponse { error_code, ..Default::default() };
-            let found = list_offset(cx, &name, wanted, &mut searched).await.unwrap_or_else(refused);
+            let found = list_offset(cx, &name, wanted, request.isolation_level, &mut searched);
+            let found = found.await.unwrap_or_else(refused);
             let partition_index = wanted.partition_index;
             partitions.push(ListOffsetsPartitionResponse { partition_index, ..found });
         }
@@ -42,6 +44,7 @@ async fn list_offset(
     cx: &RequestContext,
     topic: &str,
     wanted: &ListOffsetsPartition,
+    isolation_level: i8,
     searched: &mut HashSet<(String, u32)>,
 ) -> Result<ListOffsetsPartitionResponse, Code> {
     let at = partition::find(cx, topic, None, wanted.partition_index)?;
@@ -50,7 +53,7 @@ async fn list_offset(
         return Err(Code::INVALID_REQUEST); // a search is too expensive to be repeated
     }
     let found = match wanted.timestamp {
-        // Without transactions, the last stable offset is the high watermark.
+        LATEST if isolation_level == READ_COMMITTED => Some((log.stable_offset(), -1, log.term)),
         LATEST => Some((log.high_watermark(), -1, log.term)),
         EARLIEST | EARLIEST_LOCAL => {
             let start = log.start_offset();

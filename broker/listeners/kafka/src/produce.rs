@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use weir_engine::error::{Error, ErrorKind, Retry};
 use weir_engine::fetch::Position;
 use weir_engine::model::{BatchError, BatchHeader};
-use weir_engine::publish::{Appender, Batch};
+use weir_engine::publish::{Appender, Batch, Stored};
 
 /// Earlier versions have the old message formats. They are advertised nevertheless, because old
 /// versions of librdkafka would not compress otherwise.
@@ -85,7 +85,7 @@ fn respond(
     cx: &RequestContext,
     request: ProduceRequest,
     sent: Vec<Sent>,
-    outcomes: Vec<Result<(u64, u64), Error>>,
+    outcomes: Vec<Result<Stored, Error>>,
 ) -> ProduceResponse {
     let (mut sent, mut outcomes) = (sent.into_iter(), outcomes.into_iter());
     let mut node_endpoints = Vec::new();
@@ -94,9 +94,10 @@ fn respond(
         match sent.next().expect("one for each partition") {
             Err(code) => answer.error_code = code,
             Ok((at, data)) => match outcomes.next().expect("one for each submitted batch") {
-                Ok((base_offset, start)) => {
+                Ok(Stored { base_offset, start_offset, timestamp_ms }) => {
                     (answer.base_offset, answer.log_start_offset) =
-                        (base_offset as i64, start as i64);
+                        (base_offset as i64, start_offset as i64);
+                    answer.log_append_time_ms = timestamp_ms.map_or(-1, |ms| ms as i64);
                 }
                 Err(error) => {
                     answer.error_code = code(&error, &data);
@@ -146,8 +147,10 @@ pub(crate) async fn init_producer_id(
         producer_epoch: -1,
         ..Default::default()
     };
-    if request.transactional_id.is_some() {
-        return refused(Code::UNSUPPORTED_VERSION);
+    match request.transactional_id.as_deref() {
+        Some("") => return refused(Code::INVALID_REQUEST),
+        Some(_) => return refused(Code::UNSUPPORTED_VERSION),
+        None => {}
     }
     match cx.broker.next_producer_id(&cx.session).await {
         Ok(id) => InitProducerIdResponse { producer_id: id as i64, ..Default::default() },

@@ -140,6 +140,9 @@ impl Configs {
                 "max.message.bytes" => {
                     or(spec.message_bytes_max.map(u64::from), BATCH_BYTES_DEFAULT.into())
                 }
+                "message.timestamp.type" if spec.log_append_time => {
+                    (Some("LogAppendTime".into()), String::new())
+                }
                 "min.compaction.lag.ms" => number(cleanup.min_lag_ms),
                 "max.compaction.lag.ms" => number(cleanup.max_lag_ms),
                 "delete.retention.ms" => {
@@ -149,7 +152,7 @@ impl Configs {
                     (cleanup.dirty_percent.map(ratio), ratio(DIRTY_PERCENT_DEFAULT))
                 }
                 "min.insync.replicas" => or(None, (spec.replicas / 2 + 1).into()),
-                "unclean.leader.election.enable" => number(None),
+                "message.timestamp.type" | "unclean.leader.election.enable" => number(None),
                 _ => (given.cloned(), default.to_owned()),
             };
             let is_set = value.is_some() || given.is_some();
@@ -190,7 +193,10 @@ impl Configs {
             "compression.type" if value != "producer" => {
                 return refuse("brokers do not recompress batches, so use 'producer'");
             }
-            "message.timestamp.type" if value != "CreateTime" => return refuse("use CreateTime"),
+            "message.timestamp.type" if !["CreateTime", "LogAppendTime"].contains(&value) => {
+                return refuse("use CreateTime or LogAppendTime");
+            }
+            "message.timestamp.type" => self.spec.log_append_time = value == "LogAppendTime",
             "retention.ms" if number < -1 => return refuse("use -1 for no limit"),
             "retention.ms" => self.spec.retention_ms = limit(number, limits::RETENTION),
             "retention.bytes" => self.spec.retention_bytes = limit(number, limits::RETENTION_BYTES),
@@ -214,15 +220,16 @@ impl Configs {
         Ok(())
     }
 
-    /// Gives a configuration the value that a new topic has in `defaults`.
-    pub(crate) fn reset(&mut self, name: &str, defaults: &v1::TopicSpec) -> Result<(), Error> {
-        type_of(name)?;
+    /// Gives a configuration the value that a new topic has in `defaults`. An unknown name is
+    /// ignored as in Kafka, because MirrorMaker resets all names that its source knows.
+    pub(crate) fn reset(&mut self, name: &str, defaults: &v1::TopicSpec) {
         let cleanup = self.spec.cleanup.get_or_insert_default();
         match name {
             "cleanup.policy" => cleanup.set_policy(CleanupPolicy::Delete),
             "retention.ms" => self.spec.retention_ms = defaults.retention_ms,
             "retention.bytes" => self.spec.retention_bytes = defaults.retention_bytes,
             "max.message.bytes" => self.spec.message_bytes_max = None,
+            "message.timestamp.type" => self.spec.log_append_time = false,
             "min.compaction.lag.ms" => cleanup.min_lag_ms = None,
             "max.compaction.lag.ms" => cleanup.max_lag_ms = None,
             "delete.retention.ms" => cleanup.delete_retention_ms = None,
@@ -230,12 +237,11 @@ impl Configs {
             _ => {}
         }
         self.annotation.configs.remove(name);
-        Ok(())
     }
 
     /// Resets all configurations.
-    pub(crate) fn reset_all(&mut self, defaults: &v1::TopicSpec) -> Result<(), Error> {
-        ALL.iter().try_for_each(|(name, ..)| self.reset(name, defaults))
+    pub(crate) fn reset_all(&mut self, defaults: &v1::TopicSpec) {
+        ALL.iter().for_each(|(name, ..)| self.reset(name, defaults));
     }
 }
 
@@ -262,6 +268,8 @@ mod tests {
             ("retention.ms", UNLIMITED, "-1"),
             ("retention.bytes", "1000", "1000"),
             ("max.message.bytes", "2000000", "2000000"),
+            ("message.timestamp.type", "LogAppendTime", "LogAppendTime"),
+            ("message.timestamp.type", "CreateTime", "CreateTime"),
             ("min.compaction.lag.ms", "5", "5"),
             ("max.compaction.lag.ms", UNLIMITED, UNLIMITED),
             ("delete.retention.ms", "0", "0"),
@@ -274,7 +282,7 @@ mod tests {
             configs.set(name, given).unwrap();
             let mut stored = Configs::of(&configs.stored().unwrap());
             assert_eq!(own(&stored), [(name, shown.to_owned())]);
-            stored.reset(name, &new().spec).unwrap();
+            stored.reset(name, &new().spec);
             assert_eq!(stored.stored().unwrap(), new().stored().unwrap(), "{name}");
         }
     }
@@ -295,7 +303,7 @@ mod tests {
             ("retention.ms", "1d"),
             ("cleanup.policy", ""),
             ("compression.type", "lz4"),
-            ("message.timestamp.type", "LogAppendTime"),
+            ("message.timestamp.type", "logappendtime"),
             ("min.cleanable.dirty.ratio", "NaN"),
             ("max.message.bytes", "-1"),
             ("max.message.bytes", "2147483647"),

@@ -3,9 +3,12 @@
 
 use super::command::*;
 use super::security::*;
-use super::state::{BacklogQuota, Broker, Cleanup, Push, SubscriptionSpec, TopicSpec};
+use super::state::{
+    AdoptedGroup, BacklogQuota, Broker, Cleanup, Push, SubscriptionSpec, TopicSpec,
+};
 use crate::features::{
-    FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_KAFKA_NAMES, LEVEL_REACH, LEVEL_SECURITY,
+    FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_ADOPTION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_KAFKA_NAMES,
+    LEVEL_REACH, LEVEL_SECURITY,
 };
 
 impl CommandKind {
@@ -131,7 +134,11 @@ fn of_topic(spec: &TopicSpec) -> FeatureLevel {
         publish_bytes_per_second,
         annotation,
         cleanup,
+        log_append_time,
     } = spec;
+    if *log_append_time {
+        return LEVEL_ADMINISTRATION;
+    }
     if let Some(Cleanup {
         policy: _,
         min_lag_ms: _,
@@ -175,7 +182,11 @@ fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
         backlog_quota:
             quota @ (None | Some(BacklogQuota { messages: _, bytes: _, refuse_publish: _ })),
         expire_after_ms,
+        group,
     } = spec;
+    if let Some(AdoptedGroup { id: _, holds_retention: _ }) = group {
+        return LEVEL_ADOPTION;
+    }
     let has_limits = *message_ttl_ms > 0 || quota.is_some() || *expire_after_ms > 0;
     if has_limits || *outlives_topic || !annotation.is_empty() || !selector.is_empty() {
         return LEVEL_REACH;

@@ -1,10 +1,12 @@
 //! State of the metadata group. A checkpoint contains its parts as protobuf messages, so tags are
 //! stable.
 
+mod adoption;
 mod assignment;
 mod backlog;
 mod cleanup;
 
+pub use adoption::AdoptedGroup;
 pub use assignment::{Assignment, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
 pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
@@ -117,6 +119,9 @@ pub struct TopicSpec {
     /// Cleanup policy; `None` for retention alone. Feature level 5.
     #[prost(message, optional, tag = "30")]
     pub cleanup: Option<Cleanup>,
+    /// Whether the leader replaces the timestamps of records by their append time; feature level 6.
+    #[prost(bool, tag = "35")]
+    pub log_append_time: bool,
     /// Settings that only the listener reads which declared the topic; feature level 4.
     #[prost(bytes = "bytes", tag = "45")]
     pub annotation: bytes::Bytes,
@@ -253,6 +258,9 @@ pub struct SubscriptionSpec {
     /// Time without a consumer or a seek after which the subscription is deleted, ms; 0 for never.
     #[prost(uint64, tag = "21")]
     pub expire_after_ms: u64,
+    /// Consumer group whose offsets the position follows; feature level 6. Nothing is delivered.
+    #[prost(message, optional, tag = "22")]
+    pub group: Option<AdoptedGroup>,
 }
 
 /// Push delivery.

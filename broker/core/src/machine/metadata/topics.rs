@@ -9,7 +9,7 @@ use super::state::{
     Assignment, MetadataState, Phase, ReplicaRecord, Start, Subscription, SubscriptionSpec, Topic,
     TopicSpec,
 };
-use crate::features::LEVEL_ASSIGNMENTS;
+use crate::features::{LEVEL_ADMINISTRATION, LEVEL_ASSIGNMENTS};
 use crate::machine::MachineKind;
 use std::collections::BTreeMap;
 
@@ -180,6 +180,9 @@ impl MetadataState {
             .filter(|r| r.id != change.replaced)
             .map(|r| (r.broker, *r))
             .collect();
+        if assignment.joining_from == 0 && self.feature_level() >= LEVEL_ADMINISTRATION {
+            assignment.joining_from = self.last_id + 1;
+        }
         let mut replicas = Vec::new();
         for (at, broker) in change.brokers.iter().enumerate() {
             let id = old.get(broker).map(|r| r.id).unwrap_or_else(|| self.take_id());
@@ -205,6 +208,7 @@ impl MetadataState {
         assignment.settled_epoch = change.epoch;
         assignment.leaving.clear();
         assignment.founders.clear();
+        assignment.joining_from = 0;
         Ok(Answer::Done)
     }
 }

@@ -66,6 +66,7 @@ impl StateMachine for PartitionState {
                 self.level = self.level.max(control.required_level().stored());
                 control.cursors.iter().for_each(|update| self.cursors.apply(update));
                 control.cut.iter().for_each(|cut| self.move_start(cut, entry.index));
+                self.producers.forget_before(control.forget_producers_before);
                 if let Some(limits) = &control.compaction {
                     self.compaction.advance(limits, self.next_offset);
                 }
@@ -201,6 +202,35 @@ mod tests {
             }
         }
         assert_eq!((state.producers.to_records(), state.level()), (producers, LEVEL_REACH));
+    }
+
+    /// The model is the offset of each producer's last batch.
+    #[test]
+    fn exactly_the_clients_producers_before_an_offset_are_forgotten_and_only_from_level_6_on() {
+        let (mut state, mut model) = (PartitionState::default(), std::collections::BTreeMap::new());
+        let ids = || (1..20).chain([producer::OWN_PRODUCERS]);
+        for step in 0..500 {
+            let (roll, end) = (crate::hash::mix(step), state.next_offset);
+            let id = ids().nth(roll as usize % 20).unwrap();
+            state
+                .apply(&batch(ProducerStamp { id, epoch: 0, sequence: 0 }, end), LEVEL_MAX)
+                .unwrap();
+            model.insert(id, end);
+            if step % 7 == 6 {
+                let before = end.saturating_sub((roll >> 8) % 30).max(1);
+                let control = Control { forget_producers_before: before, ..Default::default() };
+                let (kind, base_offset) = (EntryKind::Control, end + 1);
+                let context = EntryContext { kind, base_offset, count: 0, append_time_ms: 0 };
+                let (context, data) = (context.encode(), control.to_bytes());
+                let entry = Entry { context, data, ..Default::default() };
+                let refusal = state.apply(&entry, crate::features::LEVEL_KAFKA);
+                assert_eq!(refusal, Err(UnknownRecord::Level { needed: 6, supported: 5 }));
+                state.apply(&entry, LEVEL_MAX).unwrap();
+                model.retain(|id, last| *last >= before || *id == producer::OWN_PRODUCERS);
+            }
+            assert!(ids().all(|id| state.producers.contains(id) == model.contains_key(&id)));
+            assert_eq!(PartitionState::decode(&state.encode(), end + 1).unwrap(), state);
+        }
     }
 
     #[test]

@@ -171,6 +171,21 @@ impl ProducerTable {
         }
     }
 
+    /// Returns the argument of [`Self::forget_before`] for the producers whose last batch begins
+    /// before `offset`, except for the last `kept` ones. Returns `None` if there are none.
+    pub fn idle_before(&self, offset: u64, kept: usize) -> Option<u64> {
+        let clients = &self.by_age[0];
+        let idle = clients.range(..offset).take(clients.len().saturating_sub(kept));
+        idle.last().map(|(last, _)| last + 1)
+    }
+
+    /// Forgets the clients' producers whose last batch begins before `offset`.
+    pub fn forget_before(&mut self, offset: u64) {
+        while let Some(oldest) = self.by_age[0].first_entry().filter(|e| *e.key() < offset) {
+            self.producers.remove(&oldest.remove());
+        }
+    }
+
     /// Converts the table to records of a checkpoint.
     pub fn to_records(&self) -> Vec<ProducerRecord> {
         self.producers

@@ -82,7 +82,7 @@ impl Dispatcher {
         if !has_limits(&self.spec) && !self.delivery.has_expiring() {
             return Ok(false);
         }
-        let mut end = partition.tail.high_watermark();
+        let mut end = partition.tail.stable_offset();
         if std::mem::take(&mut self.limits.is_due) && end != self.limits.measured_end {
             self.measure(end).await?;
         }

@@ -118,7 +118,7 @@ impl Dispatcher {
     /// true if there is more to do at once.
     async fn read_ahead(&mut self, partition: &PartitionReader) -> Result<bool, Error> {
         let (mut bytes, begun) = (0, Instant::now());
-        while self.delivery.wants() > 0 && self.delivery.next() < partition.tail.high_watermark() {
+        while self.delivery.wants() > 0 && self.delivery.next() < partition.tail.stable_offset() {
             if bytes >= AHEAD_BYTES_MAX || begun.elapsed() > TURN {
                 return Ok(true);
             }

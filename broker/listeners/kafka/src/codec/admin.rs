@@ -186,6 +186,22 @@ messages! {
     }
 }
 
+api!(74, 0..=1, flexible 0: ListConfigResourcesRequest => ListConfigResourcesResponse);
+messages! {
+    ListConfigResourcesRequest {
+        resource_types: Vec<i8> [1..],
+    }
+    ListConfigResourcesResponse {
+        throttle_time_ms: i32,
+        error_code: Code,
+        config_resources: Vec<ConfigResource>,
+    }
+    ConfigResource {
+        resource_name: Text,
+        resource_type: i8 [1..] = 16,
+    }
+}
+
 api!(29, 1..=3, flexible 2: DescribeAclsRequest => DescribeAclsResponse);
 messages! {
     DescribeAclsRequest {

@@ -13,6 +13,8 @@ mod code;
 mod groups;
 mod partitions;
 mod reader;
+mod replicas;
+mod users;
 mod values;
 mod writer;
 
@@ -22,6 +24,8 @@ pub use code::Code;
 pub use groups::*;
 pub use partitions::*;
 pub use reader::{Malformed, Reader};
+pub use replicas::*;
+pub use users::*;
 pub use values::{Records, Text, Uuid};
 pub use writer::{Frame, Writer};
 
@@ -58,6 +62,16 @@ macro_rules! with_all_apis {
             IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse,
             DescribeAclsRequest DescribeAclsResponse, CreateAclsRequest CreateAclsResponse,
             DeleteAclsRequest DeleteAclsResponse,
+            ListConfigResourcesRequest ListConfigResourcesResponse,
+            DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse,
+            DescribeLogDirsRequest DescribeLogDirsResponse,
+            ListPartitionReassignmentsRequest ListPartitionReassignmentsResponse,
+            AlterPartitionReassignmentsRequest AlterPartitionReassignmentsResponse,
+            ElectLeadersRequest ElectLeadersResponse,
+            DescribeClientQuotasRequest DescribeClientQuotasResponse,
+            AlterClientQuotasRequest AlterClientQuotasResponse,
+            DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse,
+            AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse,
         }
     };
 }

@@ -43,6 +43,7 @@ samples! { dice:
     i16 => dice.roll() as i16,
     i32 => dice.roll() as i32,
     i64 => dice.roll() as i64,
+    f64 => dice.roll() as f64 / 7.0,
     Code => Code(dice.roll() as i16),
     Uuid => Uuid(std::array::from_fn(|_| dice.roll() as u8)),
     Text => ["", "a", "né", "text"][dice.below(4)].repeat([1, 40][dice.below(2)]).into(),

@@ -55,7 +55,7 @@ impl Display for Text {
     }
 }
 
-macro_rules! integers {
+macro_rules! numbers {
     ($($type:ty),*) => {$(
         impl Wire for $type {
             fn read(&mut self, from: &mut Reader) -> Result<(), Malformed> {
@@ -69,7 +69,7 @@ macro_rules! integers {
     )*};
 }
 
-integers!(i8, i16, i32, i64);
+numbers!(i8, i16, i32, i64, f64);
 
 impl Wire for bool {
     fn read(&mut self, from: &mut Reader) -> Result<(), Malformed> {
@@ -221,4 +221,4 @@ macro_rules! nullable {
     )*};
 }
 
-nullable!(super::Assignment);
+nullable!(super::Cursor, super::Assignment);

@@ -2,7 +2,7 @@
 
 use super::metadata::of_topics;
 use super::sasl::connect;
-use super::{Client, topics, with_kafka};
+use super::{Client, administration, topics, with_kafka};
 use crate::secured::tokens::Tokens;
 use crate::secured::{self, Secured};
 use weir_kafka::codec::*;
@@ -78,13 +78,26 @@ async fn call(by: &mut Client, key: i16) -> Option<String> {
             ask(by, 4, topics::description(2)).await? + &ask(by, 4, topics::description(4)).await?,
         ),
         33 => ask(by, 2, topics::replacement()).await,
+        35 => ask(by, 4, DescribeLogDirsRequest::default()).await,
         37 => ask(by, 3, topics::growth(2)).await,
         42 => ask(by, 1, of!(DeleteGroupsRequest { groups_names: groups() })).await,
+        43 => Some(
+            ask(by, 2, administration::election(0, None)).await?
+                + &ask(by, 2, administration::election(0, Some(&[0]))).await?,
+        ),
         44 => ask(by, 1, topics::edit(0, "retention.ms", "1000")).await,
+        45 => ask(by, 1, administration::reassignment(0, None)).await,
+        46 => ask(by, 0, ListPartitionReassignmentsRequest::default()).await,
         47 => ask(by, 0, of!(OffsetDeleteRequest { group_id: "g" })).await,
+        48 => ask(by, 1, DescribeClientQuotasRequest::default()).await,
+        49 => ask(by, 1, administration::quota_change()).await,
+        50 => ask(by, 0, DescribeUserScramCredentialsRequest::default()).await,
+        51 => ask(by, 0, administration::password_change()).await,
         60 => ask(by, 1, DescribeClusterRequest::default()).await,
         68 => ask(by, 1, heartbeat).await,
         69 => ask(by, 1, of!(ConsumerGroupDescribeRequest { group_ids: groups() })).await,
+        74 => ask(by, 1, ListConfigResourcesRequest::default()).await,
+        75 => ask(by, 0, administration::pages(&["t", "new"], 9)).await,
         _ => panic!("add a request with the key {key}"),
     }
 }

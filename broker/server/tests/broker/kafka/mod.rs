@@ -1,6 +1,8 @@
 //! The listener for Kafka's protocol, tested with a client that sends single requests.
 
 mod access;
+mod administration;
+mod adoption;
 mod compaction;
 mod fetch;
 mod frames;

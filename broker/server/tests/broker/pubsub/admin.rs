@@ -85,7 +85,7 @@ async fn missing_features_and_changes_of_resources_are_refused_with_a_remedy() {
     // no message of a refused request is stored
     let sized = |bytes| wire!(Message { data: vec![0; bytes] });
     let publish = |messages: Vec<_>| wire!(PublishRequest { topic: TOPIC, messages: messages });
-    for bad in [vec![sized(1), sized(1 << 20)], vec![sized(1), sized(0)], vec![sized(1); 1_001]] {
+    for bad in [vec![sized(1), sized(1_048_588)], vec![sized(1), sized(0)], vec![sized(1); 1_001]] {
         assert_eq!(caller.code("Publish", publish(bad)).await, Code::InvalidArgument);
     }
     let first: wire::PublishResponse =

@@ -52,6 +52,10 @@ pub struct Assignment {
     /// Raft term with which each replica begins; feature level 5.
     #[prost(uint64, tag = "20")]
     pub first_term: u64,
+    /// Lowest id that a replica can have which was added since the last settled assignment; 0 if
+    /// this one is settled. Feature level 6.
+    #[prost(uint64, tag = "21")]
+    pub joining_from: u64,
 }
 
 impl Assignment {
@@ -72,6 +76,11 @@ impl Assignment {
     /// The replicas with which the group begins, as long as it may never have had a leader.
     pub(crate) fn initial_replicas(&self) -> &[ReplicaRecord] {
         if self.epoch == 0 { &self.replicas } else { &self.founders }
+    }
+
+    /// Returns true if a replica was added by a reassignment that has not settled yet.
+    pub fn is_joining(&self, replica: &ReplicaRecord) -> bool {
+        self.joining_from > 0 && replica.id >= self.joining_from
     }
 
     /// Returns true if the group has the assigned membership.

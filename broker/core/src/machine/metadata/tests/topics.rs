@@ -213,3 +213,40 @@ fn new_partitions_begin_with_the_first_term_which_only_grows_and_is_bounded() {
     assert_eq!(terms.collect::<Vec<_>>(), [0, 50, 50, 1 << 30]);
     assert_eq!(MetadataState::decode(&state.encode_to_vec()[..]).unwrap(), state);
 }
+
+#[test]
+fn the_append_time_as_timestamp_needs_level_6() {
+    let spec = TopicSpec { log_append_time: true, ..Default::default() };
+    let command = Command::from(CommandKind::ApplyTopic(ApplyTopic { spec, ..Default::default() }));
+    assert_eq!(command.required_level().number(), 6);
+}
+
+/// The model is the set of brokers of the last settled assignment that have kept their replicas.
+#[test]
+fn from_level_6_on_the_replicas_that_were_added_are_joining_until_the_group_has_settled() {
+    for feature_level in [5, 6] {
+        let formed = MetadataState::form("c", &[1, 2, 3, 4].map(broker));
+        let mut state = MetadataState { feature_level, ..formed };
+        topic(&mut state, 1, "").unwrap();
+        let (group, mut settled) = (state.topics["default/t"].groups[0], vec![1, 2]);
+        for epoch in 0..60 {
+            let roll = crate::hash::mix(epoch);
+            let brokers: Vec<u64> = (0..=roll % 3).map(|at| ((roll >> 8) + at) % 4 + 1).collect();
+            let change = Reassign { group, expected_epoch: epoch, ..Default::default() };
+            let change = Reassign { brokers: brokers.clone(), ..change };
+            apply(&mut state, CommandKind::Reassign(change)).unwrap();
+            settled.retain(|broker| brokers.contains(broker));
+            if epoch % 3 == 2 {
+                apply(&mut state, CommandKind::Settled(Settled { group, epoch: epoch + 1 }))
+                    .unwrap();
+                settled = brokers;
+            }
+            let assignment = &state.groups[&group];
+            for replica in &assignment.replicas {
+                let is_joining = feature_level == 6 && !settled.contains(&replica.broker);
+                assert_eq!(assignment.is_joining(replica), is_joining, "epoch {epoch}");
+            }
+            assert_eq!(MetadataState::decode(&state.encode_to_vec()[..]).unwrap(), state);
+        }
+    }
+}

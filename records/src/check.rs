@@ -1,0 +1,105 @@
+//! The check of published records, for compacted topics and for Kafka's consumers. These compute
+//! the offset of a record from its delta, and continue after the last one that they have read.
+//! Weir's own readers count the records instead.
+
+use crate::walk::{Walker, malformed};
+use crate::{HEADER_BYTES, compression, decompression_bytes_max};
+use bytes::Bytes;
+
+/// What [`check_records`] has found in a valid batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Checked {
+    /// Index of the first record without a key.
+    pub first_keyless: Option<usize>,
+}
+
+/// Checks that a batch consists of exactly the records that it declares, that they are well formed,
+/// and that the offset delta of each is its index. The checksum is not verified. It takes no memory
+/// beside [`decompression_bytes_max`].
+pub fn check_records(batch: &Bytes) -> Result<Checked, String> {
+    let count = batch.get(57..).and_then(<[u8]>::first_chunk).ok_or("the batch is cut off")?;
+    let (count, encoded) = (u32::from_be_bytes(*count) as usize, batch.slice(HEADER_BYTES..));
+    let records = match batch[22] & 0b111 {
+        0 => encoded,
+        codec => compression::decompress(&encoded, codec, decompression_bytes_max(batch))
+            .map_err(|error| error.to_string())?,
+    };
+    let (mut walker, mut first_keyless) = (Walker::<true>::new(&records, u64::MAX), None);
+    for index in 0..count {
+        let fields = walker.record(|_, _| Some(())).ok_or_else(|| malformed(index, count))?;
+        if fields.offset_delta != index as i64 {
+            return Err(format!("record {index} has the offset delta {}", fields.offset_delta));
+        }
+        first_keyless = first_keyless.or(fields.key.is_none().then_some(index));
+    }
+    // librdkafka reads records until the batch ends, whatever number it declares.
+    match walker.bytes_left() {
+        0 => Ok(Checked { first_keyless }),
+        bytes => Err(format!("{bytes} bytes follow the last of {count} records")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Compression::{self, Gzip, Lz4, Snappy, Zstd};
+    use crate::{Record, encode, of_encoded};
+
+    #[test]
+    fn only_well_formed_records_that_are_numbered_by_their_places_pass() {
+        // length, attributes, time, offset (zigzag), no key, no value, no headers
+        let numbered =
+            |deltas: &[u8]| deltas.iter().flat_map(|d| [12, 0, 0, *d, 1, 1, 0]).collect();
+        let cases: [(Vec<u8>, i32, bool); 11] = [
+            (numbered(&[0, 2]), 2, true),
+            (numbered(&[0, 0]), 2, false),
+            (numbered(&[0, 126]), 2, false),
+            (numbered(&[1]), 1, false),
+            (numbered(&[0, 126]), 1, false),
+            (numbered(&[0]), 2, false),
+            (vec![0; 7], 1, false),
+            (vec![22, 0, 0, 128, 128, 128, 128, 128, 0, 1, 1, 0], 1, false), // 0 in six bytes
+            (vec![14, 0, 0, 0, 1, 1, 0, 0], 1, false), // a byte after the headers
+            (vec![16, 0, 0, 0, 1, 1, 2, 1, 1], 1, false), // a header without a name
+            (vec![16, 0, 0, 0, 1, 1, 2, 0, 1], 1, true),
+        ];
+        for codec in [Compression::None, Gzip, Snappy, Lz4, Zstd] {
+            for (records, count, passes) in &cases {
+                let compressed = compression::compress(Vec::new(), codec, records).unwrap();
+                let checked = check_records(&of_encoded(&compressed, codec, *count).unwrap());
+                assert_eq!(checked.is_ok(), *passes, "{codec:?} {records:?}: {checked:?}");
+            }
+            let mut record = Record { value: Some(vec![7; 999].into()), ..Default::default() };
+            record.set_header("name", "value");
+            let batch = encode(&vec![record; 300], codec, None).unwrap();
+            assert_eq!(check_records(&batch), Ok(Checked { first_keyless: Some(0) }));
+            for end in [0, 60, 61, 99] {
+                assert!(check_records(&batch.slice(..end)).is_err(), "{codec:?} {end}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_same_pass_finds_the_first_record_without_a_key() {
+        let keyed = Record { key: Some(Bytes::new()), ..Default::default() };
+        let records = [keyed.clone(), keyed, Record::default(), Record::default()];
+        for (count, first_keyless) in [(2, None), (4, Some(2))] {
+            let batch = encode(&records[..count], Lz4, None).unwrap();
+            assert_eq!(check_records(&batch), Ok(Checked { first_keyless }));
+        }
+    }
+
+    /// A record with malformed headers must not supersede one that can be read.
+    #[test]
+    fn compaction_accepts_the_records_that_readers_accept() {
+        for (record, is_readable) in [
+            (&[14, 0, 0, 0, 1, 1, 0, 0][..], true), // a byte after the headers
+            (&[16, 0, 0, 0, 1, 1, 2, 1, 1], false), // a header without a name
+            (&[12, 0, 0, 0, 1, 1, 2], false),       // a missing header
+        ] {
+            let batch = of_encoded(record, Compression::None, 1).unwrap();
+            assert_eq!(crate::decode(&batch).is_ok(), is_readable, "{record:?}");
+            assert_eq!(crate::Keyed::open(&batch).is_ok(), is_readable, "{record:?}");
+        }
+    }
+}

@@ -31,6 +31,10 @@ spec:
     - jsonPath: .status.backlog
       name: Backlog
       type: integer
+    - jsonPath: .status.members
+      name: Members
+      priority: 1
+      type: integer
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -154,6 +158,20 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              groupId:
+                description: |-
+                  Id of the consumer group that mode `group` adopts, written like `subscriptionName`. Default:
+                  the name of the subscription. Cannot change.
+                maxLength: 255
+                minLength: 1
+                nullable: true
+                pattern: ^([^/%*#@]|%[0-9A-F]{2})+$
+                type: string
+              holdRetention:
+                description: |-
+                  In mode `group`, keep the records that the group has not committed beyond the retention of
+                  the topic. The other modes always keep unacknowledged messages.
+                type: boolean
               maxInFlight:
                 description: |-
                   Unacknowledged messages that all consumers together may hold, in each partition. Default:
@@ -182,12 +200,14 @@ spec:
                   How messages are distributed among consumers. `exclusive` (the default): one consumer in
                   order, others are refused. `failover`: one active consumer in order, the next one takes
                   over. `shared`: each message to one consumer, in no particular order. `keyShared`: messages
-                  of one key to one consumer at a time, in order.
+                  of one key to one consumer at a time, in order. `group`: Kafka's clients consume in a
+                  consumer group, whose offsets then do not expire; it cannot change to or from this mode.
                 enum:
                 - exclusive
                 - failover
                 - shared
                 - keyShared
+                - group
                 type: string
               priorities:
                 description: |-
@@ -350,6 +370,10 @@ spec:
               rule: '!has(self.filter) || !has(self.selector)'
             - message: 'subscriptionName cannot change: create a new subscription'
               rule: has(self.subscriptionName) == has(oldSelf.subscriptionName) && (!has(self.subscriptionName) || self.subscriptionName == oldSelf.subscriptionName)
+            - message: 'the adopted group cannot change: create a new subscription'
+              rule: (self.mode == 'group') == (oldSelf.mode == 'group') && has(self.groupId) == has(oldSelf.groupId) && (!has(self.groupId) || self.groupId == oldSelf.groupId)
+            - message: groupId and holdRetention require mode group
+              rule: self.mode == 'group' || !has(self.groupId) && !(has(self.holdRetention) && self.holdRetention)
           status:
             description: Observed state of a subscription.
             nullable: true
@@ -416,6 +440,11 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              members:
+                description: Members of the consumer group, in mode `group`. The backlog is the lag of that group.
+                minimum: 0.0
+                nullable: true
+                type: integer
               observedGeneration:
                 description: Latest generation of the spec that the operator has processed.
                 format: int64

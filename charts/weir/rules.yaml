@@ -153,6 +153,15 @@ groups:
           summary: "Weir subscription has lost messages"
           description: "{{ $labels.subscription }} has lost messages in the last hour, because its backlog was full or it has expired."
           runbook_url: docs/runbook.md#weirsubscriptiondropsmessages
+      - alert: WeirConsumerGroupBehind
+        expr: max by (namespace, group, topic) (weir_group_lag_seconds) * on (namespace, group) group_left () (max by (namespace, group) (weir_group_members) > bool 0) > 900
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir consumer group is behind"
+          description: "{{ $labels.group }} has members and is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}; retention may remove records before it reads them."
+          runbook_url: docs/runbook.md#weirconsumergroupbehind
       - alert: WeirClientsThrottled
         expr: max by (namespace, quota) (rate(weir_throttled_seconds_total[5m])) > 0.5
         for: 15m

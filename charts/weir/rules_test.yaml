@@ -467,3 +467,22 @@ tests:
               summary: "Weir subscription has lost messages"
               description: "shop/forgotten has lost messages in the last hour, because its backlog was full or it has expired."
               runbook_url: docs/runbook.md#weirsubscriptiondropsmessages
+  # consumer groups: the lag and the members come from different brokers
+  - interval: 1m
+    input_series:
+      - {series: 'weir_group_lag_seconds{namespace="shop", pod="default-broker-0", group="shop/billing", topic="shop/orders"}', values: '1800x30'}
+      - {series: 'weir_group_members{namespace="shop", pod="default-broker-1", group="shop/billing", state="Stable"}', values: '2x30'}
+      - {series: 'weir_group_lag_seconds{namespace="shop", pod="default-broker-0", group="shop/quick", topic="shop/orders"}', values: '900x30'}
+      - {series: 'weir_group_members{namespace="shop", pod="default-broker-1", group="shop/quick", state="Stable"}', values: '2x30'}
+      - {series: 'weir_group_lag_seconds{namespace="shop", pod="default-broker-0", group="shop/abandoned", topic="shop/orders"}', values: '1800x30'}
+      - {series: 'weir_group_members{namespace="shop", pod="default-broker-1", group="shop/abandoned", state="Empty"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: WeirConsumerGroupBehind}
+      - eval_time: 15m
+        alertname: WeirConsumerGroupBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, group: shop/billing, topic: shop/orders}
+            exp_annotations:
+              summary: "Weir consumer group is behind"
+              description: "shop/billing has members and is 30m 0s behind in shop/orders; retention may remove records before it reads them."
+              runbook_url: docs/runbook.md#weirconsumergroupbehind

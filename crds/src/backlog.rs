@@ -88,6 +88,8 @@ mod tests {
             limits("deletionPolicy: Retain, expireAfter: 2h"),
             Some([1_000, 1 << 20, 7_200_000])
         );
+        let group = serde_yaml_ng::from_str("{topic: t, mode: group}").unwrap();
+        assert!(Subscription::new("s", group).with_defaults(&cluster).validate().is_ok());
         for invalid in ["expireAfter: 59m", "backlogQuota: {}", "backlogQuota: {bytes: 1Ki}"] {
             assert_eq!(limits(invalid), None, "{invalid}");
         }

@@ -60,6 +60,8 @@ pub struct SubscriptionStatus {
     pub backlog_size: Option<String>,
     /// Age of the oldest unacknowledged message, in seconds.
     pub oldest_unacked_seconds: Option<i64>,
+    /// Members of the consumer group, in mode `group`. The backlog is the lag of that group.
+    pub members: Option<u32>,
     /// Messages that have expired since the subscription was created.
     pub expired_messages: Option<i64>,
     /// Messages that were removed from a full backlog since the subscription was created.

@@ -95,5 +95,7 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (subscription("bad", "topic: load, filter: ''"), "spec.filter"),
         (subscription("bad", "topic: load, filter: a, selector: b"), "cannot be combined"),
         (subscription("mail", "topic: load"), "topic cannot change"),
+        (subscription("bad", "topic: load, holdRetention: true"), "require mode group"),
+        (subscription("mail", "topic: orders, mode: group"), "adopted group cannot change"),
     ]
 }

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+const DASHBOARDS: [&str; 3] = ["overview", "topic", "groups"];
+
 /// A process that is killed when this is dropped.
 struct Running(Child);
 
@@ -33,7 +35,7 @@ fn free_port() -> u16 {
 /// Returns all queries, each with the name of its panel or rule.
 fn queries() -> Vec<(String, String)> {
     let mut out = Vec::new();
-    for file in ["overview", "topic"] {
+    for file in DASHBOARDS {
         let text = std::fs::read_to_string(
             weir_e2e::repository().join(format!("charts/weir/dashboards/{file}.json")),
         )
@@ -45,6 +47,7 @@ fn queries() -> Vec<(String, String)> {
                     .as_str()
                     .unwrap()
                     .replace("$namespace", ".*")
+                    .replace("$group", ".*")
                     .replace("$topic", ".*");
                 out.push((format!("{file}: {}", panel["title"]), query));
             }
@@ -79,7 +82,7 @@ fn ask(server: &str, query: &str) -> usize {
 /// The result corresponds to the view in Grafana.
 fn draw(server: &str, folder: &Path) {
     std::fs::create_dir_all(folder).unwrap();
-    for file in ["overview", "topic"] {
+    for file in DASHBOARDS {
         let panels: Vec<(String, String)> =
             queries().into_iter().filter(|(at, _)| at.starts_with(&format!("{file}: "))).collect();
         let rows = panels.len().div_ceil(3);
@@ -218,6 +221,7 @@ fn every_panel_and_rule_gives_data() {
         let _ =
             run(&["bench", "produce", "--topic", "orders", "--records", "2000", "--rate", "2000"]);
         let _ = run(&["bench", "consume", "--topic", "orders", "--records", "1000"]);
+        let _ = run(&["group", "reset", "billing", "--topic", "orders", "--to", "earliest"]);
         // refused, and counted
         let _ = run(&["consume", "--topic", "orders", "--from", "99999999999", "--max", "1"]);
         missing = queries().into_iter().filter(|(_, query)| ask(&server, query) == 0).collect();

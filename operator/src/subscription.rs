@@ -132,6 +132,8 @@ impl Declared for Subscription {
             expired_messages: Some(mine.iter().map(|s| s.expired as i64).sum()).filter(|n| *n > 0),
             overflowed_messages: Some(mine.iter().map(|s| s.overflowed as i64).sum())
                 .filter(|n| *n > 0),
+            members: (applied.spec.mode() == v1::SubscriptionMode::Group)
+                .then(|| mine.iter().map(|s| s.consumers).max().unwrap_or(0)),
             // rounded to ten seconds, so that the status does not change with every reconciliation
             oldest_unacked_seconds: Some(oldest.unwrap_or(0).max(0) / 10_000 * 10),
             ..Default::default()

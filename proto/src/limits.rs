@@ -132,6 +132,8 @@ limits! {
     SELECTOR = "selector", "spec.selector", "FILTER", 1, 8_192, Count;
     /// Number of routing-key patterns.
     ROUTING_KEYS = "routing_keys", "spec.routingKeys", "ROUTING_KEYS", 0, 32, Count;
+    /// Length of the id of an adopted consumer group in characters.
+    GROUP_ID = "group_id", "spec.groupId", "NAME", 1, 255, Count;
     /// Length of a push endpoint in characters.
     ENDPOINT = "push.endpoint", "spec.push.endpoint", "ENDPOINT", 1, 2_048, Count;
     /// Length of a log filter in characters.
@@ -301,10 +303,41 @@ fn check_headers(headers: &[v1::PushHeader]) -> Result<(), OutOfBounds> {
     Ok(())
 }
 
+/// Checks that only the mode `group` has the fields of an adopted group, and none for delivery.
+fn check_adoption(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds> {
+    let mode = Limit { wire: "mode", path: "spec.mode", reason: "MODE", ..GROUP_ID };
+    if spec.mode() != v1::SubscriptionMode::Group {
+        if spec.hold_retention || !spec.group_id.is_empty() {
+            return Err(mode.refuse("must be group for a group id or for holding retention"));
+        }
+        return Ok(());
+    }
+    if !spec.group_id.is_empty() {
+        GROUP_ID.check_chars(&spec.group_id)?;
+    }
+    let allowed = v1::SubscriptionSpec {
+        topic: spec.topic.clone(),
+        from_earliest: spec.from_earliest,
+        start_ms: spec.start_ms,
+        mode: spec.mode,
+        group_id: spec.group_id.clone(),
+        hold_retention: spec.hold_retention,
+        ..Default::default()
+    };
+    if *spec == allowed {
+        return Ok(());
+    }
+    Err(mode.refuse(
+        "is group, in which Kafka's clients read the topic themselves; \
+         remove the settings for delivery and the limits of the backlog",
+    ))
+}
+
 /// Checks all numbers and lengths of a subscription's spec, its push endpoint, and that the
 /// smallest backoff does not exceed the largest.
 pub fn check_subscription(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds> {
     START.check_set(spec.start_ms)?;
+    check_adoption(spec)?;
     ACK_DEADLINE.check_set(spec.ack_deadline_ms)?;
     BACKOFF_MIN.check(spec.backoff_min_ms)?;
     BACKOFF_MAX.check_set(spec.backoff_max_ms)?;
@@ -361,6 +394,9 @@ const PUSH_TIMEOUT_MS_DEFAULT: u64 = 10 * SECOND_MS;
 /// Returns a subscription's spec as brokers store and report it: each field that has a default and
 /// is not set gets it. Specs can therefore be compared.
 pub fn with_defaults(mut spec: v1::SubscriptionSpec) -> v1::SubscriptionSpec {
+    if spec.mode() == v1::SubscriptionMode::Group {
+        return spec; // the defaults concern delivery
+    }
     let ordered = [v1::SubscriptionMode::Exclusive, v1::SubscriptionMode::Failover];
     let is_ordered = ordered.map(i32::from).contains(&spec.mode);
     spec.ack_deadline_ms.get_or_insert(ACK_DEADLINE_MS_DEFAULT);

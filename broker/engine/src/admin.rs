@@ -207,6 +207,9 @@ impl Broker {
         let (spec, access) = (&change.spec, &self.engine.access);
         access.settle().await; // a manifest may have declared the policy a moment ago
         self.authorize_owner(session, Resource::Subscription(&change.name), &change.owner_uid)?;
+        if let Some(group) = spec.group.as_ref().map(|group| group.name(&change.name)) {
+            access.authorize(session, Action::Manage, Resource::Subscription(&group))?;
+        }
         let needs = Needs::declared(&change.name, spec);
         needs.each().try_for_each(|(action, on)| access.authorize(session, action, on))?;
         access.authorize_subscription(needs)?;

@@ -1,5 +1,5 @@
 //! Consumers of the subscriptions in the partitions led here. Dispatchers report them; status and
-//! the expiry of subscriptions read them.
+//! the expiry of subscriptions read them. The members of an adopted group count as consumers.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
@@ -11,6 +11,8 @@ type Key = (RaftGroupId, SubscriptionId);
 #[derive(Default)]
 pub(crate) struct Attendance {
     consumers: Mutex<HashMap<Key, usize>>,
+    /// Members of adopted groups, for the partitions whose cursors follow the group's offsets.
+    members: Mutex<HashMap<Key, usize>>,
     used: Mutex<BTreeSet<SubscriptionId>>,
 }
 
@@ -25,7 +27,17 @@ impl Attendance {
     }
 
     pub(crate) fn consumers(&self, key: Key) -> usize {
-        self.consumers.lock().unwrap_or_else(PoisonError::into_inner).get(&key).map_or(0, |n| *n)
+        let all = self.consumers.lock().unwrap_or_else(PoisonError::into_inner);
+        all.get(&key).copied().or_else(|| self.members(key)).unwrap_or(0)
+    }
+
+    pub(crate) fn set_members(&self, all: HashMap<Key, usize>) {
+        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = all;
+    }
+
+    /// Returns `None` until the cursor has been compared with the offset of its adopted group.
+    pub(crate) fn members(&self, key: Key) -> Option<usize> {
+        self.members.lock().unwrap_or_else(PoisonError::into_inner).get(&key).copied()
     }
 
     /// Reports a consumer or a seek of a subscription that expires.

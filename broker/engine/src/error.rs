@@ -134,6 +134,8 @@ kinds! {
     NotADeadLetter = "NOT_A_DEAD_LETTER",
     /// The dead letter contains a batch that cannot be decoded.
     Undecodable = "UNDECODABLE",
+    /// Keys can be looked up only in a compacted topic.
+    NotCompacted = "NOT_COMPACTED",
     /// The topic was deleted and created again.
     TopicRecreated = "TOPIC_RECREATED",
     /// The subscription was deleted and created again.
@@ -233,7 +235,7 @@ kinds! {
     InvalidRetention = "RETENTION",
     /// The largest size of a batch is out of bounds.
     InvalidMessageBytes = "MESSAGE_BYTES",
-    /// The mode of the subscription is unknown.
+    /// The mode of the subscription is unknown, or does not allow the request.
     InvalidMode = "MODE",
     /// The default acknowledgement deadline is out of bounds.
     InvalidAckDeadline = "ACK_DEADLINE",

@@ -6,6 +6,7 @@
 
 pub mod access;
 mod admin;
+mod adoption;
 mod attendance;
 pub mod audit;
 pub mod authenticate;
@@ -25,8 +26,10 @@ pub mod error;
 pub mod fetch;
 pub mod forward;
 pub mod grants;
+mod group_positions;
 pub mod groups;
 mod inbox;
+mod latest;
 pub mod log;
 pub mod login;
 mod lookup;

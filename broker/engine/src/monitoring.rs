@@ -3,6 +3,7 @@
 use crate::engine::Engine;
 use crate::status::{Backlog, BrokerStatus, PartitionStatus};
 use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::machine::coordinator::leader::GroupSummary;
 use weir_core::node::Node;
 use weir_core::node::status::{CursorStatus, GroupStatus};
 
@@ -44,10 +45,19 @@ impl Engine {
 
     /// Returns the append time of the first record at or after `offset`, in ms since the epoch.
     /// Returns `None` if no committed record can be read there.
-    async fn append_time_ms(&self, group: RaftGroupId, offset: u64) -> Option<u64> {
+    pub(crate) async fn append_time_ms(&self, group: RaftGroupId, offset: u64) -> Option<u64> {
         let partition = self.view.partition(group).filter(|p| offset < p.tail.high_watermark())?;
         let batches = partition.read(offset.max(partition.tail.start_offset()), 1).await;
         batches.ok().and_then(|b| b.first().map(|b| b.append_time_ms))
+    }
+
+    /// Lists the consumer groups that this broker coordinates.
+    pub(crate) async fn coordinated_groups(&self) -> Vec<GroupSummary> {
+        let coordinated = |node: &Node| {
+            let shards = node.metadata().coordinators();
+            shards.filter_map(|id| node.group(id)?.consumer_groups("")).flatten().collect()
+        };
+        self.driver.inspect(coordinated).await.unwrap_or_default()
     }
 
     /// Measures everything that metrics show. What the core knows is missing once it has stopped.
@@ -64,11 +74,7 @@ impl Engine {
             |node: &Node| (node.clock_offsets(), node.is_slow(), node.is_skewed(), node.asleep());
         let (clock_offsets, has_slow_disk, has_wrong_clock, asleep) =
             self.driver.inspect(read).await.unwrap_or_default();
-        let coordinated = |node: &Node| {
-            let shards = node.metadata().coordinators();
-            shards.filter_map(|id| node.group(id)?.consumer_groups("")).flatten().collect()
-        };
-        let groups = self.driver.inspect(coordinated).await.unwrap_or_default();
+        let groups = self.coordinated_groups().await;
         let (view, metadata) = (&self.view, self.view.metadata());
         let here = metadata.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
         // a leader that commits nothing, not even its first entry, does not count
@@ -78,6 +84,7 @@ impl Engine {
             broker: view.broker,
             partitions,
             groups,
+            group_lags: self.group_lags().await,
             leaderless,
             clock_offsets,
             has_slow_disk,

@@ -54,6 +54,16 @@ impl Engine {
         }
     }
 
+    /// Returns the partitions led here in which a subscription has a position. For an adopted
+    /// group, the coordinator must also have been asked for the committed offset.
+    pub async fn positioned_here(&self, id: SubscriptionId) -> Result<Vec<RaftGroupId>, Error> {
+        let mut groups = self.driver.inspect(move |node| node.positioned(id)).await?;
+        if self.view.metadata().subscription_by_id(id).is_some_and(|s| s.spec.group.is_some()) {
+            groups.retain(|group| self.attendance.members((*group, id)).is_some());
+        }
+        Ok(groups)
+    }
+
     /// Partitions led by a broker in which a subscription has a position; none if it does not
     /// answer.
     async fn positioned(
@@ -63,8 +73,7 @@ impl Engine {
         subscription: SubscriptionId,
     ) -> Vec<RaftGroupId> {
         if leader == self.view.broker {
-            let here = self.driver.inspect(move |node| node.positioned(subscription)).await;
-            return here.unwrap_or_default();
+            return self.positioned_here(subscription).await.unwrap_or_default();
         }
         let Some(leader) = meta.broker(leader) else { return Vec::new() };
         ask(leader, "positions", self.remote.positioned(leader, subscription)).await

@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::quota::Demand;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::command::Command;
@@ -35,6 +36,17 @@ pub struct Forwarded {
     pub batch: Bytes,
     /// Size limit of the batch.
     pub limit: Limit,
+}
+
+/// The committed offsets of a consumer group in the partitions that one broker leads.
+#[derive(Clone, Debug)]
+pub struct GroupPositions {
+    /// Full name of the group.
+    pub name: String,
+    /// Number of its members.
+    pub members: usize,
+    /// Offsets, by the Raft group of their partition.
+    pub offsets: BTreeMap<RaftGroupId, u64>,
 }
 
 /// Connections to other brokers. Errors keep the kind that the other broker reported. If it does
@@ -68,6 +80,14 @@ pub trait Remote: Send + Sync {
         leader: &Broker,
         subscription: SubscriptionId,
     ) -> BoxFuture<'_, Result<Vec<RaftGroupId>, Error>>;
+
+    /// Asks a `coordinator` for the offsets of consumer groups in the partitions led here. Without
+    /// `names`, it reports the groups that have metrics of their own.
+    fn group_positions(
+        &self,
+        coordinator: &Broker,
+        names: Vec<String>,
+    ) -> BoxFuture<'_, Result<Vec<GroupPositions>, Error>>;
 
     /// Reports this broker's demand for quotas to another one.
     fn report_demand(&self, to: &Broker, demands: &[Demand]) -> BoxFuture<'_, Result<(), Error>>;

@@ -34,6 +34,33 @@ pub struct Backlog {
     pub is_full: bool,
 }
 
+/// Lag of a consumer group in the partitions of one topic that a broker leads.
+#[derive(Clone, Debug)]
+pub struct GroupLag {
+    /// Full name of the group.
+    pub group: String,
+    /// Full name of the topic.
+    pub topic: String,
+    /// Number of offsets that are kept and not committed.
+    pub records: u64,
+    /// Age of the oldest of their records, in ms; `None` if a record was not read.
+    pub age_ms: Option<u64>,
+}
+
+/// Limit of the series of single groups at a coordinator's broker. Clients choose their number.
+const GROUP_SERIES_MAX: usize = 10_000;
+
+/// Selects the groups that have metrics of their own. Each counts once, and once for each offset.
+pub(crate) fn measured_groups(all: &[GroupSummary]) -> impl Iterator<Item = &GroupSummary> {
+    let mut room = GROUP_SERIES_MAX;
+    // Groups with members come first, so that abandoned ones do not displace them.
+    let with_members = all.iter().filter(|group| group.members > 0);
+    with_members.chain(all.iter().filter(|group| group.members == 0)).filter(move |group| {
+        let series = 1 + group.stored.as_ref().map_or(0, |stored| stored.offsets.len());
+        room.checked_sub(series).inspect(|left| room = *left).is_some()
+    })
+}
+
 /// Status of a broker for its metrics.
 pub struct BrokerStatus {
     /// Id of the broker.
@@ -44,6 +71,8 @@ pub struct BrokerStatus {
     pub partitions: Vec<(PartitionStatus, Vec<Backlog>)>,
     /// Consumer groups that it coordinates.
     pub groups: Vec<GroupSummary>,
+    /// Lag of the consumer groups of all brokers in the partitions that it leads.
+    pub group_lags: Vec<GroupLag>,
     /// Number of partitions with a replica there and without a leader that commits.
     pub leaderless: usize,
     /// Time in ms by which the clocks of other brokers are ahead of this one's.

@@ -61,6 +61,14 @@ impl Remote for Alone {
         Box::pin(ready(unreachable()))
     }
 
+    fn group_positions(
+        &self,
+        _: &Broker,
+        _: Vec<String>,
+    ) -> BoxFuture<'_, Result<Vec<crate::remote::GroupPositions>, Error>> {
+        Box::pin(ready(unreachable()))
+    }
+
     fn positioned(
         &self,
         _: &Broker,

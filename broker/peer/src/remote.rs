@@ -14,7 +14,7 @@ use weir_engine::driver::Applied;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::forward::Limit;
 use weir_engine::quota::Demand;
-use weir_engine::remote::{Forwarded, Remote};
+use weir_engine::remote::{Forwarded, GroupPositions, Remote};
 use weir_proto::v1;
 use weir_proto::v1::peer_client::PeerClient;
 use weir_records::Record;
@@ -157,6 +157,24 @@ impl Remote for RemoteBrokers {
             v1::ReportDemandRequest { hello, demands: demands.iter().map(demand).collect() };
         Box::pin(async move {
             client?.report_demand(request).await.map_err(|status| refusal(&status)).map(drop)
+        })
+    }
+
+    fn group_positions(
+        &self,
+        coordinator: &Broker,
+        names: Vec<String>,
+    ) -> BoxFuture<'_, Result<Vec<GroupPositions>, Error>> {
+        let (client, hello) = (self.client(coordinator), self.hello_to(BrokerId(coordinator.id)));
+        let request = v1::GroupPositionsRequest { hello: Some(hello), names };
+        let group = |v1::GroupPositions { name, members, offsets }| GroupPositions {
+            name,
+            members: members as usize,
+            offsets: offsets.into_iter().map(|(id, offset)| (RaftGroupId(id), offset)).collect(),
+        };
+        Box::pin(async move {
+            let answer = client?.group_positions(request).await.map_err(|s| refusal(&s))?;
+            Ok(answer.into_inner().groups.into_iter().map(group).collect())
         })
     }
 

@@ -16,7 +16,6 @@ use weir_core::effects::PeerMessage;
 use weir_core::ids::{BrokerId, SubscriptionId};
 use weir_core::machine::metadata::command::{Command, CommandKind};
 use weir_core::machine::metadata::state::{Broker, Phase};
-use weir_core::node::Node;
 use weir_core::node::incarnation::Incarnation;
 use weir_engine::Engine;
 use weir_engine::Inboxes;
@@ -452,10 +451,26 @@ impl Peer for PeerService {
         let caller = Caller::of(&request)?;
         let v1::PositionedRequest { hello, subscription } = request.into_inner();
         let context = self.called_by(&caller, hello).await.or_status()?;
-        let read = move |node: &Node| node.positioned(SubscriptionId(subscription));
-        let groups = context.driver.inspect(read).await.or_status()?;
+        let groups = context.positioned_here(SubscriptionId(subscription)).await.or_status()?;
         let groups = groups.into_iter().map(|group| group.0).collect();
         Ok(Response::new(v1::PositionedResponse { groups }))
+    }
+
+    async fn group_positions(
+        &self,
+        request: Request<v1::GroupPositionsRequest>,
+    ) -> Result<Response<v1::GroupPositionsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let v1::GroupPositionsRequest { hello, names } = request.into_inner();
+        let leader = BrokerId(hello.as_ref().map_or(0, |hello| hello.broker_id));
+        let context = self.called_by(&caller, hello).await.or_status()?;
+        let groups = context.engine.group_positions(names, leader).await.or_status()?;
+        let groups = groups.into_iter().map(|group| v1::GroupPositions {
+            name: group.name,
+            members: group.members as u32,
+            offsets: group.offsets.into_iter().map(|(id, offset)| (id.0, offset)).collect(),
+        });
+        Ok(Response::new(v1::GroupPositionsResponse { groups: groups.collect() }))
     }
 }
 

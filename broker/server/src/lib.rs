@@ -253,6 +253,7 @@ fn spawn_tasks(engine: &Engine, api: weir_engine::Broker, shares: files::Shares)
     vital::spawn("the limits of subscriptions", api.subscriptions.clone().supervise());
     vital::spawn("push", weir_webhook::supervise(api, shares.push));
     vital::spawn("compaction", engine.clone().compact_topics());
+    vital::spawn("the adoption of groups", engine.clone().follow_adopted_groups());
     vital::spawn("the policy compiler", grants::follow(engine.clone()));
     vital::spawn("the division of quotas", engine.clone().report_demand());
     vital::spawn("the readiness monitor", catch_up::watch(engine.clone()));

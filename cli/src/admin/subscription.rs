@@ -2,11 +2,12 @@
 
 use super::apply::{Apply, apply_files};
 use super::{DEAD_MISSING, Listed, is_missing};
-use crate::{Output, args, counted};
+use crate::{Output, args, counted, group};
 use clap::Subcommand;
 use serde_json::json;
 use weir_broker::outln;
-use weir_client::{Client, Error};
+use weir_client::consumer::From;
+use weir_client::{Client, Error, subscriber};
 use weir_proto::v1;
 
 /// Argument for an existing subscription.
@@ -28,7 +29,8 @@ pub(crate) enum Subscription {
     /// Deletes a subscription with its position and its snapshots.
     Delete(SubscriptionName),
     /// Moves the position of a subscription in all partitions. Messages after the new position are
-    /// delivered, also if they were acknowledged; earlier messages are skipped.
+    /// delivered, also if they were acknowledged; earlier messages are skipped. In the mode group,
+    /// it sets the offsets of the consumer group, whose members must be stopped first.
     #[command(group(clap::ArgGroup::new("place").required(true).args(["to", "to_snapshot"])))]
     #[command(after_help = "Examples:
   weir subscription seek mail --to earliest
@@ -41,7 +43,7 @@ A time in the future is refused, because all messages would be skipped.")]
         of: SubscriptionName,
         /// New position.
         #[arg(long, value_parser = args::to, allow_hyphen_values = true)]
-        to: Option<weir_client::consumer::From>,
+        to: Option<From>,
         /// Snapshot whose position and acknowledgements are restored.
         #[arg(long, value_parser = args::snapshot)]
         to_snapshot: Option<String>,
@@ -91,13 +93,7 @@ pub(crate) async fn subscription(
             output.done(format_args!("subscription {name} deleted"), json)?;
         }
         Subscription::Seek { of: SubscriptionName { name }, to, to_snapshot } => {
-            match (to, to_snapshot) {
-                (_, Some(snapshot)) => {
-                    weir_client::subscriber::seek_to_snapshot(client, &name, &snapshot).await?
-                }
-                (Some(to), None) => weir_client::subscriber::seek(client, &name, to).await?,
-                (None, None) => unreachable!("clap requires one"),
-            }
+            seek(client, &name, to, to_snapshot).await?;
             output.done(
                 format_args!("{name} moved"),
                 json!({"name": client.full_name(&name), "moved": true}),
@@ -133,6 +129,64 @@ pub(crate) async fn subscription(
                 "{} of {name} could not be redriven",
                 counted(done.left.len() as u64, "dead letter")
             );
+        }
+    }
+    Ok(())
+}
+
+/// Returns the full name of the consumer group that a subscription has adopted.
+fn adopted_group(of: &v1::Subscription) -> Option<String> {
+    let spec = of.spec.as_ref().filter(|spec| spec.mode() == v1::SubscriptionMode::Group)?;
+    let (namespace, name) = of.name.split_once('/')?;
+    Some(format!("{namespace}/{}", if spec.group_id.is_empty() { name } else { &spec.group_id }))
+}
+
+async fn seek(
+    client: &Client,
+    name: &str,
+    to: Option<From>,
+    snapshot: Option<String>,
+) -> anyhow::Result<()> {
+    let found = &client.subscription(name, v1::Action::Seek).await?;
+    match (adopted_group(found), to, snapshot) {
+        (None, _, Some(snapshot)) => subscriber::seek_to_snapshot(client, name, &snapshot).await?,
+        (None, Some(to), None) => subscriber::seek(client, name, to).await?,
+        (Some(adopted), to, snapshot) => {
+            anyhow::ensure!(found.access_denied.is_empty(), "{}", found.access_denied);
+            let mut topics = Vec::new();
+            for topic in &found.topics {
+                topics.push(group::positions(client, topic, to.unwrap_or(From::Earliest)).await?);
+            }
+            if let Some(snapshot) = snapshot {
+                take_from_snapshot(client, found, &snapshot, &mut topics).await?;
+            }
+            group::reset(client, &adopted, topics).await?;
+        }
+        (None, None, None) => unreachable!("clap requires one"),
+    }
+    Ok(())
+}
+
+/// Replaces the offset of each partition by the position of a snapshot.
+async fn take_from_snapshot(
+    client: &Client,
+    of: &v1::Subscription,
+    name: &str,
+    topics: &mut [v1::GroupTopic],
+) -> anyhow::Result<()> {
+    let cluster = client.cluster();
+    let mut all = cluster.metadata.subscriptions.iter();
+    let Some(snapshot) = all.find(|s| s.snapshot_of == of.id && s.snapshot == name) else {
+        anyhow::bail!("{} has no snapshot {name}; see `weir subscription snapshots`", of.name);
+    };
+    let stored = positions(client, snapshot).await?;
+    for v1::GroupTopic { name: topic, offsets } in topics {
+        for at in offsets {
+            let own = stored.iter().find(|(p, _)| p.topic == *topic && p.partition == at.partition);
+            let Some((_, status)) = own else {
+                anyhow::bail!("partition {} of {topic} has no leader; retry", at.partition);
+            };
+            at.offset = status.position as i64;
         }
     }
     Ok(())
@@ -198,6 +252,8 @@ fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
     let (push, quota) = (spec.push.as_ref(), spec.backlog_quota);
     json!({
         "mode": mode_of(spec), "priorities": spec.priorities,
+        "groupId": (!spec.group_id.is_empty()).then_some(&spec.group_id),
+        "holdRetention": spec.hold_retention,
         "filter": (!spec.filter.is_empty()).then_some(&spec.filter),
         "selector": (!spec.selector.is_empty()).then_some(&spec.selector),
         "routingKeys": spec.routing_keys,
@@ -255,12 +311,18 @@ fn mode_of(spec: &v1::SubscriptionSpec) -> &'static str {
         v1::SubscriptionMode::Failover => "failover",
         v1::SubscriptionMode::Shared => "shared",
         v1::SubscriptionMode::KeyShared => "keyShared",
+        v1::SubscriptionMode::Group => "group",
     }
 }
 
 /// Returns the fields of a subscription's spec except its topic, one line each. Fields without a
 /// value are omitted.
 fn spec_lines(spec: &v1::SubscriptionSpec) -> Vec<(&'static str, String)> {
+    if spec.mode() == v1::SubscriptionMode::Group {
+        let hold = if spec.hold_retention { ", holds retention" } else { "" };
+        let group = format!("group {}", spec.group_id);
+        return vec![("mode", format!("{}{hold}", group.trim_end()))];
+    }
     let bytes = |bytes: u64| indicatif::HumanBytes(bytes).to_string();
     let rate = [
         spec.messages_per_second.map(|n| format!("{n} messages/s")),

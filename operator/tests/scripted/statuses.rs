@@ -81,6 +81,16 @@ async fn push_headers_come_from_a_labelled_secret_and_a_refused_endpoint_is_not_
 }
 
 #[tokio::test]
+async fn only_a_subscription_that_adopts_a_group_shows_members() {
+    let (server, _scripted, context) = settled().await;
+    let members = || server.get(SUBSCRIPTION).unwrap()["status"]["members"].clone();
+    assert_eq!(members(), Value::Null);
+    server.change_spec(SUBSCRIPTION, "mode", json!("group"));
+    reconcile_both(&server, &context).await;
+    assert_eq!(members(), 0);
+}
+
+#[tokio::test]
 async fn figures_that_change_with_the_traffic_are_written_every_five_minutes_or_with_a_condition() {
     let (server, scripted, context) = settled().await;
     let status = |path: &str| server.get(path).unwrap()["status"].clone();

@@ -6,7 +6,7 @@ use crate::effects::{CleanedReplica, PeerMessage};
 use crate::entry::{Control, disk_bytes};
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId, Ticket, TopicId};
 use crate::node::Node;
-use crate::node::maintenance::{needed_from, redrives};
+use crate::node::maintenance::{exempt_subscriptions, needed_from};
 use crate::replica::Replica;
 use crate::storage::{Cleaned, WriteOp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,10 +122,10 @@ impl Node {
         if self.cleaner.groups.is_empty() || !self.takes_part() {
             return;
         }
-        let redrives = redrives(&self.meta);
+        let exempt = exempt_subscriptions(&self.meta);
         let mut reports: BTreeMap<BrokerId, Vec<CleanedReplica>> = BTreeMap::new();
         for id in self.cleaner.groups.keys().copied().collect::<Vec<_>>() {
-            self.decide_compaction(id, &redrives);
+            self.decide_compaction(id, &exempt);
             if let Some((leader, report)) = self.groups.get(&id).and_then(report_of) {
                 reports.entry(leader).or_default().push(report);
             }
@@ -145,7 +145,7 @@ impl Node {
         }
     }
 
-    fn decide_compaction(&mut self, id: RaftGroupId, redrives: &BTreeSet<u64>) -> Option<()> {
+    fn decide_compaction(&mut self, id: RaftGroupId, exempt: &BTreeSet<u64>) -> Option<()> {
         let decides = |g: &&Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
         let (group, topic) = (self.groups.get(&id).filter(decides)?, self.meta.topic_of(id)?);
         let Compacted { reports, proposed: (term, index), .. } = self.cleaner.groups.get(&id)?;
@@ -166,7 +166,7 @@ impl Node {
             kept_bytes: group.kept_bytes(),
             dirty_bytes: group.bytes_from(limits.records.offset),
             cleaned_offset: cleaned.min()?,
-            position: needed_from(&self.meta, TopicId(topic.id), state, redrives),
+            position: needed_from(&self.meta, TopicId(topic.id), state, exempt),
         };
         let compaction = Some(decide(&topic.spec.compaction()?, &situation)?);
         self.control(Ticket::NO_REPLY, id, &Control { compaction, ..Default::default() });

@@ -1,12 +1,10 @@
-//! Metrics of the consumer groups that this broker coordinates.
+//! Metrics of the consumer groups that this broker coordinates, and of the lag of all groups in the
+//! partitions that it leads.
 
-use super::series::{Series, gauge, gauges};
-use crate::status::BrokerStatus;
-use prometheus::{IntGauge, IntGaugeVec};
+use super::series::{Series, gauge, gauges, seconds};
+use crate::status::{BrokerStatus, GroupLag, measured_groups};
+use prometheus::{GaugeVec, IntGauge, IntGaugeVec};
 use weir_core::ids::TopicId;
-
-/// Limit of the series of single groups. Clients choose their number.
-const SERIES_MAX: usize = 10_000;
 
 /// Metrics of consumer groups.
 pub(super) struct GroupMetrics {
@@ -14,6 +12,8 @@ pub(super) struct GroupMetrics {
     omitted: IntGauge,
     members: IntGaugeVec,
     offset: IntGaugeVec,
+    lag: IntGaugeVec,
+    age: GaugeVec,
 }
 
 impl GroupMetrics {
@@ -34,25 +34,33 @@ impl GroupMetrics {
             offset: gauges(
                 r,
                 "weir_group_committed_offset",
-                "Committed offset of a consumer group; its lag is the high watermark minus this",
+                "Committed offset of a consumer group",
                 &["group", "topic", "partition"],
+            ),
+            lag: gauges(
+                r,
+                "weir_group_lag_records",
+                "Offsets that a consumer group has not committed, in the partitions led here",
+                &["group", "topic"],
+            ),
+            age: seconds(
+                r,
+                "weir_group_lag_seconds",
+                "Age of the oldest record that a consumer group has not committed, in the \
+                 partitions led here",
+                &["group", "topic"],
             ),
         }
     }
 
-    pub(super) fn set(&self, BrokerStatus { groups, metadata, .. }: &BrokerStatus) {
+    pub(super) fn set(&self, BrokerStatus { groups, group_lags, metadata, .. }: &BrokerStatus) {
         self.members.reset();
         self.offset.reset();
-        let (mut room, mut omitted) = (SERIES_MAX, 0);
-        // Groups with members come first, so that abandoned ones do not displace them.
-        let with_members = groups.iter().filter(|group| group.members > 0);
-        for group in with_members.chain(groups.iter().filter(|group| group.members == 0)) {
+        self.set_lags(group_lags);
+        let mut omitted = groups.len() as i64;
+        for group in measured_groups(groups) {
             let offsets = group.stored.as_ref().map_or(&[][..], |stored| &stored.offsets);
-            let Some(left) = room.checked_sub(1 + offsets.len()) else {
-                omitted += 1;
-                continue;
-            };
-            room = left;
+            omitted -= 1;
             self.members
                 .with_label_values(&[&*group.name, group.phase.name()])
                 .set(group.members as i64);
@@ -64,5 +72,16 @@ impl GroupMetrics {
         }
         self.count.set(groups.len() as i64);
         self.omitted.set(omitted);
+    }
+
+    fn set_lags(&self, lags: &[GroupLag]) {
+        self.lag.reset();
+        self.age.reset();
+        for GroupLag { group, topic, records, age_ms } in lags {
+            self.lag.with_label_values(&[group, topic]).set(*records as i64);
+            if let Some(age_ms) = age_ms {
+                self.age.with_label_values(&[group, topic]).set(*age_ms as f64 / 1_000.0);
+            }
+        }
     }
 }

@@ -242,6 +242,14 @@ impl Subscriptions {
     ) -> Result<mpsc::Sender<ConsumerCommand>, Error> {
         // the task may end at any time; sending a command then fails
         let Resolved { name, topic, group, subscription, spec } = self.resolve(place)?;
+        if let Some(adopted) = &spec.group {
+            let text = format!(
+                "{name} follows the consumer group {}; consume with a Kafka client, and move its \
+                 offsets with `weir subscription seek` or `weir group reset`",
+                adopted.name(&name)
+            );
+            return Err(Error::new(crate::error::ErrorKind::InvalidMode, text));
+        }
         self.find_or_start((group, subscription), &name, &topic, spec).await
     }
 

@@ -59,6 +59,9 @@ async fn the_certificate_of_one_broker_cannot_speak_or_join_for_another() {
         v1::JoinRequest { name: "a".into(), cluster_id: cluster_id.clone(), ..Default::default() };
     for refusal in [
         peer.committed(v1::CommittedRequest { hello: hello(a) }).await.unwrap_err(),
+        peer.group_positions(v1::GroupPositionsRequest { hello: hello(a), names: vec![] })
+            .await
+            .unwrap_err(),
         peer.exchange(futures::stream::iter(frames)).await.unwrap_err(),
         peer.join(join).await.unwrap_err(),
     ] {

@@ -135,6 +135,9 @@ fn subscription(change: &ApplySubscription) -> Result<(), MetadataError> {
     if !dead.is_empty() {
         object_name(dead)?;
     }
+    if let Some(group) = &change.spec.group {
+        object_name(&group.name(&change.name))?;
+    }
     if !pattern::is_pattern(topic) {
         return object_name(topic);
     }

@@ -39,6 +39,14 @@ impl MetadataState {
                     format!("{} reads {}; its topic cannot change", change.name, old.spec.topic);
                 return Err(MetadataError::Invalid(text));
             }
+            // The offsets of another group would replace the position, and with it the backlog.
+            let adopted = |spec: &SubscriptionSpec| Some(spec.group.as_ref()?.name(&change.name));
+            if adopted(&old.spec) != adopted(&change.spec) {
+                return Err(MetadataError::Invalid(format!(
+                    "{} cannot adopt or give up a consumer group; create a new subscription",
+                    change.name
+                )));
+            }
             if old.spec.dead_letter_topic != change.spec.dead_letter_topic {
                 // Dead letters in the former topic can still be redriven.
                 self.add_redrive_position(old);
@@ -88,11 +96,12 @@ impl MetadataState {
             owner_uid: String::new(),
             generation: 0,
             used_ms: 0,
-            // Limits apply to the subscription only.
+            // Limits and the adopted group apply to the subscription only.
             spec: SubscriptionSpec {
                 message_ttl_ms: 0,
                 backlog_quota: None,
                 expire_after_ms: 0,
+                group: None,
                 ..of.spec
             },
             ..of

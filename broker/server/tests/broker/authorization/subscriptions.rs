@@ -54,6 +54,20 @@ async fn a_subscription_reads_another_namespace_only_while_it_has_a_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_adopts_only_a_group_that_its_manager_may_manage() {
+    let tenants = Tenants::start(&["a/t"]).await;
+    let (mode, group_id) = (v1::SubscriptionMode::Group.into(), "g".into());
+    let spec = v1::SubscriptionSpec { mode, group_id, ..reading("a/t") };
+    let all = [(X, Read, "t"), (X, Manage, "s"), (X, Manage, "g")];
+    tenants.grant("a", &all[..2]).await;
+    let refusal = denial(tenants.x.subscribe("a/s", spec.clone()).await);
+    assert!(refusal.contains("a/g"), "{refusal}");
+    tenants.grant("a", &all).await;
+    tenants.x.subscribe("a/s", spec).await.unwrap();
+    tenants.broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_reader_cannot_stop_the_publishers_of_a_topic_with_its_backlog() {
     let tenants = Tenants::start(&["a/t", "b/t"]).await;
     let Tenants { operator, x, .. } = &tenants;

@@ -1,6 +1,7 @@
 //! Commands applied to a state, by the object they concern.
 
 mod access;
+mod adoption;
 mod brokers;
 mod conditions;
 mod coordinators;

@@ -138,12 +138,14 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
     let is_anonymous = authentication.iter().all(|m| *m == Mechanism::Anonymous);
     require(is_encrypted || is_anonymous, listeners::PLAINTEXT)?;
     require(tls.secret_ref.is_none() || tls.issuer_ref.is_none(), listeners::TWO_SOURCES)?;
-    if let Some(listeners::Exposure { hosts, kind, port, .. }) = &listener.exposure {
+    if let Some(listeners::Exposure { hosts, bootstrap_host, kind, port, .. }) = &listener.exposure
+    {
         let by_port = *kind == listeners::ExposureKind::NodePort;
         require(!by_port || port.is_some_and(|port| port <= 65_436), listeners::NO_NODE_PORT)?;
         let differs = hosts.first().is_some_and(|host| by_port || host.contains(ORDINAL));
         require(differs, listeners::NO_ORDINAL)?;
-        for host in hosts {
+        require(!by_port || bootstrap_host.is_none(), listeners::NO_BOOTSTRAP)?;
+        for host in hosts.iter().chain(bootstrap_host) {
             require(is_host(&host.replace(ORDINAL, "99")), &format!("'{host}' is not a DNS name"))?;
         }
     }
@@ -266,6 +268,11 @@ mod tests {
             ("listeners: [{name: a, apis: [pubsub]}]", listeners::FIRST_IS_NATIVE),
             ("listeners: [{name: a, cors: {origins: ['*']}}]", "use exact origins"),
             ("listeners: [{name: a, exposure: {type: NodePort, hosts: [a]}}]", "NodePort needs"),
+            (
+                "listeners: [{name: a, exposure: {type: NodePort, port: 1, hosts: [a], \
+                 bootstrapHost: a}}]",
+                listeners::NO_BOOTSTRAP,
+            ),
             ("monitoring: {readers: [{principal: local}]}", "spec.monitoring.readers"),
             ("perAddress: {sharePercent: 0}", "use 1 to 100"),
             ("tls: {rotation: {leaf: 1s}}", "spec.tls.rotation.leaf: must be 1h to 365d"),

@@ -271,8 +271,19 @@ spec:
                         annotations:
                           additionalProperties:
                             type: string
-                          description: Annotations of the Services; `{ordinal}` in a value is replaced.
+                          description: |-
+                            Annotations of the Services; `{ordinal}` in a value is replaced. The bootstrap Service has
+                            its own host in place of the first of `hosts`, and omits other values with `{ordinal}`.
                           type: object
+                        bootstrapHost:
+                          description: |-
+                            DNS name in the certificate for a further Service, `NAME-bootstrap-LISTENER`, which reaches
+                            any ready broker. Default: no such Service; clients start with the hosts of some brokers.
+                          maxLength: 253
+                          minLength: 1
+                          nullable: true
+                          pattern: ^[-.a-z0-9]+$
+                          type: string
                         hosts:
                           description: |-
                             DNS names in the certificate, such as `b{ordinal}.weir.example.org`. Each broker advertises
@@ -317,6 +328,8 @@ spec:
                         rule: self.type == 'NodePort' || size(self.hosts) > 0 && self.hosts[0].contains('{ordinal}')
                       - message: NodePort needs port, the node port of the first broker, up to 65436
                         rule: self.type != 'NodePort' || has(self.port) && self.port <= 65436
+                      - message: NodePort has no bootstrapHost; clients start with the port of any broker
+                        rule: self.type != 'NodePort' || !has(self.bootstrapHost)
                     name:
                       description: Name of the listener and of its port in Services.
                       maxLength: 15

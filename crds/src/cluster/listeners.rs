@@ -29,6 +29,8 @@ pub(crate) const NO_ORDINAL: &str =
     "the first host must contain {ordinal}, because clients connect to each broker";
 pub(crate) const NO_NODE_PORT: &str =
     "NodePort needs port, the node port of the first broker, up to 65436";
+pub(crate) const NO_BOOTSTRAP: &str =
+    "NodePort has no bootstrapHost; clients start with the port of any broker";
 
 /// A port for clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
@@ -150,6 +152,8 @@ pub struct IssuerRef {
     self.hosts[0].contains('{ordinal}')").message(NO_ORDINAL))]
 #[x_kube(validation = Rule::new("self.type != 'NodePort' || has(self.port) && self.port <= 65436")
     .message(NO_NODE_PORT))]
+#[x_kube(validation = Rule::new("self.type != 'NodePort' || !has(self.bootstrapHost)")
+    .message(NO_BOOTSTRAP))]
 pub struct Exposure {
     /// Type of the Services: `LoadBalancer`, `NodePort`, or `ClusterIP` behind a gateway that
     /// passes TLS on.
@@ -160,6 +164,11 @@ pub struct Exposure {
     #[schemars(length(min = 1, max = 4))]
     #[schemars(inner(length(max = 253), regex(pattern = "^([-.a-z0-9]|[{]ordinal[}])+$")))]
     pub hosts: Vec<String>,
+    /// DNS name in the certificate for a further Service, `NAME-bootstrap-LISTENER`, which reaches
+    /// any ready broker. Default: no such Service; clients start with the hosts of some brokers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = "^[-.a-z0-9]+$"))]
+    pub bootstrap_host: Option<String>,
     /// Port of these Services, which brokers advertise. Default: the port of the listener.
     /// With `NodePort`, it is the node port of the first broker, and the others have the next ones.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -169,7 +178,8 @@ pub struct Exposure {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub load_balancer_source_ranges: Vec<String>,
-    /// Annotations of the Services; `{ordinal}` in a value is replaced.
+    /// Annotations of the Services; `{ordinal}` in a value is replaced. The bootstrap Service has
+    /// its own host in place of the first of `hosts`, and omits other values with `{ordinal}`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }

@@ -20,8 +20,8 @@ use weir_crds::StreamCluster;
 use weir_crds::cluster::listeners::{Exposure, ExposureKind, Listener, ORDINAL};
 use weir_security::settings::{Protocol, TlsMode};
 
-/// Builds the Services: for the DNS names of brokers, for clients, for the operator, and for each
-/// broker of an exposed listener. A port is added when every ready broker serves it.
+/// Builds the Services: for the DNS names of brokers, for clients, for the operator, and those of
+/// exposed listeners. A port is added when every ready broker serves it.
 pub(super) fn services(
     cluster: &StreamCluster,
     names: &Names,
@@ -70,6 +70,7 @@ pub(super) fn services(
             && (is_offered(&listener) || seen.services.iter().any(exists))
         {
             services.extend((0..pods).map(|at| exposed(cluster, names, listener, exposure, at)));
+            services.extend(bootstrap(cluster, names, listener, exposure));
         }
     }
     services
@@ -125,6 +126,26 @@ fn exposed(
         ..Default::default()
     };
     Service { metadata, spec: Some(spec), ..Default::default() }
+}
+
+/// Builds the Service at which clients of an exposed listener reach any ready broker.
+fn bootstrap(
+    cluster: &StreamCluster,
+    names: &Names,
+    listener: &Listener,
+    exposure: &Exposure,
+) -> Option<Service> {
+    let (host, mut own) = (exposure.bootstrap_host.as_ref()?, exposure.clone());
+    // an annotation for the DNS name of a broker must not point that name here
+    own.annotations.retain(|_, value| {
+        *value = value.replace(&exposure.hosts[0], host);
+        !value.contains(ORDINAL)
+    });
+    let mut service = exposed(cluster, names, listener, &own, 0);
+    service.metadata.name = Some(format!("{}-bootstrap-{}", names.client(), listener.name));
+    let spec = service.spec.as_mut()?;
+    (spec.selector, spec.publish_not_ready_addresses) = (Some(names.selector()), None);
+    Some(service)
 }
 
 fn port(protocol: &str, port: i32) -> NetworkPolicyPort {

@@ -457,6 +457,32 @@ async fn a_paused_cluster_gets_new_certificates_but_no_other_change() {
 }
 
 #[tokio::test]
+async fn a_bootstrap_host_has_a_service_of_the_ready_brokers_and_is_in_the_certificate() {
+    let world = World::secured().await;
+    let host = "b{ordinal}.example.org";
+    let exposure = json!({"hosts": [host], "bootstrapHost": "kafka.example.org",
+        "annotations": {"dns": host, "address": "ip-{ordinal}", "internal": "true"}});
+    let out = json!({"name": "out", "protocol": "kafka", "port": 9094, "exposure": exposure});
+    world.server.change_spec(CLUSTER, "listeners", json!([{"name": "grpc"}, out]));
+    world.steps(3).await;
+    let service = || world.server.get(&format!("{SERVICE}-bootstrap-out"));
+    let (found, inner) = (service().unwrap(), world.server.get(SERVICE).unwrap());
+    let (spec, annotations) = (&found["spec"], &found["metadata"]["annotations"]);
+    assert_eq!(
+        json!([annotations["dns"], annotations["address"], annotations["internal"]]),
+        json!(["kafka.example.org", null, "true"])
+    );
+    assert_eq!(
+        json!([spec["type"], spec["selector"], spec["publishNotReadyAddresses"]]),
+        json!(["LoadBalancer", inner["spec"]["selector"], null])
+    );
+    world.first().serving["out"].check(&["kafka.example.org".into()], days_ago_ms(0)).unwrap();
+    world.server.change_spec(CLUSTER, "listeners", json!([]));
+    world.steps(1).await;
+    assert_eq!(service(), None);
+}
+
+#[tokio::test]
 async fn each_broker_advertises_its_own_node_port() {
     let world = World::secured().await;
     let exposure = json!({"type": "NodePort", "hosts": ["nodes.example.org"], "port": 30_420});

@@ -61,6 +61,7 @@ impl Input<'_> {
                 Some(exposure) => {
                     let ordinal = ordinal.to_string();
                     hosts.extend(exposure.hosts.iter().map(|host| host.replace(ORDINAL, &ordinal)));
+                    hosts.extend(exposure.bootstrap_host.clone());
                 }
                 None => {
                     let broker = names.broker_host(&names.broker(ordinal), self.domain);

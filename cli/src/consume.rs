@@ -92,7 +92,7 @@ fn json_of(message: &Message) -> Value {
 }
 
 /// Prints a message. Text has the name of its topic only if several topics are read.
-fn print(message: &Message, output: Output, has_topics: bool) -> Result<(), Unwritten> {
+pub(crate) fn print(message: &Message, output: Output, has_topics: bool) -> Result<(), Unwritten> {
     let text = |b: &Option<Bytes>| b.as_ref().map(|b| String::from_utf8_lossy(b).into_owned());
     let record = &message.record;
     match output {

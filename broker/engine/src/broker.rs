@@ -119,6 +119,7 @@ mod tests {
                 broker.check_position(client, &at).await.err(),
                 broker.offsets(client, &at, None).await.err(),
                 broker.open_log(client, &at).await.err(),
+                broker.latest(client, &at, b"key").await.err(),
                 broker.delete_records(client, &at, None).await.err(),
                 broker.next_producer_id(client).await.err(),
                 broker.publish_messages(client, later).await.err(),

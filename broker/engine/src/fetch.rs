@@ -9,6 +9,7 @@ use crate::subscribe::response::batch_bytes_max;
 use crate::view::PartitionReader;
 use std::time::Duration;
 use weir_core::replica::tail::LogBatch;
+use weir_records::Record;
 use weir_security::{Action, Resource, Session};
 
 /// Bytes of an answer beside its batches.
@@ -38,6 +39,17 @@ pub struct Fetched {
     pub high_watermark: u64,
     /// Batches in order; the first one may begin before the requested offset.
     pub batches: Vec<LogBatch>,
+}
+
+/// A record in a log.
+#[derive(Clone, Debug)]
+pub struct LogRecord {
+    /// Offset in the partition.
+    pub offset: u64,
+    /// Time at which the leader appended it, in ms since the epoch.
+    pub append_time_ms: u64,
+    /// The record.
+    pub record: Record,
 }
 
 /// Offsets of one partition.

@@ -203,6 +203,17 @@ impl Unpacker {
         }
     }
 
+    /// Waits for memory, and decodes a batch. The caller must not hold any.
+    pub async fn decode(&self, batch: &Bytes) -> Unpacked {
+        let mut need = Self::need(batch);
+        loop {
+            match self.unpack(batch, need, self.reserve(need).await).await {
+                Ok(unpacked) => return unpacked,
+                Err(larger) => need = larger,
+            }
+        }
+    }
+
     /// Runs work that decodes a batch; on a separate thread if that can take long.
     pub async fn run_decoding<T: Send + 'static>(
         &self,

@@ -12,12 +12,11 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use weir_engine::budget::{Answers, Held};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::fetch::{Offsets, Position};
+use weir_engine::fetch::{LogRecord, Offsets, Position};
 use weir_engine::model::LogBatch;
 use weir_engine::subscribe::dispatcher::owned;
 use weir_engine::unpack::Unpacker;
 use weir_proto::v1::{self, log_client::LogClient};
-use weir_records::Record;
 use weir_security::{Action, Session};
 
 /// Size of the batches of one fetch, in bytes.
@@ -78,17 +77,6 @@ impl FromStr for ReadPosition {
         let text = "the position is invalid; pass it on exactly as it was received";
         position.ok_or_else(|| Error::new(ErrorKind::InvalidOffsets, text))
     }
-}
-
-/// A record in a log.
-#[derive(Clone, Debug)]
-pub struct LogRecord {
-    /// Offset in the partition.
-    pub offset: u64,
-    /// Time at which the leader appended it, in ms since the epoch.
-    pub append_time_ms: u64,
-    /// The record.
-    pub record: Record,
 }
 
 /// Records of one partition. Batches that cannot be decoded are left out.
@@ -339,13 +327,7 @@ async fn decode(
 ) -> (Vec<LogRecord>, u64, usize) {
     let (mut records, mut bytes) = (Vec::new(), 0);
     for batch in batches {
-        let mut need = Unpacker::need(&batch.data);
-        let unpacked = loop {
-            match unpacker.unpack(&batch.data, need, unpacker.reserve(need).await).await {
-                Ok(unpacked) => break unpacked,
-                Err(larger) => need = larger,
-            }
-        };
+        let unpacked = unpacker.decode(&batch.data).await;
         let offsets = (0..).map_while(|index| Some(batch.base_offset + unpacked.delta(index)?));
         let all = offsets.zip(unpacked.records.iter().flatten());
         for (offset, record) in all.filter(|(offset, _)| *offset >= next) {

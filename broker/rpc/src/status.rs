@@ -22,7 +22,7 @@ pub fn code(kind: ErrorKind) -> Code {
         AckIdExpired | LeaseTooLong | SubscriptionExpired => Code::FailedPrecondition,
         NotLeader | Exclusive | NotDelivered | NotADeadLetter | Undecodable | TopicRecreated
         | SubscriptionRecreated | OutOfOrder | Fenced | UnknownProducer | TooFewBrokers
-        | NotDeclarable
+        | NotDeclarable | NotCompacted
         | FeatureNotEnabled | BrokerPhase | OtherBroker | NameInUse | PlanNotPrepared
         | ClusterFormed | OtherPrincipal | UnsupportedMechanism => Code::FailedPrecondition,
         Unauthenticated | Expired | Revoked => Code::Unauthenticated,
@@ -136,7 +136,7 @@ mod tests {
             "NOT_LEADER EXCLUSIVE NOT_DELIVERED NOT_A_DEAD_LETTER UNDECODABLE TOPIC_RECREATED \
              SUBSCRIPTION_RECREATED SEQUENCE SEQUENCE SEQUENCE TOO_FEW_BROKERS DECLARE \
              FEATURE_NOT_ENABLED PHASE OTHER_BROKER NAME_IN_USE NOT_PREPARED FORMED \
-             OTHER_PRINCIPAL MECHANISM",
+             OTHER_PRINCIPAL MECHANISM NOT_COMPACTED",
         ),
         (Code::Unauthenticated, "UNAUTHENTICATED EXPIRED REVOKED"),
         (Code::AlreadyExists, "CONFLICT"),

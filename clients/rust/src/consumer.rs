@@ -1,9 +1,11 @@
-//! Reading of partitions by offset, and of single partitions of a subscription ([`Pull`]).
+//! Reading of partitions by offset, of compacted topics by key ([`latest`]), and of single
+//! partitions of a subscription ([`Pull`]).
 
 mod pull;
 
 pub use self::pull::Pull;
 
+use crate::transport::answer_of;
 use crate::{BACKOFF_MAX, Client, Error, backoff, is_transient};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +16,8 @@ use weir_records::{self as records, Record};
 /// Size of one answer in bytes. The allocator returns larger buffers to the system and requests
 /// them again for each answer.
 const ANSWER_BYTES: u32 = 1 << 20;
+/// Time within which a broker must answer a lookup. It waits ten seconds for a leader.
+const LATEST_WITHIN: Duration = Duration::from_secs(15);
 
 /// A message with its position.
 #[derive(Clone, Debug)]
@@ -172,6 +176,40 @@ pub(crate) async fn offsets_of(
             Ok(v1::log_client::LogClient::new(channel).list_offsets(request).await?.into_inner())
         })
         .await
+}
+
+/// Returns the latest message with a key in a compacted topic; `None` if the key was never
+/// published, or is deleted. Without a partition, all are searched.
+///
+/// # Errors
+/// The reason `NOT_COMPACTED` for any other topic. The first lookup at a leader reads its
+/// partition. If that takes more than ten seconds, the call may fail; a repetition continues.
+pub async fn latest(
+    client: &Client,
+    topic: &str,
+    partition: Option<u32>,
+    key: impl Into<bytes::Bytes>,
+) -> Result<Option<Message>, Error> {
+    let request =
+        &v1::GetLatestRequest { topic: topic.to_owned(), key: key.into(), partition, topic_id: 0 };
+    let call = |address: String| async move {
+        let channel =
+            client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
+        let mut log = v1::log_client::LogClient::new(channel)
+            .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
+        answer_of(log.get_latest(request.clone()), LATEST_WITHIN).await
+    };
+    let v1::GetLatestResponse { message, partition, offset, append_time_ms, topic_id } =
+        client.anywhere(call).await?;
+    Ok(message.filter(|message| message.value.is_some()).map(|message| Message {
+        topic: client.full_name(topic).into(),
+        topic_id,
+        partition,
+        offset,
+        append_time_ms,
+        delivery_attempt: 1,
+        record: message.into(),
+    }))
 }
 
 /// Reads a partition and sends the messages of each batch to `out`. Reading continues after a

@@ -1,6 +1,7 @@
 //! One valid command line for every command. They succeed in this order on a single broker with a
 //! topic `orders` that has messages, one of them scheduled, and a subscription `mail` to it that
-//! has a dead-letter topic and a snapshot `before`.
+//! has a dead-letter topic and a snapshot `before`. The compacted topic `addresses` has the
+//! key `ann`.
 
 /// Placeholder for a file of manifests or a data folder.
 pub(crate) const PATH: &str = "PATH";
@@ -10,6 +11,7 @@ pub(crate) const COMMANDS: &[&[&str]] = &[
     &["serve", "--listen", "127.0.0.1:0", "--data", PATH],
     &["topic", "list"],
     &["topic", "describe", "orders"],
+    &["topic", "get", "addresses", "ann"],
     &["topic", "apply", "--file", PATH],
     &["scheduled", "cancel", "orders", "0", "0"],
     &["subscription", "list"],

@@ -1,4 +1,4 @@
-//! Reads the log of a partition by offset.
+//! Reads the log of a partition by offset, and a compacted topic by key.
 
 use crate::GrpcContext;
 use futures::Stream;
@@ -7,8 +7,9 @@ use std::time::Duration;
 use tonic::{Request, Response, Status};
 use weir_engine::budget::Answers;
 use weir_engine::error::Error;
-use weir_engine::fetch::{Fetched, Position};
+use weir_engine::fetch::{Fetched, LogRecord, Position};
 use weir_engine::model::LogBatch;
+use weir_gateway::Latest;
 use weir_proto::v1;
 use weir_proto::v1::log_server::Log;
 use weir_rpc::answer::{self, EncodedAnswer};
@@ -137,5 +138,23 @@ impl Log for GrpcContext {
             offset: offsets.found,
             topic_id: offsets.topic_id,
         }))
+    }
+
+    async fn get_latest(
+        &self,
+        request: Request<v1::GetLatestRequest>,
+    ) -> Result<Response<v1::GetLatestResponse>, Status> {
+        let (session, answers) = (self.session(&request), self.answers(&request));
+        let v1::GetLatestRequest { topic, key, partition, topic_id } = request.into_inner();
+        let topic = Names(&session.namespace).any(&topic).or_status()?;
+        let latest = self.gateway.latest(&session, (&topic, topic_id), partition, key);
+        let (topic_id, latest) = latest.await.or_status()?;
+        let Some(Latest { partition, found, taken: _taken }) = latest else {
+            return Ok(Response::new(v1::GetLatestResponse { topic_id, ..Default::default() }));
+        };
+        let LogRecord { offset, append_time_ms, record } = found;
+        let message = Some(record.into());
+        let latest = v1::GetLatestResponse { message, partition, offset, append_time_ms, topic_id };
+        Ok(answer::within(latest, || answers).await)
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         => Needs::SessionThroughout,
 
         ("weir.v1.Publisher", "Publish" | "CancelScheduled" | "AllocateProducerIds")
-        | ("weir.v1.Log", "ListOffsets")
+        | ("weir.v1.Log", "ListOffsets" | "GetLatest")
         | ("weir.v1.Subscriber", "Acknowledge" | "Nack" | "AcknowledgeWithPublish" | "GetPosition"
             | "ExtendDeadline" | "Settle" | "Seek" | "AcknowledgeIds" | "NackIds" | "ExtendIds")
         | ("weir.v1.Requester", "Reply")

@@ -10,6 +10,7 @@ mod forwarding;
 mod gateway;
 mod issuer_keys;
 mod kafka;
+mod latest;
 mod line_protocol;
 mod listeners;
 mod node;

@@ -90,6 +90,7 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     let mut log = LogClient::new(channel.clone());
     denied!(log.fetch(FetchRequest { topic: name(), partition: Some(0) }));
     denied!(log.fetch_stream(FetchRequest { topic: name(), partition: Some(0) }));
+    denied!(log.get_latest(GetLatestRequest { topic: name() }));
     denied!(log.list_offsets(ListOffsetsRequest { topic: name(), partition: Some(0) }));
 
     let mut subscriber = SubscriberClient::new(channel.clone());

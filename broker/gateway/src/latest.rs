@@ -1,0 +1,91 @@
+//! The latest record of a key, at any broker. All partitions are asked, because a key moves when
+//! its topic grows, and because clients have different partitioners.
+
+use crate::allowance::Taken;
+use crate::gateway::Gateway;
+use crate::links::{Caller, from_peer, once_known};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryStreamExt as _};
+use std::time::Duration;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::fetch::{LogRecord, Position};
+use weir_proto::v1::{self, log_client::LogClient};
+use weir_security::{Action, Session};
+
+/// Limit of a key in bytes, since the call to each partition has a copy.
+const KEY_BYTES_MAX: usize = 16 << 10;
+/// Number of partitions that one lookup calls at a time. Each may answer with a large record.
+const CALLS_MAX: usize = 16;
+
+/// The latest record of a key, which may be a tombstone.
+pub struct Latest {
+    /// Partition of the topic.
+    pub partition: u32,
+    /// The record with its offset.
+    pub found: LogRecord,
+    /// Memory of the record.
+    pub taken: Taken,
+}
+
+impl Gateway {
+    /// Finds the record with a key that was appended last, in one partition of a compacted topic or
+    /// in all. `topic_id` is the expected id; 0 accepts any. Also returns the actual id.
+    pub fn latest<'a>(
+        &'a self,
+        session: &'a Session,
+        (topic, topic_id): (&'a str, u64),
+        partition: Option<u32>,
+        key: Bytes,
+    ) -> BoxFuture<'a, Result<(u64, Option<Latest>), Error>> {
+        Box::pin(async move {
+            let route =
+                once_known(|| self.broker().topic_route(session, Action::Read, topic)).await?;
+            route.check(topic, topic_id, partition)?;
+            if key.len() > KEY_BYTES_MAX {
+                let text = format!("the key has {} bytes; use at most {KEY_BYTES_MAX}", key.len());
+                return Err(Error::new(ErrorKind::TooLarge, text));
+            }
+            let partitions = partition.map_or(0..route.partitions, |only| only..only + 1);
+            let caller = self.admit(session).await?;
+            let _room = caller.room_for(partitions.len().min(CALLS_MAX))?;
+            // Within one millisecond, the key has more likely moved to its partition than from it.
+            let usual = weir_records::partition_of(&key, route.partitions);
+            let order = |l: &Latest| (l.found.append_time_ms, l.partition == usual, l.partition);
+            let (topic_id, mut latest) = (route.id, None);
+            let at = |partition| Position { topic: topic.into(), topic_id, partition, offset: 0 };
+            let mut answers = futures::stream::iter(partitions)
+                .map(|partition| in_partition(&caller, at(partition), &key))
+                .buffer_unordered(CALLS_MAX);
+            while let Some(answer) = answers.try_next().await? {
+                latest = latest.into_iter().chain(answer).max_by_key(order);
+            }
+            Ok((topic_id, latest))
+        })
+    }
+}
+
+async fn in_partition(caller: &Caller, at: Position, key: &Bytes) -> Result<Option<Latest>, Error> {
+    let at = &at;
+    let call = |peer| async move {
+        let Some(peer) = peer else {
+            return caller.broker().latest(&caller.session, at, key).await;
+        };
+        let (topic, topic_id, partition) = (at.topic.clone(), at.topic_id, Some(at.partition));
+        let request = v1::GetLatestRequest { topic, key: key.clone(), partition, topic_id };
+        let mut log = LogClient::new(peer).max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
+        let v1::GetLatestResponse { message, offset, append_time_ms, .. } =
+            log.get_latest(request).await.map_err(from_peer)?.into_inner();
+        let found = message.map(|m| LogRecord { offset, append_time_ms, record: m.into() });
+        caller.count_bytes(found.as_ref().map_or(0, bytes_of));
+        Ok(found)
+    };
+    let found = caller.at_leader((&at.topic, at.partition), Duration::ZERO, call).await?;
+    let Some(found) = found else { return Ok(None) };
+    let taken = caller.node.undecoded.take(&caller.session.principal.name, bytes_of(&found))?;
+    Ok(Some(Latest { partition: at.partition, found, taken }))
+}
+
+fn bytes_of(found: &LogRecord) -> usize {
+    size_of_val(&found.record.headers[..]) + weir_records::encoded_bytes_max(&found.record)
+}

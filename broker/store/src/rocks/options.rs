@@ -22,6 +22,9 @@ pub(super) fn database_options(direct: bool, sizes: Sizes) -> Options {
     options.set_bytes_per_sync(PIECE_BYTES);
     options.set_writable_file_max_buffer_size(PIECE_BYTES);
     options.set_use_direct_io_for_flush_and_compaction(direct);
+    // Flushed payloads are not in the page cache, and readers take them in the order of their file.
+    // The default would turn off the kernel's read-ahead, so that each batch waited for the disk.
+    options.set_advise_random_on_open(false);
     options.create_missing_column_families(true);
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_track_and_verify_wals_in_manifest(true);

@@ -149,7 +149,8 @@ async fn create_one(
     configs.spec.partitions = or_default(topic.num_partitions, configs.spec.partitions);
     configs.spec.replicas = or_default(topic.replication_factor.into(), configs.spec.replicas);
     for CreatableTopicConfig { name, value } in &topic.configs {
-        configs.set(name, value.as_deref().ok_or_else(Refusal::no_value)?)?;
+        let value = value.as_deref().ok_or_else(|| Refusal::no_value(Code::INVALID_CONFIG))?;
+        configs.set(name, value)?;
     }
     let stored = store(cx, (&name, None), &configs, validate_only).await;
     match (stored, existing(cx, &name)?) {
@@ -255,6 +256,10 @@ pub(crate) async fn create_partitions(
 async fn delete_one(cx: &RequestContext, asked: &mut DeleteTopicState) -> Result<(), Refusal> {
     let unknown = || Refusal::new(Code::UNKNOWN_TOPIC_ID, "no topic has this id");
     let topic = match (&asked.name, asked.topic_id == Uuid::default()) {
+        // Clients that delete a topic if it exists expect this code.
+        (Some(name), true) if cx.topic_name(name).is_err() => {
+            return Err(Refusal::new(Code::UNKNOWN_TOPIC_OR_PARTITION, "no topic has this name"));
+        }
         (Some(name), true) => changeable(cx, name)?,
         (None, false) => {
             let (name, id) = cx.topic_by_uuid(asked.topic_id).ok_or_else(unknown)?;
@@ -280,9 +285,16 @@ pub(crate) async fn delete(
         return Reply::Close;
     }
     let named = |name| DeleteTopicState { name: Some(name), ..Default::default() };
+    let all: Vec<_> = topics.into_iter().chain(topic_names.into_iter().map(named)).collect();
+    let check_once = once_each(all.iter().map(|asked| (&asked.name, asked.topic_id)));
     let mut responses = Vec::new();
-    for mut asked in topics.into_iter().chain(topic_names.into_iter().map(named)) {
-        let (error_code, error_message) = outcome(cx, &delete_one(cx, &mut asked).await).await;
+    for original in &all {
+        let mut asked = original.clone();
+        let deleted = async {
+            check_once((&original.name, original.topic_id))?;
+            delete_one(cx, &mut asked).await
+        };
+        let (error_code, error_message) = outcome(cx, &deleted.await).await;
         let DeleteTopicState { name, topic_id } = asked;
         responses.push(DeletableTopicResult { name, topic_id, error_code, error_message });
     }

@@ -167,6 +167,49 @@ async fn a_topic_is_validated_created_enlarged_configured_and_deleted() {
     broker.running.stop().await;
 }
 
+/// The comparison with Kafka has found these.
+#[tokio::test(flavor = "multi_thread")]
+async fn faulty_requests_get_the_codes_of_kafka_and_delete_nothing() {
+    let broker = single().await;
+    let mut client = Client::of(&broker.running).await;
+    client.call(7, &creation("t", (1, 1), &[])).await;
+    let mut without_value = edit(0, "retention.ms", "");
+    without_value.resources[0].configs[0].value = None;
+    assert_eq!(client.call(1, &without_value).await.responses[0].error_code, Code::INVALID_REQUEST);
+    let topic_names = ["t", "t", "a b"].map(Text::from).into();
+    let deleted = client.call(5, &DeleteTopicsRequest { topic_names, ..Default::default() }).await;
+    assert_eq!(Vec::from_iter(deleted.responses.iter().map(|r| r.error_code.0)), [42, 42, 3]);
+    assert_eq!(client.call(5, &deletion()).await.responses[0].error_code, Code::NONE);
+    let request = InitProducerIdRequest { transactional_id: Some("".into()), ..Default::default() };
+    assert_eq!(client.call(5, &request).await.error_code, Code::INVALID_REQUEST);
+    for (version, protocol) in [(6, Some(Text::default())), (7, None)] {
+        assert_eq!(
+            client.call(version, &JoinGroupRequest::default()).await.protocol_name,
+            protocol
+        );
+    }
+    broker.running.stop().await;
+}
+
+/// MirrorMaker sends such a request: it deletes every configuration that its source has not set.
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_an_unknown_configuration_does_not_refuse_the_other_changes() {
+    let broker = single().await;
+    let mut client = Client::of(&broker.running).await;
+    let created = client.call(7, &creation("t", (1, 1), &[("segment.ms", "9")])).await;
+    assert_eq!(created.topics[0].error_code, Code::NONE);
+    let mut request = edit(0, "retention.ms", "60000");
+    for name in ["remote.storage.enable", "message.format.version", "segment.ms"] {
+        let deletion = IncrementalConfig { name: name.into(), config_operation: 1, value: None };
+        request.resources[0].configs.push(deletion);
+    }
+    assert_eq!(client.call(1, &request).await.responses[0].error_code, Code::NONE);
+    assert_eq!(own_configs(&mut client).await, "retention.ms=60000");
+    let setting = client.call(1, &edit(0, "remote.storage.enable", "true")).await;
+    assert_eq!(setting.responses[0].error_code, Code::INVALID_CONFIG);
+    broker.running.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_resources_declare_is_not_changed_by_clients() {
     let broker = single().await;

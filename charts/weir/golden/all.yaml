@@ -17,6 +17,411 @@ metadata:
 apiVersion: v1
 kind: ConfigMap
 metadata:
+  name: weir-dashboard-groups
+  namespace: weir
+  labels:
+    app.kubernetes.io/name: weir-operator
+    app.kubernetes.io/instance: weir
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/part-of: weir
+    helm.sh/chart: weir-0.1.0
+    grafana_dashboard: "1"
+data:
+  weir-groups.json: |
+    {
+     "uid": "weir-groups",
+     "title": "Weir consumer groups",
+     "description": "Consumer groups of Kafka's clients: lag, members, commits.",
+     "tags": [
+      "weir"
+     ],
+     "schemaVersion": 39,
+     "version": 1,
+     "editable": true,
+     "timezone": "browser",
+     "refresh": "10s",
+     "time": {
+      "from": "now-30m",
+      "to": "now"
+     },
+     "annotations": {
+      "list": []
+     },
+     "links": [
+      {
+       "type": "dashboards",
+       "tags": [
+        "weir"
+       ],
+       "title": "Weir",
+       "asDropdown": false,
+       "includeVars": true,
+       "keepTime": true,
+       "icon": "external link",
+       "targetBlank": false,
+       "tooltip": ""
+      }
+     ],
+     "templating": {
+      "list": [
+       {
+        "name": "datasource",
+        "label": "Prometheus",
+        "type": "datasource",
+        "query": "prometheus",
+        "refresh": 1
+       },
+       {
+        "name": "namespace",
+        "label": "Namespace",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led, namespace)",
+         "refId": "namespace"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       },
+       {
+        "name": "group",
+        "label": "Group",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_group_members{namespace=~\"$namespace\"}, group)",
+         "refId": "group"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       }
+      ]
+     },
+     "panels": [
+      {
+       "id": 1,
+       "type": "timeseries",
+       "title": "Lag in records",
+       "description": "Offsets that are not committed, in the partitions in which the group has committed.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 0,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (group, topic) (weir_group_lag_records{namespace=~\"$namespace\", group=~\"$group\"})",
+         "legendFormat": "{{group}} in {{topic}}"
+        }
+       ]
+      },
+      {
+       "id": 2,
+       "type": "timeseries",
+       "title": "Lag in seconds",
+       "description": "Age of the oldest record that is not committed.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 0,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "s",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (group, topic) (weir_group_lag_seconds{namespace=~\"$namespace\", group=~\"$group\"})",
+         "legendFormat": "{{group}} in {{topic}}"
+        }
+       ]
+      },
+      {
+       "id": 3,
+       "type": "timeseries",
+       "title": "Committed offsets per second",
+       "description": "Progress of the group. It is negative after a reset to earlier offsets.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 8,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "cps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (group, topic) (deriv(weir_group_committed_offset{namespace=~\"$namespace\", group=~\"$group\"}[1m]))",
+         "legendFormat": "{{group}} in {{topic}}"
+        }
+       ]
+      },
+      {
+       "id": 4,
+       "type": "timeseries",
+       "title": "Members",
+       "description": "Members of each group, by its state. A group that is rarely Stable keeps rebalancing.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 8,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (group, state) (weir_group_members{namespace=~\"$namespace\", group=~\"$group\"})",
+         "legendFormat": "{{group}} {{state}}"
+        }
+       ]
+      },
+      {
+       "id": 5,
+       "type": "timeseries",
+       "title": "Groups by broker",
+       "description": "Groups that each broker coordinates.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 16,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (pod) (weir_groups{namespace=~\"$namespace\"})",
+         "legendFormat": "{{pod}}"
+        }
+       ]
+      },
+      {
+       "id": 6,
+       "type": "timeseries",
+       "title": "Groups without metrics",
+       "description": "Groups beyond the limit of series. The other panels do not show them.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 16,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(weir_groups_omitted{namespace=~\"$namespace\"})",
+         "legendFormat": "omitted"
+        }
+       ]
+      }
+     ]
+    }
+---
+# Source: weir/templates/monitoring.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
   name: weir-dashboard-overview
   namespace: weir
   labels:
@@ -2485,6 +2890,15 @@ spec:
             summary: "Weir subscription has lost messages"
             description: "{{ $labels.subscription }} has lost messages in the last hour, because its backlog was full or it has expired."
             runbook_url: https://runbook.example/weir#weirsubscriptiondropsmessages
+        - alert: WeirConsumerGroupBehind
+          expr: max by (namespace, group, topic) (weir_group_lag_seconds) * on (namespace, group) group_left () (max by (namespace, group) (weir_group_members) > bool 0) > 900
+          for: 10m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir consumer group is behind"
+            description: "{{ $labels.group }} has members and is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}; retention may remove records before it reads them."
+            runbook_url: https://runbook.example/weir#weirconsumergroupbehind
         - alert: WeirClientsThrottled
           expr: max by (namespace, quota) (rate(weir_throttled_seconds_total[5m])) > 0.5
           for: 15m

@@ -6,6 +6,7 @@ pub mod alone;
 pub mod faults;
 pub mod invalid;
 mod jobs;
+pub mod kafka;
 pub mod load;
 pub mod reach;
 pub mod security;

@@ -13,7 +13,7 @@ use weir_e2e::load::under_load;
 use weir_e2e::security::{
     access, cert_manager, certificates, migration, outage, quotas, strangers,
 };
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, invalid, reach, upgrade};
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, invalid, kafka, reach, upgrade};
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: make e2e"]
@@ -41,6 +41,7 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
     reinstall(&k).await?;
     if let Some(home) = &k.home {
         reach::run(&k, home).await?;
+        kafka::run(&k, home).await?;
     }
     remove(&k).await
 }

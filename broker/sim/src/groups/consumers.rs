@@ -81,7 +81,7 @@ impl World {
     }
 
     /// Asks a leader that does not know its successor yet for the assignment of a member. The
-    /// heartbeat changes nothing there, so no record delays the answer.
+    /// heartbeat changes nothing there, so only the proof of leadership prevents an answer.
     pub(super) fn beat_at_replaced_leader(&mut self, id: RaftGroupId, to: BrokerId) {
         let state = self.group_at(to, id).and_then(|replica| replica.machine().coordinator());
         let Some(group) = state.and_then(|state| state.group(GROUP)).cloned() else { return };
@@ -91,15 +91,13 @@ impl World {
                 continue;
             }
             let (member_id, generation) = (member.id.clone(), state.epoch);
-            let client = usize::from(member_id.as_bytes()[0] - b'0');
             let beat = ConsumerBeat {
                 caller: Caller { member_id, instance_id: None, generation },
                 owned: Some(Vec::new()),
                 topics: Some(state.topics.clone()),
                 ..Default::default()
             };
-            let holders = self.members().holders;
-            let sent = Sent { client, serial: u64::MAX, holders, ..Default::default() };
+            let sent = Sent { serial: u64::MAX, ..Default::default() };
             let ticket = self.ticket(to, Asked::Group(sent));
             let Some(node) = self.node(to) else { return };
             node.coordinate(ticket, id, GROUP, GroupRequest::Beat(Box::new(beat)));
@@ -118,6 +116,7 @@ impl Consumers {
         let GroupAnswer::Beaten(Beaten { epoch, assignment: Some(assignment), .. }) = answer else {
             return;
         };
+        assert_ne!(sent.serial, u64::MAX, "a replaced leader assigns {assignment:?}");
         assert!(*epoch >= sent.generation, "epoch {epoch} follows {}", sent.generation);
         for partition in assignment {
             let key = (*epoch, partition.index as u8);

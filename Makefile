@@ -4,7 +4,7 @@ SHELL := /bin/bash
 ROCKSDB_VERSION := $(shell sed -n '/^name = "librocksdb-sys"$$/{n;s/version = "\(.*\)"/\1/p}' Cargo.lock)
 ROCKSDB_CACHE := $(HOME)/.cache/weir/rocksdb-$(ROCKSDB_VERSION)-crc
 PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables jq valgrind curl
-PACKAGES_E2E := containerd runc containernetworking-plugins etcd-server conntrack iptables iproute2 prometheus openssl
+PACKAGES_E2E := containerd runc containernetworking-plugins etcd-server conntrack iptables iproute2 prometheus openssl kcat
 RUNS ?= 1000
 # One profile and one selection of crates for tests, measurements and releases. Cargo unifies features over the selected crates,
 # so another selection would compile many dependencies again.
@@ -17,7 +17,7 @@ CRATE_TESTS = $(filter-out system,$(sort $(shell cargo metadata --no-deps --form
 # Folder in which scripts find the programs.
 export WEIR_BIN_DIR ?= $(abspath $(or $(CARGO_TARGET_DIR),target))/release
 
-.PHONY: help run test fast unit system examples clients kafka-clients stubs e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-reach bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
+.PHONY: help run test fast unit system examples clients kafka-clients kfake stubs e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-reach bench-kafka bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
 
 help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
@@ -62,9 +62,16 @@ examples: build ## run five examples of typical uses of a message queue against 
 clients: build ## test clients in Python, Go, Node and Java; ADAPTERS=a,b and SCENARIOS=c,d select by parts of names
 	$(TEST) --test system -- --ignored --nocapture --test-threads 1 clients::$(if $(SCENARIOS),table) --skip reach::
 
+# The tests in NEED_KAFKA use both Weir and Kafka. Those of kafka::matrix run once with each.
+NEED_KAFKA := kafka::compared mirror_maker
+IGNORED := $(TEST) --test system -- --ignored --nocapture --test-threads 1
 kafka-clients: PACKAGES += kcat
-kafka-clients: build ## test Kafka's clients: kcat, librdkafka, franz-go and Java; ADAPTERS=a,b selects, KILLS (20) leaders are killed
-	$(TEST) --test system -- --ignored --nocapture --test-threads 1 kafka::
+kafka-clients: build ## test Kafka's clients and applications, and compare Weir with Kafka; ADAPTERS=a,b selects clients; sizes: tests/clients/README.md
+	$(IGNORED) kafka:: $(addprefix --skip ,$(NEED_KAFKA))
+	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --beside-kafka '$(IGNORED) $(NEED_KAFKA) kafka::matrix'
+
+kfake: build ## run the behaviour tests of franz-go against Weir, and print the share that passes; ONLY=PATTERN selects
+	./tests/clients/kfake/run.sh '$(ONLY)'
 
 stubs: ## generate the Python and Go packages of weir.v1 into OUT (target/stubs); needs Python, and no protoc
 	@./clients/stubs/build.sh python
@@ -114,6 +121,9 @@ bench: deps rocksdb ## measure duration and allocations of the hot paths (criter
 
 bench-reach: build ## measure forwarding, HTTP readers, many consumers and many subscriptions; ONLY=name selects one
 	$(TEST) --test system -- --ignored --nocapture --test-threads 1 reach::$(ONLY)
+
+bench-kafka: build ## measure the Kafka port beside gRPC, idle fetch sessions and 10,000 groups; ONLY=produce,fetch,idle,groups selects
+	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --kafka-goals $(if $(ONLY),--only $(ONLY))
 
 bench-share: build ## compare a shared subscription with RabbitMQ (needs Debian's rabbitmq-server, a JVM and Maven)
 	./bench/share.sh

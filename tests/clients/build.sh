@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Builds the adapter in a folder beside this script, outside of the clone, and prints the path of a
 # program that starts it. Exits with status 3 if the toolchain is missing.
+# A variant replaces the version of the first dependency, or selects the library of a Go adapter.
 set -euo pipefail
-name=$(basename "${1:?usage: build.sh FOLDER}")
+IFS=@ read -r name variant <<<"$(basename "${1:?usage: build.sh FOLDER[@VARIANT]}")"
 here=$(cd "$(dirname "$0")" && pwd)
 cache=$HOME/.cache/weir/clients
-out=$cache/adapters/$name
+out=$cache/adapters/$name${variant:+@$variant}
 
 need() {
   for tool in "$@"; do
@@ -26,13 +27,14 @@ cp -r "$here/$name/." .
 case $name in
 *-python)
   need python3
+  [ -z "$variant" ] || sed -i "1s/==.*/==$variant/" requirements.txt
   [ -x venv/bin/pip ] || python3 -m venv venv >&2
   if_changed requirements.txt venv/bin/pip install -q --disable-pip-version-check -r requirements.txt
   start="'$out/venv/bin/python' -u '$out/adapter.py'"
   ;;
 *-go)
   need go
-  go build -buildvcs=false -o adapter . >&2
+  go build -buildvcs=false -ldflags "-s -X main.variant=$variant" -o adapter . >&2
   start="'$out/adapter'"
   ;;
 *-node)
@@ -42,6 +44,7 @@ case $name in
   ;;
 *-java)
   need java javac mvn
+  [ -z "$variant" ] || sed -i "0,/<version>[1-9][^<]*/s//<version>$variant/" pom.xml
   if_changed pom.xml mvn -q -B dependency:build-classpath -Dmdep.outputFile=classpath
   if_changed Adapter.java javac -proc:none -cp "$(cat classpath)" -d classes Adapter.java
   start="java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '$out/classes:$(cat classpath)' Adapter"

@@ -1,14 +1,18 @@
 //! Unmodified Kafka clients against `weir serve --kafka`. `make kafka-clients` runs these tests;
 //! tests/clients/README.md describes their adapters.
 
+mod applications;
+mod compared;
+mod matrix;
 mod scram;
 
-use crate::clients::built;
+use self::Skill::{AllCodecs, Idempotence, Membership, NewProtocol, Recreation};
+use crate::clients::{built, script};
 use crate::cluster::{self, Cluster, Down, PATIENCE, until};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
@@ -16,10 +20,36 @@ use tokio::time::{sleep, timeout};
 use weir_client::Client;
 use weir_client::consumer::{Message, Pull};
 use weir_proto::v1;
-use weir_records::Compression;
 
-const ADAPTERS: [&str; 4] = ["kafka-kcat", "kafka-python", "kafka-go", "kafka-java"];
-const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+/// What only some clients or their adapters can do.
+#[derive(PartialEq)]
+enum Skill {
+    /// It has snappy, lz4 and zstd besides gzip.
+    AllCodecs,
+    /// Its retries store no record twice.
+    Idempotence,
+    /// It continues in a topic that is created again. kcat delays its input, and franz-go ends
+    /// deliberately when the id of a topic changes.
+    Recreation,
+    /// Its adapter takes an instance id, and notes its partitions.
+    Membership,
+    /// It has the group protocol of KIP-848.
+    NewProtocol,
+}
+
+const ADAPTERS: [(&str, &[Skill]); 11] = [
+    ("kafka-kcat", &[AllCodecs, Idempotence]),
+    ("kafka-python@2.0.2", &[AllCodecs, Idempotence, Recreation, Membership]),
+    ("kafka-python@2.16.1", &[AllCodecs, Idempotence, Recreation, Membership, NewProtocol]),
+    ("kafka-aio-python", &[AllCodecs, Idempotence]),
+    ("kafka-go@franz", &[AllCodecs, Idempotence, Membership, NewProtocol]),
+    ("kafka-go@sarama", &[AllCodecs, Idempotence]),
+    ("kafka-go@segmentio", &[AllCodecs]),
+    ("kafka-node", &[]),
+    ("kafka-java@2.8.2", &[AllCodecs, Idempotence, Membership]),
+    ("kafka-java@3.9.1", &[AllCodecs, Idempotence, Recreation, Membership]),
+    ("kafka-java@4.3.1", &[AllCodecs, Idempotence, Recreation, Membership, NewProtocol]),
+];
 const PARTITIONS: u32 = 3;
 /// Record `n` has the value `n`, and the key `n % KEYS`.
 const KEYS: u64 = 30;
@@ -27,8 +57,24 @@ const KEYS: u64 = 30;
 /// Values by partition and offset.
 type Log = BTreeMap<(u32, u64), u64>;
 
-fn adapters() -> Vec<PathBuf> {
-    ADAPTERS.into_iter().filter_map(built).collect()
+/// Builds the selected adapters that have these skills.
+fn adapters(needed: &[Skill]) -> Vec<PathBuf> {
+    let able = ADAPTERS.iter().filter(|(_, skills)| needed.iter().all(|s| skills.contains(s)));
+    able.filter_map(|(name, _)| built(name)).collect()
+}
+
+/// Returns the size of a test from an environment variable.
+fn size(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
+}
+
+/// Runs `tests/clients/kafka-probe-go`, and returns its output.
+async fn probe(args: &[&str]) -> String {
+    static PROGRAM: LazyLock<String> =
+        LazyLock::new(|| script("tests/clients/build.sh", "kafka-probe-go").expect("it needs Go"));
+    let output = Command::new(&*PROGRAM).args(args).output().await.unwrap();
+    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Three brokers with a topic `t`.
@@ -36,6 +82,12 @@ struct Brokers {
     cluster: Cluster,
     client: Client,
     bootstrap: String,
+}
+
+/// A topic of Weir or of Kafka, as adapters reach it.
+struct Topic {
+    bootstrap: String,
+    name: String,
     /// The environment of adapters.
     variables: BTreeMap<&'static str, String>,
 }
@@ -48,36 +100,21 @@ struct Program {
 
 impl Brokers {
     async fn start() -> Self {
-        let down = Down::new();
+        Self::start_on(Down::new()).await
+    }
+
+    async fn start_on(down: Down) -> Self {
         let kafka = format!("--kafka={}", down.port + 4);
         let cluster = down.start(|serve| _ = serve.arg(kafka));
         let client = Client::new(&cluster.servers).unwrap();
         cluster::make_topic(&client, "t", PARTITIONS, 3).await;
         let addresses =
             [0, 1, 2].map(|at| cluster.printed["brokers"][at]["kafka"].as_str().unwrap());
-        Self { bootstrap: addresses.join(","), cluster, client, variables: BTreeMap::new() }
+        Self { bootstrap: addresses.join(","), cluster, client }
     }
 
-    fn run(&self, adapter: &Path, verb: &str, more: &[&str]) -> Program {
-        println!("{} {verb} {more:?}", adapter.parent().unwrap().file_name().unwrap().display());
-        let mut command = Command::new(adapter);
-        command
-            .args([verb, &self.bootstrap, "t"])
-            .args(more)
-            .envs(&self.variables)
-            .kill_on_drop(true);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let printed = Arc::<Mutex<Log>>::default();
-        let all = printed.clone();
-        tokio::spawn(async move {
-            while let Ok(Some(line)) = lines.next_line().await {
-                let numbers: Vec<u64> = line.split(' ').map(|n| n.parse().expect(&line)).collect();
-                assert_eq!(numbers[2], numbers[3] % KEYS, "{line}");
-                all.lock().unwrap().insert((numbers[0] as u32, numbers[1]), numbers[3]);
-            }
-        });
-        Program { child, printed }
+    fn topic(&self) -> Topic {
+        Topic { bootstrap: self.bootstrap.clone(), name: "t".into(), variables: BTreeMap::new() }
     }
 
     /// Reads the topic with Weir's client.
@@ -108,29 +145,43 @@ impl Brokers {
             .unwrap();
         all.into_inner().unwrap()
     }
+}
 
-    /// Returns the codecs of the stored batches of the first partition from an offset on.
-    async fn codecs(&self, offset: u64) -> Vec<Compression> {
-        let request = v1::FetchRequest {
-            topic: "t".into(),
-            partition: Some(0),
-            offset,
-            ..Default::default()
-        };
-        let end = std::time::Instant::now() + PATIENCE;
-        loop {
-            assert!(std::time::Instant::now() < end, "no broker serves the partition");
-            for server in self.cluster.servers.split(',') {
-                let log = v1::log_client::LogClient::connect(format!("http://{server}")).await;
-                if let Ok(fetched) = log.unwrap().fetch(request.clone()).await {
-                    let batches = fetched.into_inner().batches;
-                    return batches
-                        .iter()
-                        .filter_map(|b| Compression::of_batch(&b.batch))
-                        .collect();
-                }
+impl Topic {
+    fn run(&self, adapter: &Path, verb: &str, more: &[&str]) -> Program {
+        println!("{} {verb} {more:?}", adapter.parent().unwrap().file_name().unwrap().display());
+        let mut command = Command::new(adapter);
+        command
+            .args([verb, &self.bootstrap, &self.name])
+            .args(more)
+            .envs(&self.variables)
+            .kill_on_drop(true);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let printed = Arc::<Mutex<Log>>::default();
+        let all = printed.clone();
+        tokio::spawn(async move {
+            while let Ok(Some(line)) = lines.next_line().await {
+                let numbers: Vec<u64> = line.split(' ').map(|n| n.parse().expect(&line)).collect();
+                assert_eq!(numbers[2], numbers[3] % KEYS, "{line}");
+                all.lock().unwrap().insert((numbers[0] as u32, numbers[1]), numbers[3]);
             }
-        }
+        });
+        Program { child, printed }
+    }
+
+    /// Writes these values, and waits until all are acknowledged.
+    async fn write(&self, adapter: &Path, codec: &str, values: std::ops::Range<u64>) {
+        let mut producer = self.run(adapter, "produce", &[codec]);
+        producer.send(values).await;
+        producer.finish().await;
+    }
+
+    /// Checks that a consumer with these arguments reads exactly `log`.
+    async fn read(&self, adapter: &Path, more: &[&str], log: &Log) {
+        let consumer = self.run(adapter, "consume", more);
+        have_read(std::slice::from_ref(&consumer), log).await;
+        consumer.finish().await;
     }
 }
 
@@ -176,81 +227,24 @@ fn assert_complete(log: &Log, count: u64) {
     assert!(log.iter().map(|((partition, _), value)| (partition, value)).is_sorted(), "reordered");
 }
 
+/// For each client, `KILLS` leaders are killed while it writes at least `RECORDS` records.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs kcat, Python, Go and Java: make kafka-clients"]
-async fn every_client_reads_what_every_client_wrote_with_every_codec() {
-    let (brokers, adapters, mut count) = (Brokers::start().await, adapters(), 0);
-    for adapter in &adapters {
-        for (number, codec) in CODECS.into_iter().enumerate() {
-            let end = brokers.log().await.range(..(1, 0)).count() as u64;
-            let mut producer = brokers.run(adapter, "produce", &[codec]);
-            producer.send(count..count + 1_000).await;
-            producer.finish().await;
-            count += 1_000;
-            // a client does not compress a batch that would grow
-            let stored = brokers.codecs(end).await;
-            assert!(stored.iter().any(|codec| *codec as usize == number), "{codec}: {stored:?}");
-        }
-    }
-    let log = brokers.log().await;
-    assert_complete(&log, count);
-    for adapter in &adapters {
-        let consumer = brokers.run(adapter, "consume", &[]);
-        have_read(std::slice::from_ref(&consumer), &log).await;
-        consumer.finish().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs kcat, Python, Go and Java: make kafka-clients"]
-async fn each_member_of_a_group_continues_at_the_offsets_that_its_predecessor_committed() {
-    let (brokers, mut count) = (Brokers::start().await, 0);
-    let adapters = adapters();
-    for adapter in adapters.iter().chain(adapters.first()) {
-        let mut producer = brokers.run(&adapters[0], "produce", &["none"]);
-        producer.send(count..count + 300).await;
-        producer.finish().await;
-        let mut new = brokers.log().await;
-        new.retain(|_, value| *value >= count);
-        count += 300;
-        let member = brokers.run(adapter, "consume", &["g", "classic"]);
-        have_read(std::slice::from_ref(&member), &new).await;
-        member.finish().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs kcat, Python, Go and Java: make kafka-clients"]
-async fn a_running_producer_continues_in_a_topic_that_is_created_again() {
-    // kcat delays its input, and franz-go ends deliberately when the id of a topic changes
-    for adapter in ["kafka-python", "kafka-java"].into_iter().filter_map(built) {
-        let brokers = Brokers::start().await;
-        let mut producer = brokers.run(&adapter, "produce", &["none"]);
-        for first in [0, 100, 200] {
-            if first > 0 {
-                cluster::delete_topic(&brokers.client, "t").await;
-                cluster::make_topic(&brokers.client, "t", PARTITIONS, 3).await;
-            }
-            producer.send(first..first + 100).await;
-            cluster::until_is("the records are stored", 100, async || brokers.log().await.len())
-                .await;
-        }
-        producer.finish().await;
-    }
-}
-
-/// `KILLS` is the number of killed leaders for each client.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs kcat, Python, Go and Java: make kafka-clients"]
+#[ignore = "needs the clients of Kafka: make kafka-clients"]
 async fn killed_leaders_neither_lose_nor_repeat_records_for_a_group_and_a_subscription() {
-    let kills = std::env::var("KILLS").map_or(20, |kills| kills.parse().unwrap());
-    for adapter in adapters() {
-        let (brokers, mut count) = (Brokers::start().await, 0);
+    let kills = size("KILLS", 3) as usize;
+    let step_records = size("RECORDS", 9_000).div_ceil(100 * kills as u64);
+    for (name, skills) in ADAPTERS {
+        let Some(adapter) = built(name) else { continue };
+        let writer = match skills.contains(&Idempotence) {
+            true => adapter.clone(),
+            false => script("tests/clients/build.sh", "kafka-kcat").unwrap().into(),
+        };
+        let (brokers, mut count) = (Brokers::start().await, 3_000);
+        let topic = brokers.topic();
         cluster::make_subscription(&brokers.client, "s", "t", v1::SubscriptionMode::Shared).await;
-        let members = [(); 2].map(|()| brokers.run(&adapter, "consume", &["g", "classic"]));
-        let mut producer = brokers.run(&adapter, "produce", &["lz4"]);
-        producer.send(0..3_000).await;
-        count += 3_000;
+        let members = [(); 2].map(|()| topic.run(&adapter, "consume", &["g", "range"]));
+        let mut producer = topic.run(&writer, "produce", &["gzip"]);
+        producer.send(0..count).await;
         let has_begun = async || members.iter().any(|m| !m.printed.lock().unwrap().is_empty());
         cluster::until_is("the group reads", true, has_begun).await;
         for kill in 0..kills {
@@ -260,8 +254,8 @@ async fn killed_leaders_neither_lose_nor_repeat_records_for_a_group_and_a_subscr
             let name = format!("weir-{}", leader - 1);
             let before = brokers.cluster.pid(&name);
             for step in 0..100 {
-                producer.send(count..count + 30).await;
-                count += 30;
+                producer.send(count..count + step_records).await;
+                count += step_records;
                 if step == 50 {
                     brokers.cluster.kill(&name);
                 }

@@ -1,4 +1,4 @@
-// Drives franz-go. See "The Kafka adapters" in ../README.md.
+// Drives franz-go, Sarama or segmentio's kafka-go. See "The Kafka adapters" in ../README.md.
 package main
 
 import (
@@ -11,10 +11,22 @@ import (
 	"log"
 	"os"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
+
+// The library, which build.sh sets.
+var variant string
+
+var (
+	servers, topic = strings.Split(os.Args[2], ","), os.Args[3]
+	mechanism      = os.Getenv("KAFKA_MECHANISM")
+	user, password = os.Getenv("KAFKA_USER"), os.Getenv("KAFKA_PASSWORD")
+)
+
+type library interface {
+	produce(codec string)
+	// Returns after the context has ended. Without a group, both texts are empty.
+	consume(ctx context.Context, group, assignor string)
+}
 
 func check(err error) {
 	if err != nil {
@@ -22,73 +34,39 @@ func check(err error) {
 	}
 }
 
-func secured(mechanism string) []kgo.Opt {
-	ca, err := os.ReadFile(os.Getenv("KAFKA_CA_FILE"))
+func must[T any](value T, err error) T {
 	check(err)
+	return value
+}
+
+func trusted() *tls.Config {
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(ca)
-	auth := scram.Auth{User: os.Getenv("KAFKA_USER"), Pass: os.Getenv("KAFKA_PASSWORD")}
-	sasl := auth.AsSha256Mechanism()
-	if mechanism == "SCRAM-SHA-512" {
-		sasl = auth.AsSha512Mechanism()
-	}
-	return []kgo.Opt{kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(sasl)}
+	roots.AppendCertsFromPEM(must(os.ReadFile(os.Getenv("KAFKA_CA_FILE"))))
+	return &tls.Config{RootCAs: roots}
 }
 
-func open(options ...kgo.Opt) *kgo.Client {
-	if mechanism := os.Getenv("KAFKA_MECHANISM"); mechanism != "" {
-		options = append(options, secured(mechanism)...)
-	}
-	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(strings.Split(os.Args[2], ",")...))...)
-	check(err)
-	return client
-}
-
-func produce(topic, codec string) {
-	client := open(kgo.ProducerBatchCompression(map[string]kgo.CompressionCodec{
-		"none":   kgo.NoCompression(),
-		"gzip":   kgo.GzipCompression(),
-		"snappy": kgo.SnappyCompression(),
-		"lz4":    kgo.Lz4Compression(),
-		"zstd":   kgo.ZstdCompression(),
-	}[codec]))
+func input(yield func(key, value []byte) bool) {
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		key, value, _ := strings.Cut(lines.Text(), " ")
-		headers := []kgo.RecordHeader{{Key: "key", Value: []byte(key)}}
-		record := &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value), Headers: headers}
-		client.Produce(context.Background(), record, func(_ *kgo.Record, err error) { check(err) })
+		yield([]byte(key), []byte(value))
 	}
-	check(client.Flush(context.Background()))
 }
 
-func consume(topic string, group []string) {
-	ctx, cancel := context.WithCancel(context.Background())
-	options := []kgo.Opt{kgo.ConsumeTopics(topic)}
-	if len(group) > 0 {
-		options = append(options, kgo.ConsumerGroup(group[0]))
+func show(partition int32, offset int64, key, value []byte) {
+	fmt.Println(partition, offset, string(key), string(value))
+}
+
+func main() {
+	client := map[string]library{"": franz{}, "franz": franz{}, "sarama": ibm{}, "segmentio": segmentio{}}[variant]
+	if os.Args[1] == "produce" {
+		client.produce(os.Args[4])
+		return
 	}
-	client := open(options...)
+	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	for ctx.Err() == nil {
-		fetches := client.PollFetches(ctx)
-		fetches.EachError(func(_ string, _ int32, err error) { log.Print(err) })
-		fetches.EachRecord(func(r *kgo.Record) {
-			fmt.Println(r.Partition, r.Offset, string(r.Key), string(r.Value))
-		})
-	}
-	if len(group) > 0 {
-		check(client.CommitUncommittedOffsets(context.Background()))
-	}
-	client.Close()
-}
-
-func main() {
-	if os.Args[1] == "produce" {
-		produce(os.Args[3], os.Args[4])
-	} else {
-		consume(os.Args[3], os.Args[4:])
-	}
+	group := append(os.Args[4:], "", "")
+	client.consume(ctx, group[0], group[1])
 }

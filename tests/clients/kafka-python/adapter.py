@@ -4,7 +4,7 @@ import os
 import sys
 import threading
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 
 
 def connection(servers):
@@ -42,17 +42,27 @@ def produce(servers, topic, codec):
         sys.exit(f"{len(failures)} records failed: {failures[0]}")
 
 
-def consume(servers, topic, group=None, protocol="classic"):
+def note(sign):
+    def write(_, partitions):
+        with open(os.environ.get("KAFKA_OWNERS_FILE", os.devnull), "a") as file:
+            file.writelines(f"{sign} {p.partition}\n" for p in partitions)
+
+    return write
+
+
+def consume(servers, topic, group=None, assignor="range"):
+    classic = {"partition.assignment.strategy": assignor, "heartbeat.interval.ms": 500}
     consumer = Consumer({
         **connection(servers),
+        **({"group.protocol": "consumer"} if assignor == "consumer" else classic),
+        **({"group.instance.id": os.environ["KAFKA_INSTANCE"]} if "KAFKA_INSTANCE" in os.environ else {}),
         "group.id": group or "unused",
-        "group.protocol": protocol,
         "enable.auto.commit": group is not None,
         "auto.offset.reset": "earliest",
         "check.crcs": True,
     })
     if group:
-        consumer.subscribe([topic])
+        consumer.subscribe([topic], on_assign=note("+"), on_revoke=note("-"))
     else:
         partitions = consumer.list_topics(topic).topics[topic].partitions
         consumer.assign([TopicPartition(topic, p, OFFSET_BEGINNING) for p in partitions])
@@ -62,6 +72,8 @@ def consume(servers, topic, group=None, protocol="classic"):
         record = consumer.poll(0.1)
         if record is not None and record.error():
             print(record.error(), file=sys.stderr)
+            if record.error().code() == KafkaError._FATAL:
+                os._exit(1)
         elif record is not None:
             print(record.partition(), record.offset(), record.key().decode(), record.value().decode())
     consumer.close()

@@ -58,7 +58,7 @@ fn is_selected(variable: &str, name: &str) -> bool {
 }
 
 /// Runs a script for `name`, and returns its output. Returns `None` if a toolchain is missing.
-fn script(path: &str, name: &str) -> Option<String> {
+pub(crate) fn script(path: &str, name: &str) -> Option<String> {
     let mut command = Command::new(in_repository(path));
     let output = command.arg(name).stderr(Stdio::inherit()).output().unwrap();
     if output.status.code() == Some(3) {

@@ -1,6 +1,6 @@
 //! Kafka's clients sign in with SCRAM over TLS.
 
-use super::{Brokers, PARTITIONS, adapters, assert_complete, have_read};
+use super::{Brokers, PARTITIONS, adapters, assert_complete};
 use crate::cluster::{self, Down};
 use std::path::Path;
 use weir_client::Client;
@@ -9,7 +9,8 @@ const MANIFESTS: &str = "{apiVersion: weir.dev/v1alpha1, kind: StreamUser, metad
   spec: {mechanisms: [SCRAM-SHA-256, SCRAM-SHA-512]}}
 ---
 {apiVersion: weir.dev/v1alpha1, kind: AccessPolicy, metadata: {name: erp},
-  spec: {rules: [{from: [{user: erp}], allow: [Publish, Read], topics: [t]}]}}";
+  spec: {rules: [{from: [{user: erp}], allow: [Publish, Read], topics: [t]},
+    {from: [{user: erp}], allow: [Consume], subscriptions: ['alone.*']}]}}";
 
 async fn refusals(brokers: &Brokers) -> u64 {
     let series = r#"weir_authentication_total{method="scram",result="failed"} "#;
@@ -18,7 +19,7 @@ async fn refusals(brokers: &Brokers) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs kcat, Python, Go and Java: make kafka-clients"]
+#[ignore = "needs the clients of Kafka: make kafka-clients"]
 async fn every_client_is_served_with_each_hash_and_only_with_the_right_password() {
     let (down, manifests) = (Down::of(1), tempfile::tempdir().unwrap());
     std::fs::write(manifests.path().join("erp.yaml"), MANIFESTS).unwrap();
@@ -40,30 +41,27 @@ async fn every_client_is_served_with_each_hash_and_only_with_the_right_password(
     .await;
     let password = std::fs::read_to_string(password).unwrap();
     let bootstrap = cluster.printed["brokers"][0]["kafka"].as_str().unwrap().to_owned();
-    let variables = [("KAFKA_CA_FILE", ca), ("KAFKA_USER", "default/erp".to_owned())].into();
-    let (mut brokers, mut count) = (Brokers { cluster, client, bootstrap, variables }, 0);
-    for adapter in adapters() {
+    let brokers = Brokers { cluster, client, bootstrap };
+    let (mut topic, mut count) = (brokers.topic(), 0);
+    topic.variables = [("KAFKA_CA_FILE", ca), ("KAFKA_USER", "default/erp".to_owned())].into();
+    for adapter in adapters(&[]) {
         for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
-            brokers.variables.insert("KAFKA_MECHANISM", mechanism.to_owned());
-            brokers.variables.insert("KAFKA_PASSWORD", "wrong".to_owned());
+            topic.variables.insert("KAFKA_MECHANISM", mechanism.to_owned());
+            topic.variables.insert("KAFKA_PASSWORD", "wrong".to_owned());
             // some clients retry for minutes, so the broker's refusal ends the attempt
             let before = refusals(&brokers).await;
-            let mut guesser = brokers.run(&adapter, "produce", &["none"]);
+            let mut guesser = topic.run(&adapter, "produce", &["none"]);
             guesser.send(count..count + 1).await;
             cluster::until_is("it is refused", true, async || refusals(&brokers).await > before)
                 .await;
             guesser.child.kill().await.unwrap();
 
-            brokers.variables.insert("KAFKA_PASSWORD", password.trim().to_owned());
-            let mut producer = brokers.run(&adapter, "produce", &["none"]);
-            producer.send(count..count + 100).await;
-            producer.finish().await;
+            topic.variables.insert("KAFKA_PASSWORD", password.trim().to_owned());
+            topic.write(&adapter, "none", count..count + 100).await;
             count += 100;
             let log = brokers.log().await;
             assert_complete(&log, count);
-            let consumer = brokers.run(&adapter, "consume", &[]);
-            have_read(std::slice::from_ref(&consumer), &log).await;
-            consumer.finish().await;
+            topic.read(&adapter, &[], &log).await;
         }
     }
 }

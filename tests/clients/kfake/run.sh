@@ -1,0 +1,42 @@
+#!/usr/bin/env bash
+# Runs the behaviour tests of franz-go's module kfake against Weir, and prints the outcome of each and
+# the share that passes. An argument selects tests by a regular expression. See ../README.md.
+set -euo pipefail
+module=github.com/twmb/franz-go/pkg/kfake@v0.0.0-20260918054303-01f206a7e32c
+here=$(cd "$(dirname "$0")" && pwd)
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+export WEIR=${WEIR_BIN_DIR:?it must name the folder of the program weir}/weir
+
+cd "$work"
+cp -r --no-preserve=mode "$(go mod download -json $module | jq -r .Dir)" kfake
+cd kfake
+find . -maxdepth 1 -name '*_test.go' ! -name behavior_test.go ! -name helpers_test.go ! -name fetch_recreation_test.go -delete
+# weir.go replaces some functions of the fake. A test that uses any other of its controls ends there.
+sed -i -E '
+  s/^func (\(c \*Cluster\) )?(NewCluster|ListenAddrs|GroupInfo|TopicInfo|CreateTopic|DeleteTopic)\(/func \1fake\2(/
+  /^func \(c \*Cluster\) (Close|Wait)/! s/^func \(c \*Cluster\) ([A-Z]\w+)\(.*\{$/& needs("\1")/' ./*.go
+cp "$here/weir.go" .
+# Its go.mod names releases that are older than its code.
+go get github.com/twmb/franz-go@v1.22.3 github.com/twmb/franz-go/pkg/kadm@v1.20.0 >&2
+go test -vet=off -ldflags=-s -c -o "$work/" . ./kafka_tests
+
+run_one() {
+  local output status=0
+  case $2 in
+  *Txn* | *Transaction* | *Fence*ProducerCommit | *ProducersAfterCommit) echo "skip $2: needs transactions" && return ;;
+  *Share*) echo "skip $2: needs share groups" && return ;;
+  esac
+  output=$("$1" -test.run "^$2\$" -test.timeout 60s 2>&1) || status=$?
+  case $status in
+  0) echo "pass $2" ;;
+  3) echo "skip $2: $(tail -1 <<<"$output")" ;;
+  *) echo "FAIL $2: $(grep -m1 -E '_test.go:[0-9]+: |panic' <<<"$output" | sed 's/^ *//' | cut -c-200)" ;;
+  esac
+}
+export -f run_one
+for program in "$work"/*.test; do
+  "$program" -test.list "${1:-.}" | sed "s|^|$program |"
+done | TMPDIR=$work xargs -r -n2 -P4 bash -c 'run_one "$@"' - | sort | awk '
+  { print; count[$1]++ }
+  END { printf "%d of %d applicable tests pass; %d are skipped\n", count["pass"], NR - count["skip"], count["skip"] }'

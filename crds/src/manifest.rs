@@ -682,9 +682,9 @@ mod tests {
             ),
             (
                 "mode: queue",
-                "spec.mode: must be exclusive, failover, shared or keyShared, not 'queue'",
+                "spec.mode: must be exclusive, failover, shared, keyShared or group, not 'queue'",
             ),
-            ("mode: 5", "spec.mode: must be exclusive, failover, shared or keyShared, not "),
+            ("mode: 5", "spec.mode: must be exclusive, failover, shared, keyShared or group, not "),
             ("priorities: yes please", "spec.priorities: must be true or false, not 'yes please'"),
             ("routingKeys: '#'", "spec.routingKeys: must be a list, not '#'"),
             ("routingKeys: [{a: b}]", "spec.routingKeys[0]: must be text, not a mapping"),

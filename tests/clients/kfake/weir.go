@@ -93,7 +93,10 @@ func (c *Cluster) DeleteTopic(topic string) error {
 }
 
 func (c *Cluster) TopicInfo(topic string) *TopicInfo {
-	return &TopicInfo{Topic: topic, TopicID: orPanic(c.weir().ListTopics(context.Background(), topic))[topic].ID}
+	// a new client has no cached metadata
+	client := orPanic(kadm.NewOptClient(kgo.SeedBrokers(c.ListenAddrs()...)))
+	defer client.Close()
+	return &TopicInfo{Topic: topic, TopicID: orPanic(client.ListTopics(context.Background(), topic))[topic].ID}
 }
 
 func (c *Cluster) GroupInfo(name string) *GroupInfo {

@@ -1,15 +1,17 @@
-//! Reading by offset.
+//! Reading by offset and by key.
 
 use crate::broker::Broker;
 use crate::budget::{Answers, Held};
 use crate::engine::{Found, check_range};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::quota::{Charge, Usage};
+use crate::subscribe::dispatcher::owned;
 use crate::subscribe::response::batch_bytes_max;
+use crate::unpack::LogRecord;
 use crate::view::PartitionReader;
+use futures::future::BoxFuture;
 use std::time::Duration;
 use weir_core::replica::tail::LogBatch;
-use weir_records::Record;
 use weir_security::{Action, Resource, Session};
 
 /// Bytes of an answer beside its batches.
@@ -39,17 +41,6 @@ pub struct Fetched {
     pub high_watermark: u64,
     /// Batches in order; the first one may begin before the requested offset.
     pub batches: Vec<LogBatch>,
-}
-
-/// A record in a log.
-#[derive(Clone, Debug)]
-pub struct LogRecord {
-    /// Offset in the partition.
-    pub offset: u64,
-    /// Time at which the leader appended it, in ms since the epoch.
-    pub append_time_ms: u64,
-    /// The record.
-    pub record: Record,
 }
 
 /// Offsets of one partition.
@@ -181,6 +172,42 @@ impl Broker {
             }
             held = answers.take(bytes).await;
         }
+    }
+
+    /// Returns the last record with a key in a partition led here, which may be a tombstone. The
+    /// offset of the position is not used. Fails unless the topic is compacted.
+    pub fn latest<'a>(
+        &'a self,
+        session: &'a Session,
+        of: &'a Position,
+        key: &'a [u8],
+    ) -> BoxFuture<'a, Result<Option<LogRecord>, Error>> {
+        Box::pin(async move {
+            let (engine, generation) = (&self.engine, self.engine.access.generation());
+            let (found, log) = self.open(session, of).await?;
+            if !found.needs_keys {
+                let text = format!("topic {} is not compacted; set its cleanup policy", of.topic);
+                return Err(Error::new(ErrorKind::NotCompacted, text));
+            }
+            engine.quotas.admit(Charge::call(session, Usage::Read(0))).await?;
+            let (term, charge) =
+                (log.serving(), |bytes| engine.quotas.settle(&session.principal, bytes, 0));
+            let latest = engine.key_indexes.latest(&log, &engine.unpacker, key, &charge).await;
+            // The replica of a former leader may have been replaced while it was read.
+            if term.is_none() || log.serving() != term {
+                return Err(engine.view.not_leader(log.group));
+            }
+            if generation != engine.access.generation() {
+                engine.authorize(session, Action::Read, Resource::Topic(&of.topic))?;
+            }
+            let latest = latest?.map(|found| LogRecord { record: owned(found.record), ..found });
+            if let Some(LogRecord { record, .. }) = &latest {
+                let bytes = weir_records::encoded_bytes_max(record);
+                charge(bytes);
+                engine.metrics.delivered(&found.topic, 1, bytes as u64);
+            }
+            Ok(latest)
+        })
     }
 
     /// Returns the first offset at or after `time_ms`, or the end without a time. The offset of the

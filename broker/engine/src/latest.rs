@@ -5,15 +5,10 @@
 //! change, so the index remains true under any leader. Retention and compaction only remove
 //! records, and a lookup notices that when it reads the indexed offset.
 
-use crate::broker::Broker;
 use crate::error::{Error, ErrorKind};
-use crate::fetch::{LogRecord, Position};
 use crate::login::lock;
-use crate::quota::{Charge, Usage};
-use crate::subscribe::dispatcher::owned;
-use crate::unpack::{Unpacked, Unpacker};
+use crate::unpack::{LogRecord, Unpacked, Unpacker};
 use crate::view::PartitionReader;
-use futures::future::BoxFuture;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex};
@@ -23,12 +18,14 @@ use tokio::time::Instant;
 use weir_core::ids::RaftGroupId;
 use weir_core::replica::tail::LogBatch;
 use weir_core::storage::StoreError;
-use weir_security::{Action, Resource, Session};
+use weir_records::Keyed;
 
 /// Limit of the keys in all indexes of a broker. Each takes about 30 bytes.
 const KEYS_MAX: usize = 2 << 20;
 /// Time without a lookup after which an index gives way to another one.
 const IDLE_MAX: Duration = Duration::from_secs(60);
+/// Time after which an index that did not fit is built again, even without more room.
+const REBUILD_AFTER: Duration = Duration::from_secs(600);
 /// Bytes of a log that are read at a time, but at least one batch.
 const STEP_BYTES: usize = if cfg!(test) { 256 } else { 1 << 20 };
 /// Limit of the steps that all lookups have in memory.
@@ -52,6 +49,8 @@ struct KeyIndex {
     end: u64,
     room: Option<OwnedSemaphorePermit>,
     used: Option<Instant>,
+    /// the number of keys that did not fit, and when
+    overflow: Option<(usize, Instant)>,
 }
 
 /// The search for one key in the records that an index lacks.
@@ -61,44 +60,6 @@ struct Search {
     index: Option<OwnedMutexGuard<KeyIndex>>,
     hash: u64,
     found: Option<u64>,
-}
-
-impl Broker {
-    /// Returns the last record with a key in a partition led here, which may be a tombstone. The
-    /// offset of the position is not used. Fails unless the topic is compacted.
-    pub fn latest<'a>(
-        &'a self,
-        session: &'a Session,
-        of: &'a Position,
-        key: &'a [u8],
-    ) -> BoxFuture<'a, Result<Option<LogRecord>, Error>> {
-        Box::pin(async move {
-            let (engine, generation) = (&self.engine, self.engine.access.generation());
-            let (found, log) = self.open(session, of).await?;
-            if !found.needs_keys {
-                let text = format!("topic {} is not compacted; set its cleanup policy", of.topic);
-                return Err(Error::new(ErrorKind::NotCompacted, text));
-            }
-            engine.quotas.admit(Charge::call(session, Usage::Read(0))).await?;
-            let (term, charge) =
-                (log.serving(), |bytes| engine.quotas.settle(&session.principal, bytes, 0));
-            let latest = engine.key_indexes.latest(&log, &engine.unpacker, key, &charge).await;
-            // The replica of a former leader may have been replaced while it was read.
-            if term.is_none() || log.serving() != term {
-                return Err(engine.view.not_leader(log.group));
-            }
-            if generation != engine.access.generation() {
-                engine.authorize(session, Action::Read, Resource::Topic(&of.topic))?;
-            }
-            let latest = latest?;
-            if let Some(LogRecord { record, .. }) = &latest {
-                let bytes = weir_records::encoded_bytes_max(record);
-                charge(bytes);
-                engine.metrics.delivered(&found.topic, 1, bytes as u64);
-            }
-            Ok(latest)
-        })
-    }
 }
 
 impl Default for KeyIndexes {
@@ -114,14 +75,15 @@ impl Default for KeyIndexes {
 
 impl KeyIndexes {
     /// Finds the last record with a key. `charge` receives the bytes that are read for this lookup
-    /// alone, because the keys do not fit into the index.
-    async fn latest(
+    /// alone, because the keys do not fit into the index. The record shares the memory of its
+    /// batch.
+    pub(crate) async fn latest(
         self: &Arc<Self>,
         log: &PartitionReader,
         unpacker: &Unpacker,
         key: &[u8],
         charge: &(dyn Fn(usize) + Sync),
-    ) -> Result<Option<LogRecord>, StoreError> {
+    ) -> Result<Option<LogRecord>, Error> {
         let mut removed = None;
         loop {
             let found = self.last_offset(log, unpacker, key, charge).await?;
@@ -146,8 +108,10 @@ impl KeyIndexes {
         let (mut index, hash) = (self.of(log.group).lock_owned().await, self.hasher.hash_one(key));
         index.used = Some(Instant::now());
         let (found, mut next) = (index.offsets.get(&hash).copied(), index.end);
-        let mut search = Search { indexes: self.clone(), index: Some(index), hash, found };
-        let mut end = log.tail.stable_offset();
+        index.overflow = index.overflow.filter(|overflow| !self.may_fit(*overflow));
+        let index = index.overflow.is_none().then_some(index);
+        let mut search = Search { indexes: self.clone(), index, hash, found };
+        let (mut end, mut uncharged_bytes) = (log.tail.stable_offset(), 0);
         while next < end {
             let _step = self.steps.acquire().await;
             let batches = read_kept(log, next, STEP_BYTES).await?;
@@ -159,24 +123,26 @@ impl KeyIndexes {
                 if batch.base_offset > next || weir_records::is_compacted(&batch.data) {
                     end = log.tail.stable_offset();
                 }
-                if search.index.is_none() {
-                    charge(batch.data.len());
-                }
+                uncharged_bytes += batch.data.len();
                 next = batch.end_offset();
                 let (data, unpacked) = (batch.data.clone(), unpacker.decode(&batch.data).await);
                 search = unpacker.run_decoding(&data, move || search.add(&batch, &unpacked)).await;
+                if search.index.is_none() {
+                    charge(std::mem::take(&mut uncharged_bytes));
+                }
             }
         }
         Ok(search.found)
     }
 
-    /// Reads the record at an offset, unless retention or compaction has removed it.
+    /// Reads the record at an offset, unless retention or compaction has removed it. Fails if
+    /// its batch cannot be decoded.
     async fn record_at(
         &self,
         log: &PartitionReader,
         unpacker: &Unpacker,
         offset: u64,
-    ) -> Result<Option<LogRecord>, StoreError> {
+    ) -> Result<Option<LogRecord>, Error> {
         let _step = self.steps.acquire().await;
         let batch = read_kept(log, offset, 0).await?.into_iter().next();
         let is_kept = |batch: &LogBatch| offset >= batch.base_offset.max(log.tail.start_offset());
@@ -184,9 +150,28 @@ impl KeyIndexes {
             return Ok(None);
         };
         let unpacked = unpacker.decode(&data).await;
-        let at = unpacked.index(offset - base_offset).ok();
+        let delta = offset - base_offset;
+        if let Err(why) = &unpacked.records {
+            let text = format!(
+                "the batch with the key's record at offset {offset} cannot be decoded: {why}; \
+                 publish the key again"
+            );
+            let batch = data.clone();
+            let is_removed = move || {
+                let _reserved = unpacked;
+                let keyed = Keyed::open(&batch);
+                keyed.is_ok_and(|all| all.records().all(|r| u64::from(r.offset_delta) != delta))
+            };
+            let is_removed = unpacker.run_decoding(&data, is_removed).await;
+            return if is_removed {
+                Ok(None)
+            } else {
+                Err(Error::new(ErrorKind::Undecodable, text))
+            };
+        }
+        let at = unpacked.index(delta).ok();
         let record = at.and_then(|at| unpacked.records.as_ref().ok()?.get(at).cloned());
-        Ok(record.map(|record| LogRecord { offset, append_time_ms, record: owned(record) }))
+        Ok(record.map(|record| LogRecord { offset, append_time_ms, record }))
     }
 
     fn of(&self, group: RaftGroupId) -> Arc<tokio::sync::Mutex<KeyIndex>> {
@@ -195,6 +180,12 @@ impl KeyIndexes {
             self.evict_idle(|index| index.offsets.is_empty());
             lock(&self.partitions).entry(group).or_default().clone()
         })
+    }
+
+    /// Returns false if an index has recently overflowed, and would do so again.
+    fn may_fit(&self, (keys, overflowed): (usize, Instant)) -> bool {
+        self.evict_idle(|_| true);
+        keys <= self.room.available_permits() || overflowed.elapsed() >= REBUILD_AFTER
     }
 
     /// Takes the room for one key, if necessary from idle indexes.
@@ -236,26 +227,36 @@ impl KeyIndex {
 }
 
 impl Search {
-    /// Takes the records of the next batch. As all readers, it skips one that cannot be decoded.
+    /// Takes the records of the next batch. It skips only one that compaction cannot read either.
     fn add(mut self, batch: &LogBatch, unpacked: &Unpacked) -> Self {
-        let offsets = (0..).map_while(|at| Some(batch.base_offset + unpacked.delta(at)?));
-        for (offset, record) in offsets.zip(unpacked.records.iter().flatten()) {
-            let Some(key) = record.key.as_deref() else { continue };
-            let hash = self.indexes.hasher.hash_one(key);
-            if hash == self.hash {
-                self.found = Some(offset);
+        if let Ok(records) = &unpacked.records {
+            for (delta, record) in (0..).map_while(|at| unpacked.delta(at)).zip(records) {
+                self.add_key(record.key.as_deref(), batch.base_offset + delta);
             }
-            // An index that is full begins again at the next lookup, without the keys that are
-            // gone by then.
-            let full = self.index.take_if(|index| !index.insert(hash, offset, &self.indexes));
-            if let Some(mut index) = full {
-                *index = KeyIndex::default();
+        } else if let Ok(keyed) = Keyed::open(&batch.data) {
+            // These supersede earlier records, although their headers cannot be decoded.
+            for record in keyed.records() {
+                self.add_key(record.key, batch.base_offset + u64::from(record.offset_delta));
             }
         }
         if let Some(index) = &mut self.index {
             (index.end, index.used) = (batch.end_offset(), Some(Instant::now()));
         }
         self
+    }
+
+    fn add_key(&mut self, key: Option<&[u8]>, offset: u64) {
+        let Some(key) = key else { return };
+        let hash = self.indexes.hasher.hash_one(key);
+        if hash == self.hash {
+            self.found = Some(offset);
+        }
+        // An index that is full begins again later, without the keys that are gone by then.
+        let full = self.index.take_if(|index| !index.insert(hash, offset, &self.indexes));
+        if let Some(mut index) = full {
+            let overflow = Some((index.offsets.len(), Instant::now()));
+            *index = KeyIndex { used: index.used, overflow, ..Default::default() };
+        }
     }
 }
 

@@ -64,6 +64,17 @@ pub struct Need {
     work: usize,
 }
 
+/// A record in a log.
+#[derive(Clone, Debug)]
+pub struct LogRecord {
+    /// Offset in the partition.
+    pub offset: u64,
+    /// Time at which the leader appended it, in ms since the epoch.
+    pub append_time_ms: u64,
+    /// The record.
+    pub record: Record,
+}
+
 /// The records of a batch and the memory they hold.
 pub struct Unpacked {
     /// The records, or the decoding error.

@@ -3,11 +3,13 @@
 
 mod embedded;
 pub mod grants;
+mod kafka_paths;
 pub mod metadata;
 mod trio;
 
 use bytes::Bytes;
 pub use embedded::Embedded;
+pub use kafka_paths::produce_request;
 use std::hint::black_box;
 use std::sync::Arc;
 use trio::Trio;
@@ -32,9 +34,10 @@ pub struct Path {
 }
 
 /// All paths, in the order in which a message takes them, and then a change of the metadata.
-pub const PATHS: [Path; 8] = [
+pub const PATHS: [Path; 10] = [
     Path { name: "encode", bytes: RECORDS * VALUE_BYTES, prepare: encode },
     Path { name: "validate", bytes: RECORDS * VALUE_BYTES, prepare: validate },
+    Path { name: "kafka-produce", bytes: RECORDS * VALUE_BYTES, prepare: kafka_paths::produce },
     Path {
         name: "core-one-replica",
         bytes: RECORDS * VALUE_BYTES,
@@ -46,6 +49,7 @@ pub const PATHS: [Path; 8] = [
         prepare: || publish(3, RECORDS),
     },
     Path { name: "core-three-replicas-single", bytes: VALUE_BYTES, prepare: || publish(3, 1) },
+    Path { name: "kafka-fetch", bytes: RECORDS * VALUE_BYTES, prepare: kafka_paths::fetch },
     Path { name: "decode", bytes: RECORDS * VALUE_BYTES, prepare: decode },
     Path { name: "metadata-100-topics", bytes: 0, prepare: || metadata::add_topic(100) },
     Path { name: "metadata-10000-topics", bytes: 0, prepare: || metadata::add_topic(10_000) },

@@ -6,6 +6,7 @@ mod active;
 mod costs;
 mod goals;
 mod kafka;
+mod listener;
 mod nats;
 mod rabbit;
 mod report;
@@ -14,6 +15,7 @@ mod run;
 mod tls;
 mod weir;
 mod whole;
+mod wire;
 
 use clap::Parser;
 use std::collections::BTreeMap;
@@ -40,6 +42,7 @@ struct Args {
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// Only these systems. With --tls, only some of throughput, failover, clients and policies.
+    /// With --kafka-goals, only some of produce, fetch, idle and groups.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Also measure, once, the cost of partitions, producers, record sizes, backlogs and idle
@@ -55,9 +58,16 @@ struct Args {
     /// Only run this shell command, with the address of a new RocketMQ in `ROCKETMQ_PROXY`.
     #[arg(long, value_name = "COMMAND")]
     beside_rocketmq: Option<String>,
+    /// Only run this shell command, with the addresses of a new Kafka in `KAFKA_SERVERS` and the
+    /// folder of its jars in `KAFKA_JARS`.
+    #[arg(long, value_name = "COMMAND")]
+    beside_kafka: Option<String>,
     /// Only compare Weir's Kafka listener with Kafka, through Kafka's own tools.
     #[arg(long)]
     kafka_tools: bool,
+    /// Only measure the Kafka listener beside gRPC, with idle partitions, and with many groups.
+    #[arg(long)]
+    kafka_goals: bool,
     /// Factor for the usual number of records.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
@@ -167,8 +177,14 @@ fn main() -> anyhow::Result<()> {
     if let Some(command) = &args.beside_rocketmq {
         return rocket::run_beside(&args.cache, command);
     }
+    if let Some(command) = &args.beside_kafka {
+        return kafka::run_beside(&args.cache, command);
+    }
     if args.rocketmq_client {
         return rocket::compare_singles(&args);
+    }
+    if args.kafka_goals {
+        return listener::run(&args, &machine());
     }
     let load = Load { scale: args.scale, singles: (5_000.0 * args.scale) as u64 };
     let wanted = |s: &&System| {

@@ -98,13 +98,21 @@ impl Stage {
 
 /// Processor time of a process and its child processes, in seconds.
 pub(crate) fn cpu_seconds(pid: u32) -> f64 {
-    let ticks = |pid: u32| -> Option<f64> {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // after the name, which may contain any characters: the state and ten more numbers
-        let rest: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-        Some(rest.get(11)?.parse::<f64>().ok()? + rest.get(12)?.parse::<f64>().ok()?)
-    };
-    family(pid).into_iter().filter_map(ticks).sum::<f64>() / 100.0
+    family(pid).into_iter().map(|pid| times(pid, 2)).sum()
+}
+
+/// Processor time of this process and of the commands that it has run to their end, in seconds.
+pub(crate) fn own_cpu_seconds() -> f64 {
+    times(std::process::id(), 4)
+}
+
+/// Adds the first `count` times of a process, in seconds: in user mode, in the kernel, and both for
+/// its children that have ended.
+fn times(pid: u32, count: usize) -> f64 {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    // after the name, which may contain any characters: the state and ten more numbers
+    let ticks = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(count);
+    ticks.filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / 100.0
 }
 
 /// Bytes that a process and its child processes wrote to files and sockets, and the number of

@@ -64,7 +64,7 @@ impl Engine {
     }
 
     /// Moves a cursor to the offset of its group. Returns the number of members, unless the cursor
-    /// does not exist yet or could not be moved.
+    /// does not exist yet, could not be moved, or has never been compared with the offset.
     async fn follow_group(&self, key: Key, group: Option<&GroupPositions>) -> Option<(Key, usize)> {
         let cursor = self.driver.inspect(move |node| read_cursor(node, key)).await;
         let (term, position, end) = cursor.ok()??;
@@ -77,6 +77,30 @@ impl Engine {
             tokio::time::timeout(WRITTEN_WITHIN, written).await.ok()?.ok()?;
         }
         let members = group.map(|group| group.members).or_else(|| self.attendance.members(key));
-        Some((key, members.unwrap_or(0)))
+        // No group has offsets before the coordinators exist.
+        let has_coordinators = self.view.metadata().coordinators().next().is_some();
+        Some((key, members.or((!has_coordinators).then_some(0))?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+    use weir_core::machine::metadata::command::CommandKind;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_cursor_counts_as_positioned_only_once_its_coordinator_has_answered() {
+        let engine = testing::start().await;
+        let partition = engine.create_topic(1).await[0];
+        let name = engine.subscribe(Default::default()).await.subscription;
+        engine.await_positions(&name).await.unwrap();
+        let key = (partition, SubscriptionId(engine.view.metadata().subscriptions[&name].id));
+        assert_eq!(engine.follow_group(key, None).await, Some((key, 0)), "no coordinators");
+        let create = engine.view.metadata().place_coordinators(1).unwrap();
+        engine.propose(CommandKind::CreateCoordinators(create)).await.unwrap();
+        assert_eq!(engine.follow_group(key, None).await, None);
+        let answer = GroupPositions { name, members: 2, offsets: Default::default() };
+        assert_eq!(engine.follow_group(key, Some(&answer)).await, Some((key, 2)));
     }
 }

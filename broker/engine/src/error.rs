@@ -132,7 +132,7 @@ kinds! {
     SubscriptionExpired = "SUBSCRIPTION_EXPIRED",
     /// The message is not a dead letter of this topic.
     NotADeadLetter = "NOT_A_DEAD_LETTER",
-    /// The dead letter contains a batch that cannot be decoded.
+    /// A dead letter, or the latest record of a key, is in a batch that cannot be decoded.
     Undecodable = "UNDECODABLE",
     /// Keys can be looked up only in a compacted topic.
     NotCompacted = "NOT_COMPACTED",

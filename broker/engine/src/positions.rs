@@ -37,10 +37,13 @@ impl Engine {
             if begun.elapsed() > DECIDED_WITHIN {
                 let topic = meta.topic_of(*first).map_or("a deleted topic", |t| &t.name);
                 let partition = meta.assignment(*first).map_or(0, |a| a.partition);
+                let is_adopting =
+                    meta.subscription_by_id(id).is_some_and(|s| s.spec.group.is_some());
+                let also = if is_adopting { " and the group's coordinator answers" } else { "" };
                 let text = format!(
                     "subscription {subscription} is stored, but it starts in partition {partition} \
-                     of topic {topic} only once that has a leader; messages that are published \
-                     there before may not be delivered"
+                     of topic {topic} only once that has a leader{also}; messages that are \
+                     published there before may not be delivered"
                 );
                 return Err(Error::new(ErrorKind::NoCursor, text));
             }
@@ -55,7 +58,7 @@ impl Engine {
     }
 
     /// Returns the partitions led here in which a subscription has a position. For an adopted
-    /// group, the coordinator must also have been asked for the committed offset.
+    /// group, the coordinator must also have answered with the committed offset.
     pub async fn positioned_here(&self, id: SubscriptionId) -> Result<Vec<RaftGroupId>, Error> {
         let mut groups = self.driver.inspect(move |node| node.positioned(id)).await?;
         if self.view.metadata().subscription_by_id(id).is_some_and(|s| s.spec.group.is_some()) {

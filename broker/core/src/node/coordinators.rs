@@ -17,7 +17,8 @@ impl Node {
             let level = self.meta.feature_level().number();
             return self.with_group(ticket, id, |_| Err(Refusal::FeatureNotEnabled { level }));
         }
-        if ask.needs_space() && !self.disk.accepts_control() {
+        let replica = self.groups.get(&id).filter(|_| !self.disk.accepts_control());
+        if replica.is_some_and(|replica| replica.needs_space_for(name, &ask)) {
             return self.with_group(ticket, id, |_| Err(Refusal::DiskFull));
         }
         self.with_group(ticket, id, |replica| replica.coordinate(ticket, (name, ask), now, seed));

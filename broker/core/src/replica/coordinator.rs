@@ -77,6 +77,13 @@ impl Replica {
         Some(Coordinator::new(state, self.limits.groups, 0, Now::default()).list(prefix).collect())
     }
 
+    /// Returns true if a request about a group may add to the replicated state.
+    pub(crate) fn needs_space_for(&self, name: &str, ask: &GroupRequest) -> bool {
+        let applied = || self.machine().coordinator()?.group(name).map(|group| &**group);
+        let started = self.current_lead().and_then(|lead| lead.coordinator.as_ref());
+        ask.needs_space(started.map_or_else(applied, |leader| leader.proposed(name)))
+    }
+
     fn may_coordinate(&self) -> bool {
         self.is_leader()
             && self.current_lead().is_some()

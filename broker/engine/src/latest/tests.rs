@@ -185,3 +185,36 @@ async fn keys_beyond_the_limit_are_found_by_reading_until_an_idle_index_gives_wa
     assert!(!is_charged(1).await);
     assert_eq!((lock(&indexes.partitions).len(), indexes.room.available_permits()), (1, 1));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_that_overflows_is_charged_in_full_and_is_not_built_again_at_once() {
+    let mut table = Table::new(&testing::start().await, "t", indexes(2)).await;
+    for key in ["a", "b", "c"] {
+        table.publish(&[record(key, "v")], Compression::None).await;
+    }
+    let batches = read_kept(&table.log, 0, 1 << 20).await.unwrap();
+    let expected = (table.expected("a"), batches.iter().map(|batch| batch.data.len()).sum());
+    let overflow = async || table.indexes.of(table.log.group).lock().await.overflow.unwrap();
+    assert_eq!(table.lookup("a").await, expected);
+    let first = overflow().await;
+    assert_eq!(table.lookup("a").await, expected);
+    assert_eq!(overflow().await, first);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_cannot_be_decoded_fails_the_lookup_and_hides_earlier_values() {
+    let mut table = Table::new(&testing::start().await, "t", indexes(10)).await;
+    for value in ["old", "new"] {
+        table.publish(&[record("k", value)], Compression::None).await;
+    }
+    // a tombstone of `k` with a header whose name is not UTF-8
+    let encoded = [20, 0, 0, 0, 2, b'k', 1, 2, 2, 0xff, 1];
+    let odd = weir_records::of_encoded(&encoded, Compression::None, 1).unwrap();
+    assert!(weir_records::check_records(&odd).is_ok());
+    table.rewrite(|batch| (batch.base_offset == 1).then(|| odd.clone()));
+    let found = table.indexes.latest(&table.log, &table.engine.unpacker, b"k", &|_| {}).await;
+    assert_eq!(found.unwrap_err().kind, ErrorKind::Undecodable);
+    assert_eq!(table.lookup("other").await.0, None);
+    table.publish(&[record("k", "again")], Compression::None).await;
+    table.check("k").await;
+}

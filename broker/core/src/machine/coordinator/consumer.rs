@@ -129,10 +129,6 @@ impl<'a> Draft<'a> {
         &self.members[at]
     }
 
-    fn position(&self, id: &str) -> Result<usize, usize> {
-        self.members.binary_search_by(|member| member.id.as_str().cmp(id))
-    }
-
     fn holder_of(&self, instance_id: Option<&str>) -> Option<usize> {
         let instance_id = instance_id?;
         self.members.iter().position(|member| member.instance_id.as_deref() == Some(instance_id))
@@ -141,7 +137,8 @@ impl<'a> Draft<'a> {
     /// Finds a member. An administrator names a static one by its instance id alone.
     pub(super) fn find(&self, caller: &Caller) -> Result<usize, GroupError> {
         if caller.instance_id.is_none() {
-            return self.position(&caller.member_id).map_err(|_| GroupError::UnknownMember);
+            return position(&self.members, &caller.member_id)
+                .map_err(|_| GroupError::UnknownMember);
         }
         let at = self.holder_of(caller.instance_id.as_deref()).ok_or(GroupError::UnknownMember)?;
         let is_same = caller.member_id.is_empty() || self.members[at].id == caller.member_id;
@@ -157,7 +154,7 @@ impl<'a> Draft<'a> {
             return if is_known { Ok(at) } else { Err(GroupError::FencedEpoch) };
         }
         let holder = self.holder_of(caller.instance_id.as_deref());
-        let mut member = match (self.position(&caller.member_id), holder) {
+        let mut member = match (position(&self.members, &caller.member_id), holder) {
             // A member that was fenced, or whose answer was lost, joins again (KAFKA-19233).
             (Ok(at), _) if self.members[at].instance_id == caller.instance_id => return Ok(at),
             (Ok(_), _) => return Err(GroupError::FencedInstance),
@@ -175,7 +172,7 @@ impl<'a> Draft<'a> {
             }
         };
         member.id.clone_from(&caller.member_id);
-        let at = self.position(&member.id).unwrap_or_else(|free| free);
+        let at = position(&self.members, &member.id).unwrap_or_else(|free| free);
         self.members.insert(at, Cow::Owned(member));
         Ok(at)
     }

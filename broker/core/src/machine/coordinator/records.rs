@@ -4,6 +4,7 @@
 use crate::features::{FeatureLevel, LEVEL_ASSIGNORS, LEVEL_BASE};
 use bytes::Bytes;
 use prost::Message as _;
+use std::borrow::Borrow;
 
 /// Bytes that an offset takes beside its metadata, at least as many as in memory or encoded.
 const OFFSET_BYTES: usize = 64;
@@ -244,20 +245,21 @@ pub struct Membership {
     pub group_type: i32,
 }
 
-impl Membership {
-    fn position(&self, id: &str) -> Result<usize, usize> {
-        self.members.binary_search_by(|member| member.id.as_str().cmp(id))
-    }
+/// Finds a member among those that are sorted by id. The error is the place where it belongs.
+pub(super) fn position(members: &[impl Borrow<MemberRecord>], id: &str) -> Result<usize, usize> {
+    members.binary_search_by(|member| member.borrow().id.as_str().cmp(id))
+}
 
+impl Membership {
     pub(super) fn member(&self, id: &str) -> Option<&MemberRecord> {
-        self.members.get(self.position(id).ok()?)
+        self.members.get(position(&self.members, id).ok()?)
     }
 
     pub(super) fn update(&mut self, Update { head, changed, removed }: &Update) {
         *self = Self { members: std::mem::take(&mut self.members), ..head.clone() };
         self.members.retain(|member| !removed.contains(&member.id));
         for member in changed {
-            match self.position(&member.id) {
+            match position(&self.members, &member.id) {
                 Ok(at) => self.members[at] = member.clone(),
                 Err(at) => self.members.insert(at, member.clone()),
             }

@@ -99,6 +99,23 @@ pub struct ConsumerBeat {
     pub topics: Option<Vec<TopicSize>>,
 }
 
+impl ConsumerBeat {
+    /// Returns true if the member joins or changes its settings. Clients repeat unchanged ones
+    /// after any error, which must not end their sessions.
+    fn needs_space(&self, group: Option<&Group>) -> bool {
+        if self.caller.generation <= JOIN_EPOCH {
+            return self.caller.generation == JOIN_EPOCH;
+        }
+        let member = group.and_then(|group| group.membership.member(&self.caller.member_id));
+        let Some(member) = member else { return false };
+        let Some(state) = &member.consumer else { return false };
+        self.rebalance_ms.is_some_and(|ms| ms != member.rebalance_ms)
+            || self.assignor.is_some_and(|assignor| Some(i32::from(assignor)) != state.assignor)
+            || self.names.as_ref().is_some_and(|names| *names != state.selection.names)
+            || self.pattern.as_ref().is_some_and(|pattern| *pattern != state.selection.pattern)
+    }
+}
+
 /// The answer to a [`ConsumerBeat`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Beaten {
@@ -138,10 +155,10 @@ pub enum GroupRequest {
 }
 
 impl GroupRequest {
-    /// Returns true if the request may add to the replicated state.
-    pub(crate) fn needs_space(&self) -> bool {
+    /// Returns true if the request may add to the replicated state, which has this group.
+    pub(crate) fn needs_space(&self, group: Option<&Group>) -> bool {
         matches!(self, Self::Join(_) | Self::Sync(_) | Self::Commit(..))
-            || matches!(self, Self::Beat(beat) if beat.caller.generation == JOIN_EPOCH)
+            || matches!(self, Self::Beat(beat) if beat.needs_space(group))
     }
 }
 

@@ -68,6 +68,11 @@ impl Coordinator {
         self.consumers.get(name).and(self.state.group(name)).map(|group| &group.membership)
     }
 
+    /// Returns a group with the changes that are only proposed so far.
+    pub(crate) fn proposed(&self, name: &str) -> Option<&Group> {
+        self.state.group(name).map(|group| &**group)
+    }
+
     /// Handles a heartbeat.
     pub(super) fn beat(
         &mut self,

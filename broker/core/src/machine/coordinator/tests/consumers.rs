@@ -227,6 +227,30 @@ fn a_broker_of_level_5_stops_at_the_records_and_checkpoints_of_the_consumer_prot
     assert_eq!(shard.follower.level(), LEVEL_ASSIGNORS);
 }
 
+#[test]
+fn a_heartbeat_needs_space_only_if_its_member_joins_or_changes_its_settings() {
+    let same = ConsumerBeat {
+        rebalance_ms: Some(REBALANCE_MS as u32),
+        names: Some(Vec::new()),
+        pattern: Some(String::new()),
+        ..beat("a", 1)
+    };
+    Shard::revoking().act(|leader, _, _| {
+        for (beat, needs_space) in [
+            (same.clone(), false),
+            (ConsumerBeat { names: Some(vec!["t".into()]), ..beat("a", -1) }, false),
+            (beat("a", 0), true),
+            (ConsumerBeat { names: Some(vec!["t".into()]), ..same.clone() }, true),
+            (ConsumerBeat { pattern: Some("t".into()), ..same.clone() }, true),
+            (ConsumerBeat { assignor: Some(Assignor::Range), ..same.clone() }, true),
+            (ConsumerBeat { rebalance_ms: Some(1), ..same.clone() }, true),
+        ] {
+            let ask = GroupRequest::Beat(Box::new(beat));
+            assert_eq!(ask.needs_space(leader.proposed(GROUP)), needs_space, "{ask:?}");
+        }
+    });
+}
+
 /// A client that follows the protocol.
 #[derive(Default)]
 struct Client {

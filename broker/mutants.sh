@@ -13,17 +13,29 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/mutants RUNS=${RUNS:-30
 export CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_INCREMENTAL=1
 core=broker/core/src
 survived=0
-# tests of the crate that a mutation changes
-suite() {
-  local tests=(-p weir-core -p weir-sim)
-  [[ $1 != broker/engine/* ]] || tests=(-p weir-engine --lib -- subscribe::tests access::tests)
-  [[ $1 != broker/gateway/* ]] || tests=(-p weir-broker --test broker -- gateway::)
-  [[ $1 != clients/rust/* ]] || tests=(-p weir-client --lib -- follow::)
-  (cd "$scratch" && timeout 900 cargo test --locked --offline "${@:2}" "${tests[@]}")
+# suites FILE: prints cargo's arguments for the tests of a file, one line for each run, the cheapest first
+suites() {
+  case $1 in
+    broker/engine/*) echo "-p weir-engine --lib -- subscribe::tests access::tests" ;;
+    broker/gateway/*) echo "-p weir-broker --test broker -- gateway::" ;;
+    clients/rust/*) echo "-p weir-client --lib -- follow::" ;;
+    *) printf '%s\n' "-p weir-core --lib" "-p weir-sim --test single" "-p weir-sim --test seeds" "-p weir-sim" ;;
+  esac
+}
+# verdict FILE: prints "green", "red" or "does not build", and leaves the last output in the log
+verdict() {
+  local -a tests
+  while read -ra tests; do
+    (cd "$scratch" && cargo test --locked --offline --no-run "${tests[@]}") > "$scratch/log" 2>&1 || { echo "does not build"; return; }
+    (cd "$scratch" && timeout 900 cargo test --locked --offline "${tests[@]}") > "$scratch/log" 2>&1 < /dev/null || { echo red; return; }
+  done < <(suites "$1")
+  echo green
 }
 check=${1:-}
 # tests that fail without a mutation would prove nothing
-[ "$check" = --check ] || { suite $core && suite broker/engine/ && suite broker/gateway/ && suite clients/rust/; } > "$scratch/log" 2>&1 || { cat "$scratch/log"; exit 1; }
+[ "$check" = --check ] || for crate in $core broker/engine/ broker/gateway/ clients/rust/; do
+  [ "$(verdict $crate)" = green ] || { cat "$scratch/log"; exit 1; }
+done
 
 # mutate LABEL FILE OLD NEW: replaces the text OLD, which must occur exactly once in FILE, by NEW
 mutate() {
@@ -46,13 +58,11 @@ open(sys.argv[1], "w").write(text[:start] + os.environ["NEW"].strip() + text[end
 P
   then survived=1; return; fi
   if [ "$check" = --check ]; then cp "$scratch/before" "$file"; return; fi
-  if ! suite "$2" --no-run > "$scratch/log" 2>&1; then
-    echo "does not build: $what"; tail -20 "$scratch/log"; survived=1
-  elif suite "$2" > "$scratch/log" 2>&1; then
-    echo "SURVIVED: $what"; survived=1
-  else
-    echo "red: $what ($(grep -oE '^test .*[.]{3} FAILED' "$scratch/log" | sed 's/^test //; s/ \.\.\. FAILED//' | head -3 | paste -sd, | sed 's/,/, /g'))"
-  fi
+  case $(verdict "$2") in
+    red) echo "red: $what ($(grep -oE '^test .*[.]{3} FAILED' "$scratch/log" | sed 's/^test //; s/ \.\.\. FAILED//' | head -3 | paste -sd, | sed 's/,/, /g'))" ;;
+    green) echo "SURVIVED: $what"; survived=1 ;;
+    *) echo "does not build: $what"; tail -20 "$scratch/log"; survived=1 ;;
+  esac
   cp "$scratch/before" "$file"; touch "$file"
 }
 

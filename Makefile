@@ -22,9 +22,11 @@ export WEIR_BIN_DIR ?= $(abspath $(or $(CARGO_TARGET_DIR),target))/release
 help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
 
-run: deps rocksdb ## build weir, start an embedded broker, publish and consume
-	@[ -x $(WEIR_BIN_DIR)/weir ] || echo "compiling weir and its dependencies: about 12 minutes on two cores, the first time only"
-	cargo build --release --locked -p weir-cli
+# The `dev` profile compiles in half the time, and plain `cargo` commands reuse its results.
+run: export WEIR_BIN_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))/debug
+run: deps rocksdb ## build weir without optimization, start an embedded broker, publish and consume
+	@[ -x $(WEIR_BIN_DIR)/weir ] || echo "compiling weir and its dependencies: up to 7 minutes on two cores, the first time only"
+	cargo build --locked -p weir-cli
 	./examples/run.sh
 
 test: ## the checks of CI in stages: fast, build, unit, system; the first failure ends them
@@ -53,7 +55,7 @@ fast: deps ## check format, lint and the patterns of the mutations
 	cargo test --release --locked -p weir-tidy
 	cargo clippy $(RELEASE) --all-targets -- -D warnings
 
-build: deps rocksdb
+build: deps rocksdb ## build the optimized programs into target/release
 	cargo build $(RELEASE) $(PROGRAMS)
 
 examples: build ## run five examples of typical uses of a message queue against a local cluster

@@ -2,7 +2,7 @@
 # The demonstration of `make run`: starts an embedded broker with the manifests of this folder, publishes and consumes, and keeps serving.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-weir="${WEIR_BIN_DIR:-target/release}/weir"
+weir="${WEIR_BIN_DIR:-target/debug}/weir"
 data=${WEIR_DATA:-$(mktemp -d)/weir}
 export WEIR_LOG=${WEIR_LOG:-warn}
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }

@@ -151,12 +151,12 @@ async fn slow_and_large_requests_are_ended_while_an_idle_reader_stays() {
         let _ = soon(stream.read_to_end(&mut answer)).await;
         assert_eq!(answer.get(9..12).unwrap_or_default(), expected.as_bytes(), "{expected}");
     };
-    let chunk = "x".repeat(0x100001);
+    let chunk = "x".repeat(0x10000d);
     tokio::join!(
         ends_with("unfinished".into(), ""),
         ends_with("content-length: 9\r\n\r\nx".into(), "429"),
-        ends_with("content-length: 1048577\r\n\r\n".into(), "413"),
-        ends_with(format!("transfer-encoding: chunked\r\n\r\n100001\r\n{chunk}"), "413"),
+        ends_with("content-length: 1048589\r\n\r\n".into(), "413"),
+        ends_with(format!("transfer-encoding: chunked\r\n\r\n10000d\r\n{chunk}"), "413"),
         ends_with(format!("long: {}\r\n\r\n", &chunk[..17 << 10]), "431"),
     );
     let mut frames = Vec::new();

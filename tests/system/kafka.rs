@@ -231,8 +231,8 @@ fn assert_complete(log: &Log, count: u64) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the clients of Kafka: make kafka-clients"]
 async fn killed_leaders_neither_lose_nor_repeat_records_for_a_group_and_a_subscription() {
-    let kills = size("KILLS", 3) as usize;
-    let step_records = size("RECORDS", 9_000).div_ceil(100 * kills as u64);
+    let kills = size("KILLS", 20) as usize;
+    let step_records = size("RECORDS", 60_000).div_ceil(100 * kills as u64);
     for (name, skills) in ADAPTERS {
         let Some(adapter) = built(name) else { continue };
         let writer = match skills.contains(&Idempotence) {

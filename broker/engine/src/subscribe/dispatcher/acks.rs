@@ -1,5 +1,6 @@
 //! Acknowledgements of a dispatcher, which are written in groups into the log of the partition.
 
+use super::consumers::CONSUMERS_MAX;
 use super::{AckOutcome, Dispatcher, Extension, Nack, SeekTo, ToPublish};
 use crate::driver::{Leadership, Promise};
 use crate::engine::Engine;
@@ -7,6 +8,7 @@ use crate::error::{Error, ErrorKind};
 use crate::forward::{self, Limit, Origin, Published, Reason};
 use crate::quota::{Charge, Usage};
 use crate::subscribe::dead_letter;
+use crate::subscribe::outlet::Outlet;
 use tokio::sync::oneshot;
 use weir_core::delivery::{DeliveryStatus, WAIT_MS_MAX, disjoint};
 use weir_core::entry::Control;
@@ -30,6 +32,8 @@ pub(super) enum Confirm {
     Acks(u64, oneshot::Sender<Result<u64, Error>>),
     Settled(Outcomes, oneshot::Sender<Result<Outcomes, Error>>),
     Result(AckOutcome, oneshot::Sender<Result<AckOutcome, Error>>),
+    /// A stream that its consumer has closed. Its end is the answer.
+    Closed(Box<Outlet>),
 }
 
 impl Confirm {
@@ -38,6 +42,7 @@ impl Confirm {
             Self::Acks(count, answer) => drop(answer.send(failure.map_or(Ok(count), Err))),
             Self::Settled(each, answer) => drop(answer.send(failure.map_or(Ok(each), Err))),
             Self::Result(outcome, answer) => drop(answer.send(failure.map_or(Ok(outcome), Err))),
+            Self::Closed(stream) => failure.into_iter().for_each(|failure| stream.end(failure)),
         }
     }
 }
@@ -183,6 +188,22 @@ impl Dispatcher {
         self.delivery.give_back(nacks, now_ms);
         for (range, deadline_ms) in disjoint(extensions) {
             self.delivery.extend(range, deadline_ms, now_ms);
+        }
+    }
+
+    /// Ends a stream that its consumer has closed, once all earlier acknowledgements are in the log.
+    pub(super) fn end_after_acks(&mut self, stream: Box<Outlet>) {
+        self.write_acks();
+        let waiting = match &mut self.writing {
+            None => return,
+            Some((_, waiting)) if self.unwritten.is_empty() => waiting,
+            Some(_) => &mut self.confirm,
+        };
+        if waiting.len() < CONSUMERS_MAX {
+            waiting.push(Confirm::Closed(stream));
+        } else {
+            let text = "acknowledgements are not stored yet, so messages may be redelivered";
+            stream.end(Error::new(ErrorKind::Overloaded, text));
         }
     }
 

@@ -71,7 +71,7 @@ impl Dispatcher {
                 denied.push(*id);
             }
         }
-        denied.into_iter().for_each(|id| self.end(id, true));
+        denied.into_iter().for_each(|id| drop(self.end(id, true)));
         Ok(())
     }
 
@@ -141,13 +141,21 @@ impl Dispatcher {
     }
 
     /// Removes a consumer. Messages that its connection has not taken are returned uncounted,
-    /// whatever the reason of the end.
-    pub(super) fn end(&mut self, id: ConsumerId, clean: bool) {
-        let Some(consumer) = self.consumers.remove(&id) else { return };
-        if let Out::Stream { mut to, .. } = consumer.out {
+    /// whatever the reason of the end. Returns its stream, which ends when it is dropped.
+    pub(super) fn end(&mut self, id: ConsumerId, clean: bool) -> Option<Box<Outlet>> {
+        let mut stream = match self.consumers.remove(&id)?.out {
+            Out::Stream { to, .. } => Some(to),
+            Out::Calls { .. } => None,
+        };
+        if let Some(to) = &mut stream {
             self.delivery.take_back(id, &to.withdraw());
         }
-        if clean { self.delivery.leave(id) } else { self.delivery.detach(id) }
+        if clean {
+            self.delivery.leave(id);
+        } else {
+            self.delivery.detach(id);
+        }
+        stream
     }
 
     /// Resumes consumers whose connections have taken responses.
@@ -247,6 +255,6 @@ impl Dispatcher {
             let now_ms = self.now_ms();
             untaken.into_iter().for_each(|(range, ms)| self.delivery.extend(range, ms, now_ms));
         }
-        gone.into_iter().for_each(|id| self.end(id, false));
+        gone.into_iter().for_each(|id| drop(self.end(id, false)));
     }
 }

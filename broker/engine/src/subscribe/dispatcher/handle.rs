@@ -51,7 +51,11 @@ impl Dispatcher {
                 let count = self.reject(None, rejections);
                 self.confirm.push(Confirm::Acks(count, answer));
             }
-            ConsumerCommand::Detach { consumer, clean } => self.end(consumer, clean),
+            ConsumerCommand::Detach { consumer, clean } => {
+                if let Some(stream) = self.end(consumer, clean).filter(|_| clean) {
+                    self.end_after_acks(stream);
+                }
+            }
             ConsumerCommand::Pull { name, caller, max, wait, lease, answers, answer } => {
                 let until = Instant::now() + wait;
                 self.pull(name, *caller, (max, lease), Waiting { answer, answers, until });

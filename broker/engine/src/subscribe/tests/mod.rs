@@ -91,3 +91,35 @@ async fn no_consumer_attaches_while_the_metadata_is_outdated() {
         assert_eq!(attached.err().map(|error| error.kind), refusal);
     }
 }
+
+/// The stream once ended first, so a failover could undo what `Subscriber::close` had waited for.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closed_stream_ends_only_when_its_acknowledgements_are_in_the_log() {
+    let engine = testing::start().await;
+    engine.create_topic(1).await;
+    let (start, mode) = (Start::Earliest.into(), Mode::Shared.into());
+    let spec = SubscriptionSpec { start, mode, ack_deadline_ms: 600_000, ..Default::default() };
+    let partition = engine.subscribe(spec).await;
+    let answers = engine.budget.answers(Default::default());
+    let subscriptions = Subscriptions::new(engine.clone());
+    let place = subscriptions.permit(&Session::default(), partition).unwrap();
+    for first in (0..100).step_by(2) {
+        let (mut consumer, mut inlet) =
+            subscriptions.attach(&place, "c", Receives::Messages, &answers).await.unwrap();
+        for _ in 0..2 {
+            engine.publish_value("x").await;
+            consumer.update(Update { credit: 1, ..Default::default() }).await;
+            inlet.recv().await.unwrap().unwrap();
+        }
+        // the second acknowledgement may have to wait for the write of the first
+        for offset in [first, first + 1] {
+            let acks = vec![OffsetRange::one(offset)];
+            consumer.update(Update { acks, ..Default::default() }).await;
+            tokio::task::yield_now().await;
+        }
+        consumer.clean = true;
+        consumer.detach().await;
+        assert!(inlet.recv().await.is_none());
+        assert_eq!(subscriptions.position(&place).await.unwrap(), first + 2);
+    }
+}

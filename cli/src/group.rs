@@ -4,6 +4,7 @@ use crate::{Output, args, counted};
 use clap::Subcommand;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use weir_broker::outln;
@@ -27,14 +28,14 @@ pub(crate) enum Group {
     List,
     /// Prints the members of a consumer group, and its offset and lag in each partition.
     Describe {
-        /// Id of the group.
+        /// Id of the group, with `/ % * # @` written as `%XX`.
         #[arg(value_parser = args::name)]
         name: String,
     },
     /// Sets a consumer group's offsets in all partitions of a topic. Stop its members first.
     #[command(
         after_help = "Example: weir group reset billing --topic orders --to earliest --dry-run
-TO has the same forms as in `weir subscription seek`. Offsets are clamped to the range of the log."
+An offset applies to every partition, and is clamped to the range of its log."
     )]
     Reset {
         /// Id of the group, which is created if it does not exist.
@@ -43,7 +44,7 @@ TO has the same forms as in `weir subscription seek`. Offsets are clamped to the
         /// Topic whose offsets are set.
         #[arg(long, value_parser = args::topic)]
         topic: String,
-        /// New position.
+        /// New position: earliest, latest, an offset, or a time such as 2026-01-31T08:00:00Z.
         #[arg(long, value_parser = args::to, allow_hyphen_values = true)]
         to: From,
         /// Print the new offsets without setting them.
@@ -58,14 +59,11 @@ pub(crate) async fn group(client: &Client, command: Group, output: Output) -> an
         Group::Describe { name } => describe(client, name, output).await,
         Group::Reset { name, topic, to, dry_run } => {
             let topic = positions(client, &topic, to).await?;
+            let before = find(client, &name).await?.and_then(|found| found.group);
             if !dry_run {
                 reset(client, &name, vec![topic.clone()]).await?;
             }
-            let line = |o: &v1::GroupOffset| {
-                format!("{}/{}\toffset {}\n", topic.name, o.partition, o.offset)
-            };
-            let lines: String = topic.offsets.iter().map(line).collect();
-            let result = if dry_run { "is unchanged (dry run)" } else { "moved" };
+            let text = reset_text(&name, before.as_ref(), &topic, dry_run);
             let row = |o: &v1::GroupOffset| {
                 json!({"topic": topic.name,
                 "partition": o.partition, "offset": o.offset})
@@ -73,8 +71,38 @@ pub(crate) async fn group(client: &Client, command: Group, output: Output) -> an
             let rows: Vec<_> = topic.offsets.iter().map(row).collect();
             let json =
                 json!({"name": client.full_name(&name), "moved": !dry_run, "partitions": rows});
-            Ok(output.done(format_args!("{lines}group {name} {result}"), json)?)
+            Ok(output.done(text, json)?)
         }
+    }
+}
+
+/// Describes a reset, with the previous offsets so that a mistake can be undone.
+fn reset_text(name: &str, before: Option<&v1::Group>, new: &v1::GroupTopic, dry: bool) -> String {
+    let old = before.iter().flat_map(|group| &group.topics).filter(|topic| topic.name == new.name);
+    let old: HashMap<_, _> =
+        old.flat_map(|topic| &topic.offsets).map(|at| (at.partition, at.offset)).collect();
+    let line = |at: &v1::GroupOffset| {
+        let was = old.get(&at.partition).map_or(String::new(), |old| format!("\twas {old}"));
+        format!("{}/{}\toffset {}{was}\n", new.name, at.partition, at.offset)
+    };
+    let result = match (dry, before.map(|group| group.members)) {
+        (false, None) => "created",
+        (false, Some(_)) => "moved",
+        (true, None) => "does not exist, and would be created (dry run)",
+        (true, Some(0)) => "is unchanged (dry run)",
+        (true, Some(_)) => "is unchanged (dry run); stop its members before the reset",
+    };
+    format!("{}group {name} {result}", new.offsets.iter().map(line).collect::<String>())
+}
+
+/// Returns the description of a group, or `None` if it does not exist.
+async fn find(client: &Client, name: &str) -> Result<Option<v1::DescribeGroupResponse>, Error> {
+    let request = &v1::DescribeGroupRequest { name: name.to_owned() };
+    let found =
+        at_coordinator(client, |mut at| async move { at.describe_group(request.clone()).await });
+    match found.await {
+        Err(Error::Refused { code: tonic::Code::NotFound, .. }) => Ok(None),
+        found => found.map(Some),
     }
 }
 
@@ -241,10 +269,14 @@ async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
 }
 
 async fn describe(client: &Client, name: String, output: Output) -> anyhow::Result<()> {
-    let request = &v1::DescribeGroupRequest { name };
-    let found =
-        at_coordinator(client, |mut at| async move { at.describe_group(request.clone()).await })
-            .await?;
+    let found = find(client, &name).await?.ok_or_else(|| Error::Refused {
+        code: tonic::Code::NotFound,
+        reason: "NOT_FOUND".to_owned(),
+        message: format!(
+            "group {} does not exist; `weir group list` shows the groups of Kafka's clients",
+            client.full_name(&name)
+        ),
+    })?;
     let group = found.group.unwrap_or_default();
     let rows = rows(client, &group).await;
     let (mut text, mut object) = summary(&group, &rows);

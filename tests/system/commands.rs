@@ -344,6 +344,25 @@ fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_
 }
 
 #[test]
+fn a_reset_shows_the_previous_offsets_and_whether_it_creates_the_group() {
+    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let served = Served::start(data.path(), manifests.path());
+    served.good(&["topic", "apply", "-f", "-"], ORDERS);
+    served.good(&["publish", "orders"], "a\nb\n");
+    let (code, _, said) = served.run(&["group", "describe", "g"], "");
+    assert!(code == 1 && said.contains("group default/g does not exist"), "{said}");
+    for (more, expected) in [
+        (&["--to=2", "--dry-run"][..], "2\ngroup g does not exist, and would be created (dry run)"),
+        (&["--to=2"], "2\ngroup g created"),
+        (&["--to=0", "--dry-run"], "0\twas 2\ngroup g is unchanged (dry run)"),
+        (&["--to=1"], "1\twas 2\ngroup g moved"),
+    ] {
+        let text = served.good(&[&["group", "reset", "g", "--topic=orders"], more].concat(), "");
+        assert_eq!(text, format!("default/orders/0\toffset {expected}\n"));
+    }
+}
+
+#[test]
 fn a_seek_in_the_mode_group_sets_the_offsets_of_the_adopted_group() {
     let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let served = Served::start(data.path(), manifests.path());

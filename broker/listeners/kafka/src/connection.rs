@@ -144,7 +144,7 @@ impl Requests<'_> {
             return Ok((length, None));
         }
         if !(HEAD_BYTES..=PRODUCE_BYTES_MAX).contains(&length) {
-            return Err(End::Refused("the length of a frame is invalid; check the client's TLS"));
+            return Err(End::Refused("invalid length of a frame; check the client's port and TLS"));
         }
         self.input.read_exact(&mut head).await?;
         Ok((length, Some(head)))

@@ -92,7 +92,7 @@ fn invalid<T>(text: String) -> Result<T, Error> {
 pub(crate) fn type_of(name: &str) -> Result<Type, Error> {
     match ALL.iter().find(|(known, ..)| *known == name) {
         Some((_, of_type, _)) => Ok(*of_type),
-        None => invalid(format!("unknown topic configuration '{name:.100}'; remove it")),
+        None => invalid(format!("unsupported topic configuration '{name:.100}'; remove it")),
     }
 }
 

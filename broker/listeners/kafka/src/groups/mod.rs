@@ -136,11 +136,13 @@ pub(crate) async fn find(
 async fn locate(cx: &RequestContext, key: Text, key_type: i8) -> Coordinator {
     let found = async {
         if key_type != 0 {
-            // A code that clients retry would let them wait for minutes.
-            return Err((
-                Code::UNSUPPORTED_VERSION,
-                "transactions and share groups are not supported".into(),
-            ));
+            // Clients must fail at once and show the text. librdkafka, which sends at most version
+            // 2, retries every code but a denial. Java's client drops the text of a denial.
+            let code = match cx.version {
+                ..=2 => Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+                _ => Code::UNSUPPORTED_VERSION,
+            };
+            return Err((code, "transactions and share groups are not supported".into()));
         }
         let leader = async { cx.broker.groups.find(&cx.session, &name(cx, &key)?).await };
         let leader = leader.await.map_err(|error| match code(cx, &error.clone().into()) {

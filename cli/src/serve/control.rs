@@ -97,7 +97,20 @@ impl Control {
             anyhow::ensure!(!is_late, "the brokers {state}; the reasons are printed above");
             tokio::time::sleep(PAUSE).await;
         }
+        // Clients may ask any broker, and so far only one has the leader and the addresses.
+        self.replicated(known.version, Instant::now() + METADATA_WITHIN).await;
         Ok(known.brokers)
+    }
+
+    /// Waits until the brokers that answer have a version of the metadata, at most until `end`.
+    async fn replicated(&self, version: u64, end: Instant) {
+        for broker in &self.brokers {
+            while Instant::now() < end
+                && metadata(broker).await.is_some_and(|known| known.version < version)
+            {
+                tokio::time::sleep(PAUSE).await;
+            }
+        }
     }
 
     /// Applies the issuer of `--secure`, and waits until the running brokers accept its tokens.
@@ -117,13 +130,7 @@ impl Control {
             "cannot store the issuer of tokens; if the data is from an older version, start \
              without --secure and run `weir cluster finalize-upgrade`",
         )?;
-        for broker in &self.brokers {
-            while Instant::now() < end
-                && metadata(broker).await.is_some_and(|known| known.version < applied.version)
-            {
-                tokio::time::sleep(PAUSE).await;
-            }
-        }
+        self.replicated(applied.version, end).await;
         Ok(())
     }
 }

@@ -51,12 +51,16 @@ impl Cluster<'_> {
     }
 
     async fn metadata(&self) -> v1::GetMetadataResponse {
-        let channel = connect(self.addresses[2][0]).await;
+        self.metadata_at(2).await
+    }
+
+    async fn metadata_at(&self, at: usize) -> v1::GetMetadataResponse {
+        let channel = connect(self.addresses[at][0]).await;
         let mut client = v1::metadata_client::MetadataClient::new(channel);
         client.get(v1::GetMetadataRequest::default()).await.unwrap().into_inner()
     }
 
-    /// Waits until all brokers are ready and have reported these levels.
+    /// Waits until all brokers are ready, and each knows that they support these levels.
     async fn has_levels(&self, levels: [u32; 3]) {
         let end = Instant::now() + PATIENCE;
         loop {
@@ -64,8 +68,12 @@ impl Cluster<'_> {
             for [.., metrics] in self.addresses {
                 ready &= answers_ready(metrics).await;
             }
-            let known = if ready { self.metadata().await.brokers } else { Vec::new() };
-            if known.iter().take(3).map(|b| b.feature_level_max).eq(levels) {
+            let mut known = Vec::new();
+            for at in (0..3).filter(|_| ready) {
+                let brokers = self.metadata_at(at).await.brokers;
+                known.push(Vec::from_iter(brokers.iter().take(3).map(|b| b.feature_level_max)));
+            }
+            if known == [levels; 3] {
                 return;
             }
             assert!(Instant::now() < end, "ready: {ready}, {known:?}");

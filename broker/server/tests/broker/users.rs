@@ -21,8 +21,10 @@ fn allow(path: &Path, mode: u32) {
 async fn a_broker_runs_under_any_user_of_group_0_without_a_home() {
     let folder = tempfile::tempdir().unwrap();
     let (path, data) = (folder.path().join("weir-broker"), folder.path().join("data"));
-    // to a place that this user may read
-    std::fs::copy(env!("CARGO_BIN_EXE_weir-broker"), &path).unwrap();
+    // The program is copied to a place that this user may read. If this process wrote it, the child
+    // of another test could inherit the open file, and the program could not be started meanwhile.
+    let copied = Command::new("cp").arg(env!("CARGO_BIN_EXE_weir-broker")).arg(&path).status();
+    assert!(copied.unwrap().success());
     std::fs::create_dir(&data).unwrap();
     // without the right to change the user id, the test runs as the current user
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;

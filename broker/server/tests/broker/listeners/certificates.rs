@@ -54,8 +54,10 @@ async fn invalid_files_are_reported_and_the_earlier_ones_stay_in_use() {
     let shown = client(&s).await.unwrap().shown;
     let nameless = weir_tls::Leaf { hosts: vec!["elsewhere".into()], ..leaf("a") };
     let other_broker = s.files.member(&Role::Broker("weir-1".into())).identity;
+    // A reload may see the chain of one case with the key of its neighbour, so these must not fit.
+    let garbage = Identity { chain: "garbage".into(), key: serving_ca.key.clone() };
     for (name, identity, text) in [
-        ("serving", Identity { chain: "garbage".into(), ..good.clone() }, "no valid certificate"),
+        ("serving", garbage, "no valid certificate"),
         ("serving", Identity { key: String::new(), ..good.clone() }, "no valid private key"),
         ("serving", Identity { key: serving_ca.key.clone(), ..good.clone() }, "another certif"),
         ("serving", ending(serving_ca, &leaf("a"), now_ms() - 1_000), "has expired"),

@@ -233,7 +233,8 @@ async fn fault_08_unsynced_records_are_lost_in_a_power_loss() {
     writer.surge().await;
     let down = cluster.kill_all();
     let seen = writer.abandon();
-    power.cut(&folder);
+    // a replica that kept almost its whole log could have every acknowledged record
+    power.cut_keeping(&folder, 50);
     let cluster = down.start(|_| {});
     let client = Client::new(&cluster.servers).unwrap();
     leader(&client, "t").await;
@@ -410,7 +411,9 @@ async fn fault_12_publishers_are_refused_while_a_majority_of_the_disks_is_full()
     until("acknowledgements are kept", async || {
         let seen = client.describe(&["asked".to_owned()]).await.map_err(|e| e.to_string())?;
         let position = seen.iter().flat_map(|p| &p.subscriptions).map(|s| s.position).max();
-        if position == Some(3) {
+        // A second consumer takes further messages if it starts before the first one's
+        // acknowledgements are stored.
+        if position >= Some(3) {
             return Ok(());
         }
         // Acknowledgements wait, too, while their reserve is used up. A consumer that leaves

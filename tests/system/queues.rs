@@ -247,8 +247,9 @@ async fn the_number_of_delivery_attempts_survives_the_leader() {
         let leader = refreshed(&client).await.leader("t", 0).unwrap();
         let mut calls =
             v1::subscriber_client::SubscriberClient::new(client.channel(&leader).unwrap());
-        let failed =
-            v1::Nacked { start: 0, end: 1, delay_ms: Some(300), uncounted: false, reject: None };
+        // This leader must not deliver it again. Its successor does not know the delay.
+        let delay_ms = Some(3_600_000);
+        let failed = v1::Nacked { start: 0, end: 1, delay_ms, uncounted: false, reject: None };
         let nack = v1::NackRequest {
             subscription: "s".into(),
             offsets: vec![failed],

@@ -11,7 +11,7 @@ use crate::cluster::{
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::ready;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 use weir_client::consumer::Message;
@@ -81,8 +81,11 @@ async fn publish(client: &Client, topic: &str, batches: Vec<Bytes>) {
 async fn send(client: &Client, topic: &str, batch: Bytes) -> Result<u64, v1::Error> {
     let end = Instant::now() + PATIENCE;
     loop {
-        let leader =
-            refreshed(client).await.leader(topic, 0).expect("known since the topic was made");
+        let Some(leader) = refreshed(client).await.leader(topic, 0) else {
+            assert!(Instant::now() < end, "{topic} has no leader");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            continue;
+        };
         let mut publisher =
             v1::publisher_client::PublisherClient::new(client.channel(&leader).unwrap());
         let batch = batch.clone();
@@ -380,10 +383,14 @@ async fn dead_letters_are_moved_and_redriven_unchanged_whatever_their_compressio
     publish(&client, "t", vec![encode(&[folded], Compression::Gzip, None).unwrap()]).await;
     publish(&client, "t", records[2..].iter().cloned().map(one).collect()).await;
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
-    for _ in &records {
-        next(&mut subscriber, "the message").await.nack(None);
-    }
-    until_is("all are dead", 4, async || read_all(&client, "dead", 1).await.len()).await;
+    // a change of the leader redelivers messages
+    let refuse = async {
+        loop {
+            next(&mut subscriber, "the message").await.nack(None);
+        }
+    };
+    let are_dead = until_is("all are dead", 0, async || backlog(&client, "s").await);
+    tokio::select! { () = refuse => {}, () = are_dead => {} }
     let plain = |record: &Record| {
         let mut record = record.clone();
         record
@@ -406,8 +413,8 @@ async fn dead_letters_are_moved_and_redriven_unchanged_whatever_their_compressio
     // the brokers redrive the dead letters, because the subscription may have changed since
     let output = cluster::weir(&cluster, &["subscription", "redrive", "s"]);
     assert_eq!(output, "4 dead letters of s redriven\n");
-    let mut back = Vec::new();
-    for _ in &records {
+    let mut back = BTreeMap::new();
+    while back.len() < records.len() {
         let delivered = next(&mut subscriber, "a redriven message").await;
         assert_eq!(delivered.message.record.header("weir-only-for").unwrap(), "default/s");
         assert!(
@@ -418,10 +425,10 @@ async fn dead_letters_are_moved_and_redriven_unchanged_whatever_their_compressio
                 .iter()
                 .all(|(name, _)| !name.starts_with("weir-dead-"))
         );
-        back.push(delivered.message.record.clone());
+        back.insert(delivered.message.offset, delivered.message.record.clone());
         delivered.ack();
     }
-    same(back);
+    same(back.into_values().collect());
     assert_eq!(
         cluster::weir(&cluster, &["subscription", "redrive", "s"]),
         "0 dead letters of s redriven\n"
@@ -464,6 +471,18 @@ async fn scheduled_messages_are_published_whatever_their_headers_and_later_limit
         ..Default::default()
     };
     make_topic_of(&client, "t", small).await;
+    // the leader checks the limit, and may receive the change later than this client
+    let version = client.cluster().metadata.version;
+    for server in cluster.servers.split(',') {
+        let mut broker = v1::metadata_client::MetadataClient::new(client.channel(server).unwrap());
+        let end = Instant::now() + PATIENCE;
+        while broker.get(v1::GetMetadataRequest::default()).await.unwrap().get_ref().version
+            < version
+        {
+            assert!(Instant::now() < end, "{server} does not receive the change");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
     let too_late = schedule(&client, "t", vec![(large.clone(), at)]).await;
     assert!(too_late.is_err(), "a message beyond the topic's present limit was scheduled");
     power.restart_in(DAY.as_secs() as i64 + 60, &cluster);

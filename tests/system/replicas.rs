@@ -63,6 +63,17 @@ async fn leader_is(client: &Client, topic: &str, broker: u64) {
     .await;
 }
 
+/// Waits until all replicas of `t` have synced its whole log. A publish waits only for a majority,
+/// and damage to unsynced data is a torn tail, which needs no rebuild.
+async fn synced_by_all(client: &Client) {
+    until("no replica is behind", async || {
+        let statuses = client.describe(&["t".to_owned()]).await.unwrap_or_default();
+        let replicas = statuses.iter().flat_map(|status| &status.replicas);
+        if replicas.filter(|r| r.entries_behind == 0).count() == 3 { Ok(()) } else { Err(statuses) }
+    })
+    .await;
+}
+
 fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let list = std::fs::read_dir(folder).unwrap().filter_map(|e| Some(e.ok()?.path()));
     let mut list: Vec<PathBuf> =
@@ -210,6 +221,7 @@ async fn replaced(client: &Client) {
 async fn fault_10_a_damaged_store_is_replaced_and_rebuilt_from_the_other_brokers() {
     let (cluster, client) = start(3).await;
     publish(&client, "t", 200, 1 << 10).await;
+    synced_by_all(&client).await;
     killed(&cluster, "weir-1", |db| {
         // in the middle of synced data, so it is not a torn tail
         let logs = files(db, "log");
@@ -289,6 +301,7 @@ async fn fault_10_a_missing_manifest_leads_to_one_rebuild() {
 async fn fault_10_a_truncated_write_ahead_log_leads_to_one_rebuild() {
     let (cluster, client) = start(3).await;
     publish(&client, "t", 200, 1 << 10).await;
+    synced_by_all(&client).await;
     killed(&cluster, "weir-1", |db| {
         let logs = files(db, "log");
         let large = logs.iter().find(|l| std::fs::metadata(l).is_ok_and(|m| m.len() > 100_000));

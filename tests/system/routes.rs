@@ -253,6 +253,23 @@ async fn messages_are_pushed_until_accepted_although_leaders_fail_or_become_dead
     assert!(refused.to_string().contains("must be an http:// or https:// URL"), "{refused}");
 }
 
+/// Handles messages until the subscription `s` has this backlog. A change of the leader loses
+/// acknowledgements, and their messages are delivered again.
+async fn work_down_to(
+    wanted: u64,
+    client: &Client,
+    subscriber: &mut Subscriber,
+    mut handle: impl FnMut(Delivered),
+) {
+    let (pause, end) = (Duration::from_millis(200), Instant::now() + PATIENCE);
+    while backlog(client, "s", &["t"]).await != wanted {
+        assert!(Instant::now() < end, "the backlog is never {wanted}");
+        while let Ok(delivered) = tokio::time::timeout(pause, next(subscriber)).await {
+            handle(delivered);
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_brings_back_what_was_not_acked_then() {
     let cluster = Cluster::start(3);
@@ -261,44 +278,32 @@ async fn a_snapshot_brings_back_what_was_not_acked_then() {
     subscribe(&client, "s", spec("t", v1::SubscriptionMode::Shared)).await.unwrap();
     publish(&client, "t", (0..40).map(|at| record(&at.to_string(), &[])).collect()).await;
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
+    let acked: BTreeSet<String> = (0..40).step_by(2).map(|at| at.to_string()).collect();
     let mut held = Vec::new();
-    let mut acked = BTreeSet::new();
-    for at in 0..40 {
-        let delivered = next(&mut subscriber).await;
-        if at % 2 == 0 {
-            acked.insert(value(&delivered));
-            delivered.ack();
-        } else {
-            held.push(delivered);
-        }
-    }
-    let until_behind = async |wanted: u64| {
-        let is = |said: &serde_json::Value| {
-            said["backlog"] == wanted && said["partitions"].as_array().is_some_and(|p| p.len() == 2)
-        };
-        until(&cluster, &["subscription", "describe", "s", "-o", "json"], is).await;
-    };
-    until_behind(20).await;
+    work_down_to(20, &client, &mut subscriber, |delivered| {
+        if acked.contains(&value(&delivered)) { delivered.ack() } else { held.push(delivered) }
+    })
+    .await;
     weir(&cluster, &["subscription", "snapshot", "s", "half"]);
     held.into_iter().for_each(Delivered::ack);
-    until_behind(0).await;
+    work_down_to(0, &client, &mut subscriber, Delivered::ack).await;
     subscriber.close().await;
     cluster.kill("weir-1"); // snapshots are replicated like acknowledgements
     let listed = ["subscription", "snapshots", "s", "-o", "json"];
     until(&cluster, &listed, |said| said[0]["holds"] == 20).await;
     weir(&cluster, &["subscription", "seek", "s", "--to-snapshot", "half"]);
-    until_behind(20).await;
+    let is_back = |said: &serde_json::Value| {
+        said["backlog"] == 20 && said["partitions"].as_array().is_some_and(|p| p.len() == 2)
+    };
+    until(&cluster, &["subscription", "describe", "s", "-o", "json"], is_back).await;
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
-    // acknowledgements are lost when the leadership moves back, so this reads until none is missing
-    let (mut again, end) = (BTreeSet::new(), Instant::now() + PATIENCE);
-    while again.len() < 20 || backlog(&client, "s", &["t"]).await > 0 {
-        assert!(Instant::now() < end, "{again:?}");
-        let pause = Duration::from_millis(200);
-        while let Ok(delivered) = tokio::time::timeout(pause, next(&mut subscriber)).await {
-            again.insert(value(&delivered));
-            delivered.ack();
-        }
-    }
+    let mut again = BTreeSet::new();
+    work_down_to(0, &client, &mut subscriber, |delivered| {
+        again.insert(value(&delivered));
+        delivered.ack();
+    })
+    .await;
+    assert_eq!(again.len(), 20, "{again:?}");
     assert!(again.is_disjoint(&acked), "{again:?}; acknowledged before the snapshot: {acked:?}");
     assert!(
         subscriber::seek_to_snapshot(&client, "s", "none")

@@ -211,7 +211,7 @@ fn brokers_that_are_started_again_at_other_addresses_find_each_other_and_have_wh
     drop(first);
     // another program now listens on the earlier ports and never answers
     let _taken: Vec<TcpListener> =
-        peers.iter().map(|peer| TcpListener::bind(peer).unwrap()).collect();
+        peers.iter().chain(&clients).map(|at| TcpListener::bind(at).unwrap()).collect();
     let second = Serving::start(data.path(), &arguments);
     assert!(second.all("peer").iter().all(|peer| !peers.contains(peer)), "{}", second.said);
     let status = good(&second, &["cluster", "status", "-o", "json"]);

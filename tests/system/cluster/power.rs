@@ -106,6 +106,11 @@ impl Power {
 
     /// Simulates a power cut of the machine with these files. No process may have them open.
     pub(crate) fn cut(&self, below: &Path) -> Cut {
+        self.cut_keeping(below, 100)
+    }
+
+    /// Does the same as [`Self::cut`]. Each file keeps at most this share of its unsynced bytes.
+    pub(crate) fn cut_keeping(&self, below: &Path, percent_max: u64) -> Cut {
         let synced = self.synced();
         assert!(!synced.is_empty(), "nothing was ever synced: the library was not loaded");
         let mut cut = Cut::default();
@@ -123,7 +128,8 @@ impl Power {
                     continue;
                 }
                 // unsynced data is lost completely, or a part of it remains, with a torn end
-                let stays = if fastrand::bool() { fastrand::u64(0..=length - kept) } else { 0 };
+                let most = (length - kept) * percent_max / 100;
+                let stays = if fastrand::bool() { fastrand::u64(0..=most) } else { 0 };
                 let mut file = OpenOptions::new().write(true).open(&path).unwrap();
                 file.set_len(kept + stays).unwrap();
                 if stays > 0 {

@@ -47,7 +47,7 @@ impl Served {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        child.stdin.take().unwrap().write_all(input.as_ref()).unwrap();
+        give_input(&mut child, input.as_ref());
         let out = child.wait_with_output().unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
         (out.status.code().unwrap(), text(out.stdout), text(out.stderr))
@@ -78,6 +78,13 @@ impl Drop for Served {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+}
+
+/// Writes the standard input of a command and closes it. One that needs none may have ended.
+fn give_input(child: &mut Child, input: &[u8]) {
+    if let Err(error) = child.stdin.take().unwrap().write_all(input) {
+        assert_eq!(error.kind(), std::io::ErrorKind::BrokenPipe);
     }
 }
 
@@ -1054,7 +1061,7 @@ fn writes_to(server: &str, args: &[&str], path: &str) -> (i32, String) {
     command.args(args).env("WEIR_SERVER", server).env("WEIR_LOG", "warn");
     command.stdin(Stdio::piped()).stdout(file).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    child.stdin.take().unwrap().write_all(b"a message\n").unwrap();
+    give_input(&mut child, b"a message\n");
     let out = child.wait_with_output().unwrap();
     (out.status.code().unwrap(), String::from_utf8(out.stderr).unwrap())
 }

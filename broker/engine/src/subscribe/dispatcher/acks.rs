@@ -191,7 +191,7 @@ impl Dispatcher {
         }
     }
 
-    /// Ends a stream that its consumer has closed, once all earlier acknowledgements are in the log.
+    /// Ends a stream that its consumer has closed, once earlier acknowledgements are in the log.
     pub(super) fn end_after_acks(&mut self, stream: Box<Outlet>) {
         self.write_acks();
         let waiting = match &mut self.writing {

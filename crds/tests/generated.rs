@@ -10,14 +10,11 @@ fn the_resource_definitions_are_current() {
     let root = Path::new(&here).parent().unwrap();
     for (path, yaml) in weir_crds::crd_files() {
         let file = root.join(&path);
-        if std::env::var_os("WEIR_BLESS").is_some() {
+        if std::fs::read_to_string(&file).unwrap_or_default() != yaml {
+            let may_write = std::env::var_os("WEIR_BLESS").is_some();
+            assert!(may_write, "{path} is stale: run `make generate`");
             std::fs::create_dir_all(file.parent().unwrap()).unwrap();
             std::fs::write(&file, yaml).unwrap();
-        } else {
-            assert!(
-                std::fs::read_to_string(&file).unwrap_or_default() == yaml,
-                "{path} is stale: run `make generate`"
-            );
         }
     }
 }

@@ -39,14 +39,11 @@ fn check(root: &Path, files: &[&str], package: &str, builder: Builder) {
     let code = std::fs::read(out.path().join(&file)).unwrap();
     for (name, fresh) in [(&*file, code), ("descriptor.bin", descriptor)] {
         let path = root.join("src/gen").join(name);
-        if std::env::var_os("WEIR_BLESS").is_some() {
+        // Cargo compiles everything again that depends on a file with a new time of modification.
+        if std::fs::read(&path).unwrap_or_default() != fresh {
+            let may_write = std::env::var_os("WEIR_BLESS").is_some();
+            assert!(may_write, "{} is stale: run `make generate`", path.display());
             std::fs::write(&path, fresh).unwrap();
-        } else {
-            assert!(
-                std::fs::read(&path).unwrap_or_default() == fresh,
-                "{} is stale: run `make generate`",
-                path.display()
-            );
         }
     }
 }

@@ -26,10 +26,11 @@ pub fn check(page: &str, section: &str, text: &str) {
     let (before, rest) = written.split_once(&begin).unwrap_or_else(|| panic!("{page}: no {begin}"));
     let (_, after) = rest.split_once(END).unwrap_or_else(|| panic!("{page}: no {END}"));
     let current = format!("{before}{begin}\n\n{}\n\n{END}{after}", text.trim());
-    if std::env::var_os("WEIR_BLESS").is_some() {
-        return std::fs::write(file, current).expect("the page is writable");
+    if written != current {
+        let may_write = std::env::var_os("WEIR_BLESS").is_some();
+        assert!(may_write, "{page} is stale ({section}): run `make generate`");
+        std::fs::write(file, current).expect("the page is writable");
     }
-    assert!(written == current, "{page} is stale ({section}): run `make generate`");
 }
 
 /// Formats a Markdown table. Columns without any content are omitted.

@@ -122,9 +122,14 @@ impl RequestMemory {
         let is_free = bytes <= free - free / REQUEST_RESERVE;
         let permit = if is_free { self.memory.try_take(bytes) } else { None };
         if permit.is_none() {
-            self.is_wanted.store(true, Ordering::Relaxed);
+            self.want();
         }
         permit
+    }
+
+    /// Records that a request has found no memory.
+    pub fn want(&self) {
+        self.is_wanted.store(true, Ordering::Relaxed);
     }
 
     /// Returns true if a request found no memory since the last call. It tries again if it waits.
@@ -414,6 +419,12 @@ impl Answers {
         let held = Held { permit, unwritten: self.unwritten.clone(), since };
         self.unwritten.add(&self.memory, held.bytes(), since);
         Some(held)
+    }
+
+    /// As [`Self::try_take`], but leaves half of this part to callers that have no other memory.
+    pub fn try_take_spare(&self, bytes: usize) -> Option<Held> {
+        let is_spare = bytes + self.memory.bytes_max / 2 <= self.memory.free();
+        is_spare.then(|| self.try_take(bytes))?
     }
 
     /// As [`Self::try_take`], but waits until memory is free.

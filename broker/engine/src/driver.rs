@@ -9,6 +9,7 @@ pub(crate) use core_loop::Unthreaded;
 pub use core_loop::{PeerSender, start};
 
 use crate::budget::Held;
+use crate::core_time::Turn;
 use crate::error::Error;
 use crate::vital::fail_stop;
 use core_loop::CoreLoop;
@@ -122,8 +123,8 @@ enum Event {
     Control(Leadership, Control, AnswerTo<()>),
     DeleteRecords(RaftGroupId, u64, AnswerTo<()>),
     Command(Box<Command>, AnswerTo<Applied>),
-    /// A coordinator, and a request with the full name of its consumer group.
-    Coordinate(RaftGroupId, Box<(String, GroupRequest)>, AnswerTo<GroupOutcome>),
+    /// A coordinator, and a request with the full name of its consumer group and with its turn.
+    Coordinate(RaftGroupId, Box<(String, GroupRequest, Option<Turn>)>, AnswerTo<GroupOutcome>),
     /// All rounds up to this one are written.
     Written(u64),
     /// All rounds up to this one are synced.
@@ -195,13 +196,14 @@ impl Driver {
     }
 
     /// Passes a request about a consumer group to its coordinator `at`, which is led here.
-    pub fn coordinate(
+    pub(crate) fn coordinate(
         &self,
         at: RaftGroupId,
         group: String,
         request: GroupRequest,
+        turn: Option<Turn>,
     ) -> Promise<GroupOutcome> {
-        self.request(|to| Event::Coordinate(at, Box::new((group, request)), to))
+        self.request(|to| Event::Coordinate(at, Box::new((group, request, turn)), to))
     }
 
     /// Reads the state of the core.

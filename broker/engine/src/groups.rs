@@ -6,6 +6,7 @@
 
 mod consumers;
 
+use crate::core_time::CoreTime;
 use crate::engine::{Engine, no_partition};
 use crate::error::{Error, ErrorKind};
 use std::collections::BTreeMap;
@@ -97,11 +98,12 @@ pub struct Groups {
     engine: Engine,
     /// Held while the coordinators are created.
     creating: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) time: Arc<CoreTime>,
 }
 
 impl Groups {
     pub(crate) fn new(engine: Engine) -> Self {
-        Self { engine, creating: Arc::default() }
+        Self { engine, creating: Arc::default(), time: Arc::default() }
     }
 
     /// Returns the broker that coordinates a group. The first call creates the coordinators.
@@ -136,7 +138,7 @@ impl Groups {
             GroupRequest::Delete | GroupRequest::DeleteOffsets(_) => Action::Seek,
         };
         self.authorize(session, action, group)?;
-        self.pass(group, request).await
+        self.pass(session, group, request).await
     }
 
     /// Returns the id of a topic whose offsets the session may change, and its partitions' number.
@@ -227,8 +229,8 @@ impl Groups {
         }
         let caller = Caller { generation: -1, ..Default::default() };
         self.shard_or_create(group).await?;
-        match self.pass(group, GroupRequest::Commit(caller, offsets.into_values().collect())).await
-        {
+        let commit = GroupRequest::Commit(caller, offsets.into_values().collect());
+        match self.pass(session, group, commit).await {
             Err(GroupFailure::Group(GroupError::UnknownMember)) => Err(GroupError::NotEmpty.into()),
             other => other.map(drop),
         }
@@ -271,7 +273,8 @@ impl Groups {
         for shard in shards {
             self.engine.led_partition(shard).await?;
             let prefix = format!("{}/", session.namespace);
-            let read = move |node: &Node| node.group(shard)?.consumer_groups(&prefix);
+            let turn = self.time.of(session).turn().await;
+            let read = move |node: &Node| turn.run(|| node.group(shard)?.consumer_groups(&prefix));
             groups.extend(self.engine.driver.inspect(read).await?.ok_or(GroupError::Starting)?);
         }
         let access = &self.engine.access;
@@ -290,6 +293,7 @@ impl Groups {
 
     async fn pass(
         &self,
+        session: &Session,
         group: &GroupName,
         ask: GroupRequest,
     ) -> Result<GroupAnswer, GroupFailure> {
@@ -298,7 +302,12 @@ impl Groups {
         if !self.engine.view.serves(shard) {
             self.engine.led_partition(shard).await?;
         }
-        Ok(self.engine.driver.coordinate(shard, group.0.clone(), ask).await??)
+        let turn = match ask {
+            // Its work does not grow with the group, and a delay could end the session.
+            GroupRequest::Heartbeat(_) => None,
+            _ => Some(self.time.of(session).turn().await),
+        };
+        Ok(self.engine.driver.coordinate(shard, group.0.clone(), ask, turn).await??)
     }
 
     async fn shard_or_create(&self, group: &GroupName) -> Result<RaftGroupId, Error> {

@@ -19,6 +19,7 @@ pub mod clock;
 pub mod cluster;
 mod cluster_key;
 mod compaction;
+mod core_time;
 mod demand;
 pub mod driver;
 mod engine;

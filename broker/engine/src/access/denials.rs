@@ -10,7 +10,7 @@ const BYTES_MAX: usize = 512 << 10;
 const ENTRY_BYTES: usize = 64;
 
 /// A resource that a grant can name, with its full name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Object {
     /// The cluster.
     Cluster,
@@ -51,10 +51,18 @@ impl Denial {
     }
 }
 
+/// The denials of one principal. One request can add thousands, so none is searched for.
+#[derive(Default)]
+struct Own {
+    /// by the number of their last occurrence
+    denials: BTreeMap<u64, Denial>,
+    numbers: BTreeMap<(Action, Object), u64>,
+}
+
 #[derive(Default)]
 struct Table {
-    /// the most recent one of a principal is last
-    by_principal: BTreeMap<Arc<str>, Vec<Denial>>,
+    by_principal: BTreeMap<Arc<str>, Own>,
+    last_number: u64,
     bytes: usize,
     /// time of the most recent denial that was evicted
     evicted_ms: Option<u64>,
@@ -64,14 +72,15 @@ impl Table {
     /// Removes the oldest entry of the principal with most entries, so that a flood of one
     /// principal does not displace the entries of others.
     fn evict(&mut self) {
-        let Some(most) = self.by_principal.values_mut().max_by_key(|all| all.len()) else { return };
-        let evicted = most.remove(0);
-        most.shrink_to(2 * most.len());
-        if most.is_empty() {
-            self.by_principal.remove(&evicted.principal);
-        }
+        let most = self.by_principal.values_mut().max_by_key(|own| own.denials.len());
+        let most = most.expect("the table has bytes");
+        let (_, evicted) = most.denials.pop_first().expect("a principal has a denial");
         self.bytes -= evicted.bytes();
         self.evicted_ms = self.evicted_ms.max(Some(evicted.last_ms));
+        most.numbers.remove(&(evicted.action, evicted.object));
+        if most.denials.is_empty() {
+            self.by_principal.remove(&evicted.principal);
+        }
     }
 }
 
@@ -88,14 +97,15 @@ impl Denials {
         };
         let table = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let own = table.by_principal.entry(principal.clone()).or_default();
-        let known = own.iter().rposition(|known| known.action == action && known.object == object);
-        let count = known.map_or(0, |at| own.remove(at).count) + 1;
+        table.last_number += 1;
+        let known = own.numbers.insert((action, object.clone()), table.last_number);
+        let count = known.and_then(|number| own.denials.remove(&number)).map_or(0, |d| d.count) + 1;
         let denial =
             Denial { principal: principal.clone(), action, object, count, last_ms: now_ms };
         if known.is_none() {
             table.bytes += denial.bytes();
         }
-        own.push(denial);
+        own.denials.insert(table.last_number, denial);
         while table.bytes > BYTES_MAX {
             table.evict();
         }
@@ -104,7 +114,8 @@ impl Denials {
     /// Returns the denials that last occurred at or after a time, and whether some are missing.
     pub(crate) fn since(&self, since_ms: u64) -> (Vec<Denial>, bool) {
         let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let recent = table.by_principal.values().flatten().filter(|d| d.last_ms >= since_ms);
+        let all = table.by_principal.values().flat_map(|own| own.denials.values());
+        let recent = all.filter(|denial| denial.last_ms >= since_ms);
         (recent.cloned().collect(), table.evicted_ms >= Some(since_ms))
     }
 }

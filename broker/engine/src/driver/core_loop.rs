@@ -29,8 +29,6 @@ use weir_core::storage::{Store, WriteOp};
 const TURN_EVENTS_MAX: usize = 4_096;
 /// Limit of a round that is written inline, in bytes.
 const ROUND_BYTES_MAX: usize = 64 << 10;
-/// Longest time between two clock readings of the core's thread.
-const TICK: Duration = Duration::from_millis(25);
 
 /// Sends messages to peers.
 pub trait PeerSender: Send + 'static {
@@ -116,9 +114,11 @@ fn run(driver: &Driver, disk_thread: JoinHandle<()>) {
         if core.stop.is_some() {
             break place.take();
         }
+        let pause_ms = core.node.next_tick_ms().saturating_sub(core.view.now().mono_ms);
         drop(place);
         if driver.inbox().events.is_empty() {
-            std::thread::park_timeout(TICK);
+            // at least 1 ms, so that other threads can take the lock
+            std::thread::park_timeout(Duration::from_millis(pause_ms.max(1)));
         }
     };
     let inbox =
@@ -198,9 +198,12 @@ impl CoreLoop {
                 node.command(ticket, &command);
             }
             Event::Coordinate(at, request, to) => {
-                let (group, request) = *request;
+                let (group, request, turn) = *request;
                 self.waiting.insert(ticket, Waiting::Coordinate(at, to));
-                node.coordinate(ticket, at, &group, request);
+                match turn {
+                    Some(turn) => turn.run(|| node.coordinate(ticket, at, &group, request)),
+                    None => node.coordinate(ticket, at, &group, request),
+                }
             }
             Event::Written(round) => node.written(round),
             Event::Synced(round) => {

@@ -14,6 +14,8 @@ use weir_security::{Action, Resource, Session};
 
 /// Limit of a compiled regular expression, and of the memory for matching it, bytes.
 const PATTERN_BYTES_MAX: usize = 256 << 10;
+/// Bytes of names beyond which a caller's selections are resolved one at a time.
+const NAMES_BYTES_MAX: usize = 16 << 10;
 
 impl Groups {
     /// Passes a heartbeat to a group that is coordinated here. A member without an id receives one.
@@ -31,13 +33,24 @@ impl Groups {
         let (grants, meta) = (self.engine.access.generation(), self.engine.view.metadata());
         beat.versions = Versions { metadata: meta.version, grants };
         let ask = |beat| self.request(session, group, GroupRequest::Beat(Box::new(beat)));
-        let mut answer = ask(beat.clone()).await?;
+        let (mut answer, mut account) = (ask(beat.clone()).await?, None);
+        let _alone;
+        if let GroupAnswer::Unresolved(Selection { names, .. }) = &answer
+            && names.iter().map(|name| size_of::<String>() + name.len()).sum::<usize>()
+                > NAMES_BYTES_MAX
+        {
+            // A heartbeat of a few bytes must not keep its copy of the names while it waits.
+            drop(answer);
+            _alone = account.insert(self.time.of(session)).large.lock().await;
+            answer = ask(beat.clone()).await?;
+        }
         if let GroupAnswer::Unresolved(selection) = answer {
+            let turn = self.time.of(session).turn().await;
             (beat.names, beat.pattern) =
                 (Some(selection.names.clone()), Some(selection.pattern.clone()));
             let (groups, session) = (self.clone(), session.clone());
             let resolve = move || groups.resolve(&session, &meta, &selection, is_name);
-            let resolved = tokio::task::spawn_blocking(resolve).await;
+            let resolved = tokio::task::spawn_blocking(|| turn.run(resolve)).await;
             beat.topics = Some(resolved.map_err(|_| Error::stopping())??);
             answer = ask(beat).await?;
         }
@@ -100,8 +113,20 @@ impl Groups {
     }
 }
 
+/// Classes of Unicode can take seconds to compile, before the limit of the size is checked.
+fn turns_on_unicode(pattern: &str) -> bool {
+    // With the flag x, white space and comments may follow the opening parenthesis.
+    let opens = |c: char| c == '(' || c.is_whitespace();
+    let groups = pattern.match_indices('?').filter(|(at, _)| pattern[..*at].ends_with(opens));
+    let flags = groups.map(|(at, _)| pattern[at + 1..].chars());
+    flags.flat_map(|flags| flags.take_while(char::is_ascii_alphabetic)).any(|flag| flag == 'u')
+}
+
 /// Compiles an expression that must match a whole name. As in RE2, its classes are ASCII.
 fn compile(pattern: &str) -> Result<Regex, GroupError> {
+    if turns_on_unicode(pattern) {
+        return Err(GroupError::InvalidPattern("names are ASCII; remove the flag u".into()));
+    }
     let build = |pattern: &str| {
         let mut builder = RegexBuilder::new(pattern);
         builder.unicode(false).size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);

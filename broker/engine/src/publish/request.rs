@@ -116,6 +116,9 @@ impl Appender {
         let (mut all, mut pause_ms) = (Vec::with_capacity(request.len()), 0);
         for batch in request {
             let accepted = self.accept(session, batch).await.map_err(Error::shortened);
+            if accepted.is_err() {
+                tokio::task::coop::consume_budget().await; // a refusal waits for nothing else
+            }
             let charge = accepted.as_ref().map(|batch| Charge::request(principal, batch.usage()));
             pause_ms = pause_ms.max(charge.map_or(0, |charge| engine.quotas.pause_ms(charge)));
             all.push(accepted);

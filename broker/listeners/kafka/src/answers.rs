@@ -3,7 +3,7 @@
 
 use crate::codec::Frame;
 use crate::context::Reply;
-use crate::memory::{self, Reservation};
+use crate::memory::{self, Charge, Reservation};
 use std::io::{self, IoSlice};
 use std::task::Poll;
 use std::time::Duration;
@@ -11,7 +11,6 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 use weir_engine::Broker;
-use weir_engine::budget::Held;
 use weir_engine::calls::OpenCall;
 
 /// Limit of the parts in one write.
@@ -24,7 +23,7 @@ pub(crate) struct Holdings {
     pub(crate) _turn: OwnedSemaphorePermit,
     pub(crate) _call: Option<OpenCall>,
     pub(crate) _request: Reservation,
-    pub(crate) _answer: Vec<Held>,
+    pub(crate) _answer: Vec<Charge>,
 }
 
 /// The reply to a request. The turns of the connection bound the queue of them.

@@ -178,8 +178,8 @@ impl Requests<'_> {
             self.require_session().await?;
         }
         let is_pipelined = key == ProduceRequest::KEY;
-        let session = needs_session.then_some(&self.cx.session);
-        let mut memory = Reservation::new(&self.cx.broker, session, is_pipelined);
+        let caller = needs_session.then(|| self.cx.caller());
+        let mut memory = Reservation::new(&self.cx.broker, caller, is_pipelined);
         let receiving = async {
             let turns = if is_pipelined { 1 } else { IN_FLIGHT_MAX };
             let turn = self.turns.clone().acquire_many_owned(turns).await.expect("never closed");

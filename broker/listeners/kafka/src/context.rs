@@ -2,17 +2,18 @@
 //! translated here, because they depend on the caller's namespace and listener.
 
 use crate::codec::{NodeEndpoint, Text, Uuid};
+use crate::memory::{ANONYMOUS_AT, Charge, Reservation};
 use futures::future::BoxFuture;
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 use tokio_util::sync::CancellationToken;
 use weir_engine::Broker;
-use weir_engine::budget::{Connection, Held};
+use weir_engine::budget::{Answers, Connection};
 use weir_engine::cluster::ClusterView;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{BrokerId, Topic};
 use weir_engine::names::check_not_internal;
-use weir_security::Session;
+use weir_security::{PrincipalKind, Session};
 
 /// Longest name of a topic in Kafka, in bytes.
 pub(crate) const NAME_BYTES_MAX: usize = 249;
@@ -34,9 +35,10 @@ pub(crate) struct RequestContext {
     /// Cancelled when the connection is about to be closed. A request that waits should answer.
     pub(crate) stop: CancellationToken,
     /// Memory that is returned once the answer is written. If a handler adds nothing, a large
-    /// answer is charged to the budget for metadata.
-    pub(crate) held: Vec<Held>,
+    /// answer is charged as metadata.
+    pub(crate) held: Vec<Charge>,
     id_prefix: OnceLock<[u8; 8]>,
+    anonymous_name: OnceLock<Arc<str>>,
 }
 
 /// The result of a handler. A response converts into [`Reply::Now`].
@@ -102,8 +104,19 @@ impl RequestContext {
         session: Session,
         stop: CancellationToken,
     ) -> Self {
-        let (version, frame_bytes, client_id, held, id_prefix) = Default::default();
-        Self { broker, connection, session, version, frame_bytes, client_id, stop, held, id_prefix }
+        let (version, frame_bytes, client_id, held, id_prefix, anonymous_name) = Default::default();
+        Self {
+            broker,
+            connection,
+            session,
+            version,
+            frame_bytes,
+            client_id,
+            stop,
+            held,
+            id_prefix,
+            anonymous_name,
+        }
     }
 
     /// Returns a context with the same caller, for a reply that follows later.
@@ -171,14 +184,32 @@ impl RequestContext {
         })
     }
 
-    /// Replaces `held` by the memory of an answer that has grown to `bytes`. Returns false if the
-    /// budget for metadata does not have that much now.
-    pub(crate) fn charge(&self, held: &mut Option<Held>, bytes: usize) -> bool {
+    /// Returns the name of the caller's share of memory. Each anonymous address has its own.
+    pub(crate) fn caller(&self) -> Arc<str> {
+        let Session { principal, origin, .. } = &self.session;
+        match origin.peer.filter(|_| principal.kind == PrincipalKind::Anonymous) {
+            Some(ip) => self.anonymous_name.get_or_init(|| format!("{ANONYMOUS_AT}{ip}").into()),
+            None => &principal.name,
+        }
+        .clone()
+    }
+
+    /// Takes the memory of an answer, if the common budget or the caller's share has it now.
+    pub(crate) fn try_charge(&self, common: &Answers, bytes: usize) -> Option<Charge> {
+        common.try_take_spare(bytes).map(Charge::Common).or_else(|| {
+            let mut own = Reservation::new(&self.broker, Some(self.caller()), true);
+            own.try_add(bytes).then_some(Charge::Own(own))
+        })
+    }
+
+    /// Replaces `held` by the memory of an answer that has grown to `bytes`. Returns false if
+    /// there is not that much now.
+    pub(crate) fn charge(&self, held: &mut Option<Charge>, bytes: usize) -> bool {
         if bytes <= UNCHARGED_BYTES_MAX {
             return true;
         }
         *held = None; // only a connection that holds nothing can have any size
-        *held = self.broker.budget().metadata(self.connection.clone()).try_take(bytes);
+        *held = self.try_charge(&self.broker.budget().metadata(self.connection.clone()), bytes);
         held.is_some()
     }
 

@@ -86,7 +86,7 @@ pub(crate) async fn handle(
         let (mut names, end) = (Vec::from_iter(names), Instant::now() + DELAY_MAX);
         while !names.is_empty() && Instant::now() < end {
             sleep(CHECK).await;
-            names.retain(|name| !cx.broker.has_leaders(name));
+            while names.pop_if(|name| cx.broker.has_leaders(name)).is_some() {}
         }
         delayed.0 = Some(Instant::now());
         let Some(newer) = describe(cx, asked.as_deref()).await else { return Reply::Close };
@@ -113,7 +113,14 @@ async fn describe(
     let running = brokers.iter().map(|broker| broker.node_id).collect();
     let mut lookup = Lookup { cx, cluster: &cluster, running, missing: None };
     let topics = match asked {
-        Some(asked) => asked.iter().map(|asked| lookup.find(asked)).collect(),
+        Some(asked) => {
+            let mut found = Vec::with_capacity(asked.len());
+            for asked in asked {
+                tokio::task::coop::consume_budget().await;
+                found.push(lookup.find(asked));
+            }
+            found
+        }
         None => cx.topics(&cluster, "").filter_map(|(_, topic)| lookup.topic(topic)).collect(),
     };
     let broker = |NodeEndpoint { node_id, host, port, rack }| MetadataResponseBroker {
@@ -169,7 +176,7 @@ impl Lookup<'_> {
         let allowed = broker.check_visible(session, Action::Describe, Resource::Topic(&name));
         allowed.map_err(|error| errors::of_lookup(error.kind))?;
         Err(*self.missing.get_or_insert_with(|| {
-            match broker.visible_topic(session, Action::Describe, &name) {
+            match broker.listed_topic(session, Action::Describe, &name) {
                 Ok(_) => Code::LEADER_NOT_AVAILABLE, // created a moment ago
                 Err(error) => errors::of_lookup(error.kind),
             }

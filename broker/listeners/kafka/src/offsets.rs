@@ -5,6 +5,7 @@ use crate::context::{Reply, RequestContext};
 use crate::partition::{self, code, epoch, is_excessive, throttle_time};
 use futures::future::join_all;
 use std::collections::HashSet;
+use weir_engine::log::OpenLog;
 
 const READ_COMMITTED: i8 = 1;
 const LATEST: i64 = -1;
@@ -40,18 +41,27 @@ pub(crate) async fn list_offsets(
     ListOffsetsResponse { throttle_time_ms, topics }.into()
 }
 
+/// Opens a partition unless the request has named it before. A search is too expensive for that.
+async fn open_once<'a>(
+    cx: &'a RequestContext,
+    (topic, index): (&Text, i32),
+    expected_epoch: i32,
+    searched: &mut HashSet<(String, u32)>,
+) -> Result<OpenLog<'a>, Code> {
+    let at = partition::find(cx, topic, None, index)?;
+    let log = partition::open(cx, &at, expected_epoch).await?;
+    searched.insert((at.topic, at.partition)).then_some(log).ok_or(Code::INVALID_REQUEST)
+}
+
 async fn list_offset(
     cx: &RequestContext,
-    topic: &str,
+    topic: &Text,
     wanted: &ListOffsetsPartition,
     isolation_level: i8,
     searched: &mut HashSet<(String, u32)>,
 ) -> Result<ListOffsetsPartitionResponse, Code> {
-    let at = partition::find(cx, topic, None, wanted.partition_index)?;
-    let log = partition::open(cx, &at, wanted.current_leader_epoch).await?;
-    if !searched.insert((at.topic, at.partition)) {
-        return Err(Code::INVALID_REQUEST); // a search is too expensive to be repeated
-    }
+    let at = (topic, wanted.partition_index);
+    let log = open_once(cx, at, wanted.current_leader_epoch, searched).await?;
     let found = match wanted.timestamp {
         LATEST if isolation_level == READ_COMMITTED => Some((log.stable_offset(), -1, log.term)),
         LATEST => Some((log.high_watermark(), -1, log.term)),
@@ -80,12 +90,13 @@ pub(crate) async fn offset_for_leader_epoch(
         return Reply::Close;
     }
     cx.broker.admit_reads(&cx.session).await;
-    let mut topics = Vec::new();
+    let (mut topics, mut searched) = (Vec::new(), HashSet::new());
     for OffsetForLeaderTopic { topic, partitions: wanted } in request.topics {
         let mut partitions = Vec::with_capacity(wanted.len());
         for wanted in &wanted {
             let refused = |error_code| EpochEndOffset { error_code, ..Default::default() };
-            let found = end_of_epoch(cx, &topic, wanted).await.unwrap_or_else(refused);
+            let found =
+                end_of_epoch(cx, &topic, wanted, &mut searched).await.unwrap_or_else(refused);
             partitions.push(EpochEndOffset { partition: wanted.partition, ..found });
         }
         topics.push(OffsetForLeaderTopicResult { topic, partitions });
@@ -96,11 +107,12 @@ pub(crate) async fn offset_for_leader_epoch(
 /// Every term up to the current one counts as an epoch, which may have no records.
 async fn end_of_epoch(
     cx: &RequestContext,
-    topic: &str,
+    topic: &Text,
     wanted: &OffsetForLeaderPartition,
+    searched: &mut HashSet<(String, u32)>,
 ) -> Result<EpochEndOffset, Code> {
-    let at = partition::find(cx, topic, None, wanted.partition)?;
-    let log = partition::open(cx, &at, wanted.current_leader_epoch).await?;
+    let at = (topic, wanted.partition);
+    let log = open_once(cx, at, wanted.current_leader_epoch, searched).await?;
     let Some(term) = u64::try_from(wanted.leader_epoch).ok().filter(|term| *term <= log.term)
     else {
         return Ok(EpochEndOffset::default());
@@ -129,9 +141,10 @@ pub(crate) async fn delete_records(
 
 async fn delete(
     cx: &RequestContext,
-    topic: &str,
+    topic: &Text,
     &DeleteRecordsPartition { partition_index, offset }: &DeleteRecordsPartition,
 ) -> DeleteRecordsPartitionResult {
+    tokio::task::coop::consume_budget().await;
     let deleted = async {
         let at = partition::find(cx, topic, None, partition_index)?;
         let before = (offset != LATEST).then(|| u64::try_from(offset)).transpose();

@@ -1,8 +1,8 @@
 //! What the APIs about partitions share: finding a partition, comparing leader epochs, and naming
 //! the leader in a refusal (KIP-951). A leader epoch is a Raft term. Nothing is forwarded.
 
-use crate::codec::{Code, LeaderIdAndEpoch, NodeEndpoint, Uuid};
-use crate::context::RequestContext;
+use crate::codec::{Code, LeaderIdAndEpoch, NodeEndpoint, Text, Uuid};
+use crate::context::{NAME_BYTES_MAX, RequestContext};
 use crate::errors;
 use std::cmp::Ordering;
 use weir_engine::error::{Error, ErrorKind};
@@ -44,12 +44,13 @@ pub(crate) fn is_excessive(cx: &RequestContext, partitions: impl Iterator<Item =
 /// Finds a partition by the id of its topic if the version has one, and otherwise by its name.
 pub(crate) fn find(
     cx: &RequestContext,
-    name: &str,
+    name: &Text,
     id: Option<Uuid>,
     partition: i32,
 ) -> Result<Position, Code> {
     let (topic, topic_id) = match id {
         Some(id) => visible_by_id(cx, id)?,
+        None if name.byte_count() > NAME_BYTES_MAX => return Err(Code::UNKNOWN_TOPIC_OR_PARTITION),
         None => (cx.topic_name(name).map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION)?, 0),
     };
     let partition = partition.try_into().map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION)?;
@@ -72,6 +73,7 @@ pub(crate) async fn open<'a>(
     at: &Position,
     expected_epoch: i32,
 ) -> Result<OpenLog<'a>, Code> {
+    tokio::task::coop::consume_budget().await; // a request may have thousands of partitions
     let log = cx.broker.open_log(&cx.session, at).await.map_err(|error| code(&error))?;
     match u64::try_from(expected_epoch).map_or(Ordering::Equal, |epoch| epoch.cmp(&log.term)) {
         Ordering::Less => Err(Code::FENCED_LEADER_EPOCH),

@@ -2,10 +2,11 @@
 
 use crate::codec::*;
 use crate::context::{Reply, RequestContext};
+use crate::memory::RETRY;
 use crate::partition::{self, leader_hint, throttle_time};
 use bytes::Bytes;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout_at};
 use weir_engine::error::{Error, ErrorKind, Retry};
 use weir_engine::fetch::Position;
 use weir_engine::model::{BatchError, BatchHeader};
@@ -42,8 +43,15 @@ pub(crate) async fn produce(
     };
     let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     let outcomes = cx.broker.budget().outcomes(cx.connection.clone());
-    // A large request takes only a share, so that other publishers need not wait for its reader.
-    cx.held.push(outcomes.take(outcomes.answer_bytes_max().min(count * OUTCOME_BYTES)).await);
+    let deadline = Instant::now() + SUBMITTED_WITHIN;
+    let charge = loop {
+        match cx.try_charge(&outcomes, count * OUTCOME_BYTES) {
+            Some(charge) => break charge,
+            None if Instant::now() < deadline => sleep(RETRY).await,
+            None => return overdue(cx),
+        }
+    };
+    cx.held.push(charge);
     let mut sent: Vec<Sent> = Vec::with_capacity(count);
     for topic in &request.topic_data {
         let id = (cx.version >= TOPIC_IDS_FROM).then_some(topic.topic_id);
@@ -55,10 +63,8 @@ pub(crate) async fn produce(
     }
     let batches = sent.iter().flatten().map(|(at, data)| batch(at, data, cx.frame_bytes)).collect();
     let appender = appender.get_or_insert_with(|| cx.broker.appender());
-    let Ok(submitted) = timeout(SUBMITTED_WITHIN, appender.submit(&cx.session, batches)).await
-    else {
-        cx.count_refusal(ErrorKind::Throttled.reason());
-        return Reply::Close;
+    let Ok(submitted) = timeout_at(deadline, appender.submit(&cx.session, batches)).await else {
+        return overdue(cx);
     };
     let cx = cx.detached();
     Reply::Later(Box::pin(async move {
@@ -72,6 +78,11 @@ pub(crate) async fn produce(
             _ => Reply::Now(ProduceResponse { throttle_time_ms, ..response }),
         }
     }))
+}
+
+fn overdue(cx: &RequestContext) -> Reply<ProduceResponse> {
+    cx.count_refusal(ErrorKind::Throttled.reason());
+    Reply::Close
 }
 
 /// A slice keeps its whole frame in memory for as long as the log does, so a small one is copied.

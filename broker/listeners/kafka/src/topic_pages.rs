@@ -14,9 +14,9 @@ type Page = (Vec<(Text, Range<i32>)>, Option<Cursor>);
 
 /// Takes up to `room` partitions of topics, which are given with their numbers of partitions.
 fn page<'a>(topics: impl Iterator<Item = (&'a str, i32)>, from: &Cursor, mut room: i32) -> Page {
-    let mut taken = Vec::new();
+    let (mut taken, first) = (Vec::new(), &*from.topic_name);
     for (name, count) in topics {
-        let start = if name == &*from.topic_name { from.partition_index } else { 0 };
+        let start = if name == first { from.partition_index } else { 0 };
         let next = |partition_index| Some(Cursor { topic_name: name.into(), partition_index });
         if room == 0 {
             return (taken, next(start));

@@ -21,9 +21,17 @@ pub struct Uuid(pub [u8; 16]);
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Records(pub Vec<Bytes>);
 
+impl Text {
+    /// Returns its size in bytes, without reading it.
+    pub fn byte_count(&self) -> usize {
+        self.0.len()
+    }
+}
+
 impl std::ops::Deref for Text {
     type Target = str;
 
+    /// Reads the whole string, so do not repeat that for each element of a request.
     fn deref(&self) -> &str {
         str::from_utf8(&self.0).unwrap_or_default()
     }

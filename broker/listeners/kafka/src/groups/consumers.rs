@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat and ConsumerGroupDescribe, the APIs of the consumer protocol (KIP-848).
 
 use super::members::{caller, client_host};
-use super::{ANSWER_BYTES_MAX, code, collect, membership, name};
+use super::{ANSWER_BYTES_MAX, code, collect, memberships, name};
 use crate::codec::*;
 use crate::context::{Reply, RequestContext, is_topic_name};
 use crate::topics::is_too_long;
@@ -9,7 +9,9 @@ use futures::StreamExt as _;
 use std::collections::BTreeSet;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::groups::GroupFailure;
-use weir_engine::groups::records::{Assignor, GroupType, MemberRecord, Membership, TopicPartition};
+use weir_engine::groups::records::{
+    Assignor, GroupPhase, GroupType, MemberRecord, Membership, TopicPartition,
+};
 use weir_engine::groups::requests::*;
 
 /// Limit of the id, the instance id and the rack of a member, in bytes.
@@ -136,21 +138,19 @@ pub(crate) async fn describe_consumers(
     if is_too_long(cx, request.group_ids.len()) {
         return Reply::Close;
     }
-    let read = |id: Text| async move {
-        let found = membership(cx, &id, GroupType::Consumer).await;
-        (id, found)
-    };
     let described = |(group_id, found): (Text, Result<Membership, _>), bytes: &mut usize| {
         let error_code = match found {
             Ok(_) if *bytes >= ANSWER_BYTES_MAX => Code::INVALID_REQUEST,
             Ok(group) => {
+                let phase = group.phase();
+                let member = |record| member(cx, record, phase, bytes);
                 return DescribedConsumerGroup {
                     group_id,
-                    group_state: group.phase().name().into(),
+                    group_state: phase.name().into(),
                     group_epoch: group.generation,
                     assignment_epoch: group.generation,
                     assignor_name: group.protocol.into(),
-                    members: group.members.into_iter().map(|m| member(cx, m, bytes)).collect(),
+                    members: group.members.into_iter().map(member).collect(),
                     ..Default::default()
                 };
             }
@@ -158,15 +158,19 @@ pub(crate) async fn describe_consumers(
         };
         DescribedConsumerGroup { group_id, error_code, ..Default::default() }
     };
-    // One at a time, because each is a copy that is not charged until its turn.
-    let (found, mut bytes) = (futures::stream::iter(request.group_ids).then(read), 0);
+    let (found, mut bytes) = (memberships(cx, request.group_ids, GroupType::Consumer), 0);
     let groups = collect(cx, found.map(|found| (described(found, &mut bytes), bytes))).await;
     let Some(groups) = groups else { return Reply::Close };
     ConsumerGroupDescribeResponse { groups, ..Default::default() }.into()
 }
 
 /// Describes a member, and adds its size to `bytes`.
-fn member(cx: &RequestContext, member: MemberRecord, bytes: &mut usize) -> DescribedConsumer {
+fn member(
+    cx: &RequestContext,
+    member: MemberRecord,
+    phase: GroupPhase,
+    bytes: &mut usize,
+) -> DescribedConsumer {
     *bytes += member.bytes();
     let state = *member.consumer.unwrap_or_default();
     let mut describe = |topics: Vec<NamedPartitions>| {
@@ -182,8 +186,11 @@ fn member(cx: &RequestContext, member: MemberRecord, bytes: &mut usize) -> Descr
     };
     let (groups, session) = (&cx.broker.groups, &cx.session);
     let text = |text: String| (!text.is_empty()).then(|| text.into());
+    // The target of a member that is away waits for it, once no other member holds a part of it.
+    let is_reserved = state.epoch == AWAY_EPOCH && phase == GroupPhase::Stable;
+    let reserved = state.target.iter().copied().filter(|_| is_reserved);
     DescribedConsumer {
-        assignment: describe(groups.visible_partitions(session, state.assigned())),
+        assignment: describe(groups.visible_partitions(session, state.assigned().chain(reserved))),
         target_assignment: describe(groups.visible_partitions(session, state.target.into_iter())),
         member_id: member.id.into(),
         instance_id: member.instance_id.map(Text::from),

@@ -14,6 +14,7 @@ use crate::codec::*;
 use crate::context::{Reply, RequestContext};
 use crate::topics::is_too_long;
 use futures::{Stream, StreamExt as _};
+use std::collections::HashSet;
 use weir_engine::error::{Error, ErrorKind, Retry};
 use weir_engine::groups::records::{GroupPhase, GroupType, MemberRecord, Membership};
 use weir_engine::groups::requests::{GroupAnswer, GroupError, GroupRequest};
@@ -59,6 +60,7 @@ fn broker_code(kind: ErrorKind) -> Code {
     match kind {
         ErrorKind::Denied => Code::GROUP_AUTHORIZATION_FAILED,
         ErrorKind::InvalidName => Code::INVALID_GROUP_ID,
+        ErrorKind::InvalidRequest => Code::INVALID_REQUEST,
         ErrorKind::NotLeader | ErrorKind::LeadershipLost | ErrorKind::Stopping => {
             Code::NOT_COORDINATOR
         }
@@ -81,14 +83,28 @@ async fn ask(
     cx.stop.run_until_cancelled(answer).await.unwrap_or_else(|| Err(Error::stopping().into()))
 }
 
-/// Returns the members of a group, which is unknown unless it has this type.
-async fn membership(
+/// As [`name`], but refuses an id that the request has named before. Each read copies its group.
+fn name_once(cx: &RequestContext, id: &Text, seen: &mut HashSet<Text>) -> Result<GroupName, Error> {
+    let repeated = || Error::new(ErrorKind::InvalidRequest, "the request repeats the group");
+    if seen.insert(id.clone()) { name(cx, id) } else { Err(repeated()) }
+}
+
+/// Returns the members of groups, which are unknown unless they have this type. They are read one
+/// at a time, because each is a copy that is not charged until its turn.
+fn memberships(
     cx: &RequestContext,
-    id: &str,
+    ids: Vec<Text>,
     of: GroupType,
-) -> Result<Membership, GroupFailure> {
-    let found = cx.broker.groups.describe(&cx.session, &name(cx, id)?).await?;
-    if found.group_type() == of { Ok(found) } else { Err(GroupError::UnknownGroup.into()) }
+) -> impl Stream<Item = (Text, Result<Membership, GroupFailure>)> {
+    let mut seen = HashSet::new();
+    futures::stream::iter(ids).then(move |id| {
+        let group = name_once(cx, &id, &mut seen);
+        async move {
+            let found = async { cx.broker.groups.describe(&cx.session, &group?).await }.await;
+            let unknown = || GroupError::UnknownGroup.into();
+            (id, found.and_then(|m| if m.group_type() == of { Ok(m) } else { Err(unknown()) }))
+        }
+    })
 }
 
 fn outcome<T>(cx: &RequestContext, result: &Result<T, GroupFailure>) -> Code {
@@ -105,6 +121,7 @@ fn each<T, F: Future>(all: Vec<T>, handle: impl FnMut(T) -> F) -> impl Stream<It
 async fn collect<T>(cx: &RequestContext, parts: impl Stream<Item = (T, usize)>) -> Option<Vec<T>> {
     let (mut parts, mut all, mut held) = (std::pin::pin!(parts), Vec::new(), None);
     while let Some((part, bytes)) = parts.next().await {
+        tokio::task::coop::consume_budget().await;
         all.push(part);
         if !cx.charge(&mut held, bytes) {
             cx.count_refusal("KAFKA_FRAME");
@@ -201,10 +218,6 @@ pub(crate) async fn describe(
     if is_too_long(cx, request.groups.len()) {
         return Reply::Close;
     }
-    let read = |id: Text| async move {
-        let found = membership(cx, &id, GroupType::Classic).await;
-        (id, found)
-    };
     let described = |(group_id, found): (Text, Result<Membership, _>), bytes: &mut usize| {
         let error_code = match found {
             Ok(membership) if *bytes < ANSWER_BYTES_MAX => {
@@ -225,8 +238,7 @@ pub(crate) async fn describe(
         };
         DescribedGroup { group_id, error_code, ..Default::default() }
     };
-    // One at a time, because each is a copy that is not charged until its turn.
-    let (found, mut bytes) = (futures::stream::iter(request.groups).then(read), 0);
+    let (found, mut bytes) = (memberships(cx, request.groups, GroupType::Classic), 0);
     let groups = collect(cx, found.map(|found| (described(found, &mut bytes), bytes))).await;
     let Some(groups) = groups else { return Reply::Close };
     DescribeGroupsResponse { groups, ..Default::default() }.into()

@@ -1,13 +1,13 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete.
 
 use super::members::caller;
-use super::{ANSWER_BYTES_MAX, ask, code, collect, each, name, outcome};
+use super::{ANSWER_BYTES_MAX, ask, code, collect, each, name_once, outcome};
 use crate::codec::*;
 use crate::context::{Reply, RequestContext};
 use crate::partition::is_excessive;
 use crate::topics::is_too_long;
 use futures::StreamExt as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind, Retry};
 use weir_engine::groups::GroupFailure;
@@ -43,7 +43,10 @@ fn place(topic: Result<(u64, u32), Code>, index: i32) -> Result<(u64, u32), Code
 pub(crate) async fn commit(
     cx: &RequestContext,
     request: OffsetCommitRequest,
-) -> OffsetCommitResponse {
+) -> Reply<OffsetCommitResponse> {
+    if is_too_long(cx, request.topics.len()) {
+        return Reply::Close;
+    }
     let mut offsets = BTreeMap::new();
     let check = |topic: OffsetCommitRequestTopic| {
         let found = resolve(cx, &topic.name);
@@ -80,7 +83,7 @@ pub(crate) async fn commit(
     let error_code = outcome(cx, &ask(cx, &request.group_id, commit).await);
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     partitions.filter(|p| p.error_code == Code::NONE).for_each(|p| p.error_code = error_code);
-    OffsetCommitResponse { topics, ..Default::default() }
+    OffsetCommitResponse { topics, ..Default::default() }.into()
 }
 
 /// Answers OffsetFetch.
@@ -101,10 +104,10 @@ pub(crate) async fn fetch_offsets(
     if is_too_long(cx, groups.len()) || is_excessive(cx, partitions) {
         return Reply::Close;
     }
-    let read = |group: OffsetFetchRequestGroup| async move {
-        let stored =
-            async { cx.broker.groups.stored(&cx.session, &name(cx, &group.group_id)?).await }.await;
-        (group, stored)
+    let mut seen = HashSet::new();
+    let read = |group: OffsetFetchRequestGroup| {
+        let name = name_once(cx, &group.group_id, &mut seen);
+        async move { (group, async { cx.broker.groups.stored(&cx.session, &name?).await }.await) }
     };
     let mut bytes = 0;
     let answer = |(group, stored)| (fetched(cx, group, stored, &mut bytes), bytes);

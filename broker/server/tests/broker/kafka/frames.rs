@@ -61,13 +61,13 @@ async fn an_invalid_frame_closes_its_connection_after_the_earlier_answers() {
 async fn a_large_answer_is_not_kept_without_its_memory() {
     let broker = single().await;
     let mut client = Client::of(&broker.running).await;
-    let request = CreateAclsRequest { creations: vec![Default::default(); 1_000] };
-    let budget = broker.running.api().budget().metadata(Default::default());
-    let all = budget.take(weir_engine::budget::PART_BYTES_MAX).await;
+    let request = super::administration::election(0, Some(&[0; 1_000]));
+    let all = super::hostile::take_all(&broker).await;
     client.send(1, &request).await;
     assert_eq!(client.frame().await, None);
     drop(all);
-    assert_eq!(Client::of(&broker.running).await.call(1, &request).await.results.len(), 1_000);
+    let answer = Client::of(&broker.running).await.call(1, &request).await;
+    assert_eq!(answer.replica_election_results[0].partition_result.len(), 1_000);
     broker.running.stop().await;
 }
 

@@ -5,6 +5,7 @@ mod consumers;
 
 use super::{Client, address, single, trio, with_kafka};
 use crate::secured::{Secured, until};
+use crate::trio::Trio;
 use crate::trio::available;
 use weir_broker::Running;
 use weir_kafka::codec::*;
@@ -276,13 +277,7 @@ async fn offsets_belong_to_existing_partitions_and_end_with_their_topic() {
     broker.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn members_and_offsets_survive_the_stop_of_their_coordinator() {
-    let mut trio = trio().await;
-    trio.topic("t", 1).await;
-    let (id, generation) = form(&trio.brokers).await;
-    let member = (&*id, generation);
-    assert_eq!(commit(&trio.brokers, member, ("t", 0), 9).await, Code::NONE);
+async fn stop_coordinator(trio: &mut Trio) {
     let mut at = None;
     until("the group has a coordinator", async || {
         at = find(&trio.brokers).await;
@@ -290,6 +285,16 @@ async fn members_and_offsets_survive_the_stop_of_their_coordinator() {
     })
     .await;
     trio.stop_broker(at.unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_and_offsets_survive_the_stop_of_their_coordinator() {
+    let mut trio = trio().await;
+    trio.topic("t", 1).await;
+    let (id, generation) = form(&trio.brokers).await;
+    let member = (&*id, generation);
+    assert_eq!(commit(&trio.brokers, member, ("t", 0), 9).await, Code::NONE);
+    stop_coordinator(&mut trio).await;
     assert_eq!(offsets(&trio.brokers).await, ["t/0=9"]);
     assert_eq!(heartbeat(&trio.brokers, member).await, Code::NONE);
     assert_eq!(commit(&trio.brokers, member, ("t", 0), 10).await, Code::NONE);
@@ -367,7 +372,7 @@ async fn an_answer_about_several_groups_does_not_grow_without_its_memory() {
     let broker = single().await;
     offsets(std::slice::from_ref(&broker.running)).await; // waits for the coordinator
     let of = |id: &str| {
-        let topic = OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0; 999] };
+        let topic = OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0; 499] };
         let (group_id, topics) = (id.into(), Some(vec![topic]));
         OffsetFetchRequestGroup { group_id, topics, ..Default::default() }
     };
@@ -375,8 +380,7 @@ async fn an_answer_about_several_groups_does_not_grow_without_its_memory() {
     let reached_last = async || broker.metric("weir_rejected_total{reason=\"NAME\"}").await;
     assert_eq!(Client::of(&broker.running).await.call(8, &request).await.groups.len(), 2);
     assert_eq!(reached_last().await, 1.0);
-    let budget = broker.running.api().budget().metadata(Default::default());
-    let all = budget.take(weir_engine::budget::PART_BYTES_MAX).await;
+    let all = super::hostile::take_all(&broker).await;
     let mut client = Client::of(&broker.running).await;
     client.send(8, &request).await;
     assert_eq!(client.frame().await, None);

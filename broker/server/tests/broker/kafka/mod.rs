@@ -7,6 +7,7 @@ mod compaction;
 mod fetch;
 mod frames;
 mod groups;
+mod hostile;
 mod logs;
 mod metadata;
 mod produce;

@@ -2,7 +2,6 @@
 
 use super::super::topics;
 use super::*;
-use crate::trio::Trio;
 
 type Beat = ConsumerGroupHeartbeatRequest;
 
@@ -99,6 +98,27 @@ async fn members_hand_over_partitions_and_are_shown_to_tools() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_static_member_that_is_away_is_shown_with_the_partitions_that_wait_for_it() {
+    let broker = single().await;
+    let all = std::slice::from_ref(&broker.running);
+    let shown = async || {
+        let group = described(all).await;
+        let topics = group.members.into_iter().map(|member| member.assignment.topic_partitions);
+        Vec::from_iter(topics.map(|all| Vec::from_iter(all.into_iter().flat_map(|t| t.partitions))))
+    };
+    let of_instance = |request| Beat { instance_id: Some("i".into()), ..request };
+    create_topic(&broker, "t").await;
+    beat(all, joining("a", &["t"], "")).await;
+    beat(all, of_instance(joining("b", &["t"], ""))).await;
+    assert_eq!(beat(all, of_instance(beat_of("b", -2))).await.member_epoch, -2);
+    assert_eq!(shown().await, [vec![0, 1], vec![]]);
+    let revoked = beat(all, beat_of("a", 1)).await;
+    beat(all, confirming(&revoked)).await;
+    assert_eq!(shown().await, [[0], [1]]);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_assignment_follows_topics_that_appear_grow_and_are_deleted() {
     let broker = single().await;
     let (all, mut admin) =
@@ -152,6 +172,31 @@ async fn invalid_heartbeats_are_refused_and_create_no_group() {
     broker.running.stop().await;
 }
 
+/// With such classes, a pattern of 2 KB took more than a second to compile.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_regular_expression_cannot_turn_on_unicode() {
+    let broker = single().await;
+    let all = std::slice::from_ref(&broker.running);
+    for pattern in [r"(?iu)[a-\x{FFF}]", "t|(?u:a)", "(?x)( ?su-i)a", "(?x)(#\n?u:a)"] {
+        let code = beat(all, joining("a", &[], pattern)).await.error_code;
+        assert_eq!(code, Code::INVALID_REGULAR_EXPRESSION, "{pattern}");
+    }
+    let valid = joining("a", &[], "(?i)(?:us|eu)-(menus?sum)(?P<u>u)");
+    assert_eq!(beat(all, valid).await.error_code, Code::NONE);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_many_long_names_receives_its_topics() {
+    let broker = single().await;
+    let all = std::slice::from_ref(&broker.running);
+    create_topic(&broker, "t").await;
+    let long: Vec<_> = (0..100).map(|number| format!("{number:0249}")).collect();
+    let names: Vec<_> = long.iter().map(String::as_str).chain(["t"]).collect();
+    assert_eq!(share(&beat(all, joining("a", &names, "")).await), (1, vec![vec![0, 1]]));
+    broker.running.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_receives_only_topics_that_it_may_describe() {
     let broker = Secured::start(with_kafka(Settings::open())).await;
@@ -180,13 +225,7 @@ async fn a_member_keeps_its_epoch_and_partitions_when_its_coordinator_stops() {
     let knows = |broker: &Running| broker.view.metadata().topics.contains_key("default/t");
     until("all know the topic", async || trio.brokers.iter().all(knows)).await;
     let joined = beat(&trio.brokers, joining("a", &["t"], "")).await;
-    let mut at = None;
-    until("the group has a coordinator", async || {
-        at = find(&trio.brokers).await;
-        at.is_some()
-    })
-    .await;
-    trio.stop_broker(at.unwrap()).await;
+    stop_coordinator(&mut trio).await;
     let full = Beat { rebalance_timeout_ms: 600_000, ..confirming(&joined) };
     assert_eq!(share(&beat(&trio.brokers, full).await), (1, vec![vec![0, 1]]));
     assert_eq!(commit(&trio.brokers, ("a", 1), ("t", 0), 1).await, Code::NONE);

@@ -3,7 +3,7 @@
 //! Weir's own readers count the records instead.
 
 use crate::walk::{Walker, malformed};
-use crate::{HEADER_BYTES, compression, decompression_bytes_max};
+use crate::{HEADER_BYTES, HEADERS_MAX, compression, decompression_bytes_max};
 use bytes::Bytes;
 
 /// What [`check_records`] has found in a valid batch.
@@ -14,8 +14,8 @@ pub struct Checked {
 }
 
 /// Checks that a batch consists of exactly the records that it declares, that they are well formed,
-/// and that the offset delta of each is its index. The checksum is not verified. It takes no memory
-/// beside [`decompression_bytes_max`].
+/// and that the offset delta of each is its index. A batch that passes can be decoded, except that
+/// the checksum is not verified. It takes no memory beside [`decompression_bytes_max`].
 pub fn check_records(batch: &Bytes) -> Result<Checked, String> {
     let count = batch.get(57..).and_then(<[u8]>::first_chunk).ok_or("the batch is cut off")?;
     let (count, encoded) = (u32::from_be_bytes(*count) as usize, batch.slice(HEADER_BYTES..));
@@ -24,9 +24,21 @@ pub fn check_records(batch: &Bytes) -> Result<Checked, String> {
         codec => compression::decompress(&encoded, codec, decompression_bytes_max(batch))
             .map_err(|error| error.to_string())?,
     };
-    let (mut walker, mut first_keyless) = (Walker::<true>::new(&records, u64::MAX), None);
+    let (mut walker, mut first_keyless) = (Walker::<true>::new(&records, HEADERS_MAX), None);
     for index in 0..count {
-        let fields = walker.record(|_, _| Some(())).ok_or_else(|| malformed(index, count))?;
+        let mut is_text = true;
+        let fields = walker.record(|name, _| {
+            let name = &records[name];
+            is_text = name.is_ascii() || str::from_utf8(name).is_ok();
+            is_text.then_some(())
+        });
+        let Some(fields) = fields else {
+            return Err(match (is_text, walker.is_full) {
+                (false, _) => format!("the name of a header of record {index} is not UTF-8"),
+                (_, true) => format!("the records have more than {HEADERS_MAX} headers"),
+                _ => malformed(index, count),
+            });
+        };
         if fields.offset_delta != index as i64 {
             return Err(format!("record {index} has the offset delta {}", fields.offset_delta));
         }
@@ -77,6 +89,22 @@ mod tests {
                 assert!(check_records(&batch.slice(..end)).is_err(), "{codec:?} {end}");
             }
         }
+    }
+
+    /// Such a batch was once acknowledged, and subscriptions skipped all of its records.
+    #[test]
+    fn headers_that_readers_cannot_decode_are_refused() {
+        let named = |name: [u8; 2]| {
+            let record = [20, 0, 0, 0, 1, 1, 2, 4, name[0], name[1], 1];
+            of_encoded(&record, Compression::None, 1).unwrap()
+        };
+        assert!(check_records(&named([0xc3, 0xa9])).is_ok());
+        assert!(check_records(&named([0xc3, 0x28])).unwrap_err().contains("not UTF-8"));
+        // a record of 2,000,010 bytes with 1,000,001 headers, each an empty name without a value
+        let mut record = vec![0x94, 0x92, 0xf4, 0x01, 0, 0, 0, 1, 1, 0x82, 0x89, 0x7a];
+        record.extend([0, 1].repeat(HEADERS_MAX as usize + 1));
+        let refusal = check_records(&of_encoded(&record, Compression::None, 1).unwrap());
+        assert!(refusal.unwrap_err().contains("more than 1000000 headers"));
     }
 
     #[test]

@@ -10,11 +10,12 @@ use crate::budget::{Answers, Connection, Held};
 use crate::driver::{Ack, AckTo, Append};
 use crate::engine::{Engine, Found, check_bytes, no_key};
 use crate::error::{Error, ErrorKind};
+use crate::login::lock;
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
 use bytes::Bytes;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use weir_core::batch::BatchHeader;
@@ -151,16 +152,10 @@ impl Engine {
     }
 
     /// Refuses a batch that would make Kafka's consumers skip the records of others or stop, and
-    /// one for a compacted topic unless each of its records has a key. No memory is reserved,
-    /// because subscriptions may hold all of it and publishers must not wait for them. The number
-    /// of threads bounds it instead.
+    /// one for a compacted topic unless each of its records has a key.
     async fn check_records(&self, batch: &Accepted) -> Result<(), Error> {
         tokio::task::coop::consume_budget().await; // a request may have thousands of batches
-        let data = batch.data.clone();
-        // passing over records takes a fraction of the time of decompressing them
-        let bytes = records::decompression_bytes_max(&data).max(data.len() / 8);
-        let checked = self.unpacker.run_encoding(bytes, move || records::check_records(&data));
-        let checked = checked.await.map_err(|why| {
+        let checked = self.unpacker.check(&batch.data).await.map_err(|why| {
             Error::new(ErrorKind::InvalidRecords, format!("the records are invalid: {why}"))
         })?;
         let keyless = checked.first_keyless.filter(|_| batch.needs_keys);
@@ -315,7 +310,7 @@ impl Producer {
         let bytes = data.len();
         let budget = self.engine.admit(group, bytes).await;
         let pending = Pending { topic, records: header.count, bytes, since: Instant::now() };
-        self.in_flight.lock().unwrap_or_else(PoisonError::into_inner).insert(id, pending);
+        lock(&self.in_flight).insert(id, pending);
         let to = AckTo::Stream { to: self.to.clone(), id, budget, unread };
         self.engine.driver.append([Append { group, data, header, to }]);
     }
@@ -342,7 +337,7 @@ impl Outcomes {
         if outcome.as_ref().is_err_and(|notice| notice.kind == ErrorKind::Throttled) {
             return Some((id, outcome));
         }
-        let pending = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+        let pending = lock(&self.in_flight).remove(&id);
         let metrics = &self.engine.metrics;
         match (&outcome, pending) {
             (Ok(_), Some(Pending { topic, records, bytes, since })) => {

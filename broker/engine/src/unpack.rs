@@ -15,6 +15,9 @@ use weir_records::{self as records, Record, Undecodable};
 
 /// Limit of decoded records in one broker, in bytes.
 pub const UNPACKED_BYTES_MAX: usize = 256 << 20;
+/// Limit of decompressed records in the checks of published batches, in bytes. It is separate,
+/// because subscriptions may hold all of the other memory, and publishers must not wait for them.
+const CHECKED_BYTES_MAX: usize = 2 * records::READ_BYTES_MAX;
 /// Default of [`Unpacker::inline_work_max`]. A step takes about 1 ns.
 const INLINE_WORK_MAX: usize = 1_000_000;
 /// Steps to compress or decompress a byte.
@@ -36,6 +39,8 @@ const HEADERS_A_RECORD: usize = 4;
 pub struct Unpacker {
     /// KiB of [`UNPACKED_BYTES_MAX`]
     memory: Arc<Semaphore>,
+    /// KiB of [`CHECKED_BYTES_MAX`]
+    checked: Arc<Semaphore>,
     /// permits for long work
     turns: Arc<Semaphore>,
     /// work that can take more steps than this runs on a separate thread
@@ -47,6 +52,7 @@ impl Default for Unpacker {
         let turns = std::thread::available_parallelism().map_or(1, |n| (n.get() / 4).max(1));
         Self {
             memory: Arc::new(Semaphore::new(UNPACKED_BYTES_MAX / 1024)),
+            checked: Arc::new(Semaphore::new(CHECKED_BYTES_MAX / 1024)),
             turns: Arc::new(Semaphore::new(turns)),
             inline_work_max: INLINE_WORK_MAX,
         }
@@ -234,6 +240,23 @@ impl Unpacker {
         self.run(Self::need_max(batch).work, work).await
     }
 
+    /// Checks the records of a published batch. A long check waits for memory and runs on a
+    /// separate thread. A short one needs less than 0.5 MiB, and a thread runs one at a time.
+    pub async fn check(&self, batch: &Bytes) -> Result<records::Checked, String> {
+        let bytes = records::decompression_bytes_max(batch);
+        // passing over records takes a fraction of the time of decompressing them
+        if bytes.max(batch.len() / 8) * BYTE_WORK <= self.inline_work_max {
+            return records::check_records(batch);
+        }
+        let memory = self.checked.clone().acquire_many_owned(bytes.div_ceil(1024) as u32).await;
+        let batch = batch.clone();
+        let check = move || {
+            let _memory = memory.expect("never closed");
+            records::check_records(&batch)
+        };
+        self.at_length(check).await
+    }
+
     /// Runs work that encodes or decompresses `bytes`; on a separate thread if that can take long.
     pub async fn run_encoding<T: Send + 'static>(
         &self,
@@ -313,6 +336,32 @@ mod tests {
             let unpacked = unpacker.unpack(&batch, need, permit).now_or_never();
             assert_eq!(unpacked.is_none(), waits, "{} records", records.len());
         }
+    }
+
+    /// Only the number of threads once bounded this memory.
+    #[tokio::test]
+    async fn long_checks_share_a_bounded_memory_for_which_no_other_check_waits() {
+        let unpacker = Unpacker { turns: Arc::new(Semaphore::new(64)), ..Default::default() };
+        let batch = |bytes, codec| {
+            let record = Record { value: Some(vec![0; bytes].into()), ..Default::default() };
+            encode(&[record], codec, None).unwrap()
+        };
+        let passes = async |batch: &Bytes| {
+            let checked = tokio::time::timeout(Duration::from_secs(60), unpacker.check(batch));
+            checked.await.expect("it has its memory").unwrap();
+        };
+        let _subscriptions = unpacker.memory.try_acquire_many((UNPACKED_BYTES_MAX / 1024) as u32);
+        let large = batch(2 << 20, Compression::Zstd);
+        passes(&large).await;
+        let all_but_1_mib = (CHECKED_BYTES_MAX / 1024 - 1024) as u32;
+        let others = unpacker.checked.try_acquire_many(all_but_1_mib).expect("it was returned");
+        let mut waiting = Box::pin(unpacker.check(&large));
+        assert!((&mut waiting).now_or_never().is_none());
+        assert_eq!(unpacker.checked.available_permits(), 0, "it waits for the second MiB");
+        passes(&batch(100 << 10, Compression::Zstd)).await;
+        passes(&batch(8 << 20, Compression::None)).await;
+        drop(others);
+        waiting.await.unwrap();
     }
 
     #[tokio::test]

@@ -207,10 +207,9 @@ async fn a_record_that_cannot_be_decoded_fails_the_lookup_and_hides_earlier_valu
     for value in ["old", "new"] {
         table.publish(&[record("k", value)], Compression::None).await;
     }
-    // a tombstone of `k` with a header whose name is not UTF-8
+    // a tombstone of `k` with a header whose name is not UTF-8, from before the topic was compacted
     let encoded = [20, 0, 0, 0, 2, b'k', 1, 2, 2, 0xff, 1];
     let odd = weir_records::of_encoded(&encoded, Compression::None, 1).unwrap();
-    assert!(weir_records::check_records(&odd).is_ok());
     table.rewrite(|batch| (batch.base_offset == 1).then(|| odd.clone()));
     let found = table.indexes.latest(&table.log, &table.engine.unpacker, b"k", &|_| {}).await;
     assert_eq!(found.unwrap_err().kind, ErrorKind::Undecodable);

@@ -43,7 +43,7 @@ pub async fn run(k: &Kubernetes, home: &Path) -> anyhow::Result<()> {
         user: k.secret("kafka-weir", "username").await?,
         password: k.secret("kafka-weir", "password").await?,
     };
-    kcat.leave_lag().await?;
+    kcat.leave_lag(k).await?;
     // A change of the spec measures the backlog again, which otherwise takes five minutes.
     for hold in [false, true] {
         let spec = format!("topic: kafka, mode: group, holdRetention: {hold}");
@@ -70,8 +70,8 @@ struct Kcat {
 
 impl Kcat {
     /// Lets the group `billing` read and commit 30 records, and then produces 7 more.
-    async fn leave_lag(&self) -> anyhow::Result<()> {
-        repeat(async || {
+    async fn leave_lag(&self, k: &Kubernetes) -> anyhow::Result<()> {
+        k.until_ok("kcat lists the topic", LONG, async || {
             let listed = self.run(&["-L", "-J", "-t", "kafka", "-m", "20"], ATTEMPT).await?;
             let listed: Value = serde_json::from_str(&listed)?;
             let count = |list: &Value| list.as_array().map_or(0, Vec::len);
@@ -80,10 +80,10 @@ impl Kcat {
             Ok(())
         })
         .await?;
-        repeat(async || self.produce(0..30, ATTEMPT).await).await?;
+        k.until_ok("kcat produces", LONG, async || self.produce(0..30, ATTEMPT).await).await?;
         let seen = RefCell::new(BTreeSet::new());
         // A run that reads nothing shows that the earlier ones have committed.
-        repeat(async || {
+        k.until_ok("the group commits", LONG, async || {
             let group = ["-G", "billing", "-e", "-X", "auto.offset.reset=earliest", "kafka"];
             let read = self.run(&group, ATTEMPT).await?;
             seen.borrow_mut().extend(read.lines().map(str::to_owned));
@@ -126,18 +126,5 @@ impl Kcat {
         let errors = String::from_utf8_lossy(&ended.stderr);
         ensure!(ended.status.success(), "kcat {arguments:?}: {errors}");
         Ok(String::from_utf8(ended.stdout)?)
-    }
-}
-
-/// Repeats an attempt until it succeeds. After the time limit of a step, it returns the last error.
-async fn repeat(attempt: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let begun = std::time::Instant::now();
-    loop {
-        match attempt().await {
-            Err(_) if begun.elapsed() < LONG => {
-                tokio::time::sleep(Duration::from_millis(250)).await
-            }
-            result => return result,
-        }
     }
 }

@@ -219,16 +219,27 @@ impl Kubernetes {
         within: Duration,
         ask: impl AsyncFn() -> Option<T>,
     ) -> anyhow::Result<Duration> {
+        self.until_ok(what, within, async || ask().await.map(drop).context("no result")).await
+    }
+
+    /// As [`Self::until`], for an attempt that can fail. The error names the last failure.
+    pub async fn until_ok(
+        &self,
+        what: &str,
+        within: Duration,
+        attempt: impl AsyncFn() -> anyhow::Result<()>,
+    ) -> anyhow::Result<Duration> {
         let begun = Instant::now();
-        while begun.elapsed() < within {
-            if ask().await.is_some() {
-                return Ok(begun.elapsed());
-            }
+        let failure = loop {
+            let Err(failure) = attempt().await else { return Ok(begun.elapsed()) };
             tokio::time::sleep(Duration::from_millis(250)).await;
-        }
+            if begun.elapsed() >= within {
+                break failure;
+            }
+        };
         let status = self.cluster().await.ok().and_then(|c| c.status);
         bail!(
-            "{what}: not within {within:?}; the cluster says {}",
+            "{what}: not within {within:?} ({failure:#}); the cluster says {}",
             serde_json::to_string_pretty(&status)?
         )
     }

@@ -1,8 +1,9 @@
 //! Consumers of the subscriptions in the partitions led here. Dispatchers report them; status and
 //! the expiry of subscriptions read them. The members of an adopted group count as consumers.
 
+use crate::login::lock;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 
 type Key = (RaftGroupId, SubscriptionId);
@@ -18,7 +19,7 @@ pub(crate) struct Attendance {
 
 impl Attendance {
     pub(crate) fn set_consumers(&self, key: Key, count: usize) {
-        let mut all = self.consumers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&self.consumers);
         if count == 0 {
             all.remove(&key)
         } else {
@@ -27,26 +28,26 @@ impl Attendance {
     }
 
     pub(crate) fn consumers(&self, key: Key) -> usize {
-        let all = self.consumers.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = lock(&self.consumers);
         all.get(&key).copied().or_else(|| self.members(key)).unwrap_or(0)
     }
 
     pub(crate) fn set_members(&self, all: HashMap<Key, usize>) {
-        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = all;
+        *lock(&self.members) = all;
     }
 
     /// Returns `None` until the cursor has been compared with the offset of its adopted group.
     pub(crate) fn members(&self, key: Key) -> Option<usize> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner).get(&key).copied()
+        lock(&self.members).get(&key).copied()
     }
 
     /// Reports a consumer or a seek of a subscription that expires.
     pub(crate) fn add_use(&self, subscription: SubscriptionId) {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner).insert(subscription);
+        lock(&self.used).insert(subscription);
     }
 
     /// Returns the subscriptions that were used since the last call.
     pub(crate) fn take_uses(&self) -> BTreeSet<SubscriptionId> {
-        std::mem::take(&mut self.used.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut lock(&self.used))
     }
 }

@@ -15,7 +15,7 @@ use weir_engine::metrics::Metrics;
 use weir_store::rocks::RocksStore;
 use weir_store::room::{DISK_BYTES_MIN, of, reserve_of};
 
-/// Longest interval between two measurements.
+/// Interval between two measurements of a disk with enough free space.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 /// Fastest rate at which a disk is assumed to fill; it shortens the interval when little is free.
 const BYTES_PER_SECOND: u64 = 2 << 30;
@@ -68,9 +68,9 @@ impl DiskReserve {
 
     /// Measures the disk, and deletes or allocates the reserve. `unflushed` are the bytes that the
     /// store holds in memory and still has to write. If the disk cannot be measured, nothing
-    /// changes.
-    fn update(&mut self, unflushed: u64) {
-        let Some((free, _)) = of(&self.folder) else { return };
+    /// changes. Returns the free bytes and the size of the disk.
+    fn update(&mut self, unflushed: u64) -> Option<(u64, u64)> {
+        let (free, size) = of(&self.folder)?;
         let there = std::fs::metadata(&self.file).is_ok_and(|file| file.len() == self.bytes);
         let usable = (free + if there { self.bytes } else { 0 }).saturating_sub(unflushed);
         self.disk = next_state(self.disk, usable, self.bytes, there);
@@ -83,6 +83,7 @@ impl DiskReserve {
             self.without = true;
             let _ = std::fs::remove_file(&self.file);
         }
+        Some((free, size))
     }
 
     fn put_back(&self) -> std::io::Result<()> {
@@ -97,9 +98,8 @@ impl DiskReserve {
         while let Some(store) = store.upgrade() {
             // before the measurement: what is written meanwhile is not missed
             let Ok(stored) = driver.inspect(Node::stored_bytes).await else { return };
-            self.update(store.unflushed_bytes());
             // Kafka's DescribeLogDirs reads these gauges, also if nothing scrapes them.
-            if let Some((free, size)) = of(&self.folder) {
+            if let Some((free, size)) = self.update(store.unflushed_bytes()) {
                 metrics.set_disk(free, size);
             }
             // flushed data is no longer needed in the log
@@ -132,7 +132,11 @@ impl DiskReserve {
             driver.set_disk_space(disk, batch_bytes_max, stored);
             let filled_in =
                 Duration::from_secs_f64(batch_bytes_max as f64 / BYTES_PER_SECOND as f64);
-            tokio::time::sleep(filled_in.clamp(CHECK_EVERY_MIN, CHECK_EVERY)).await;
+            if filled_in < 2 * CHECK_EVERY {
+                tokio::time::sleep(filled_in.clamp(CHECK_EVERY_MIN, CHECK_EVERY)).await;
+            } else {
+                weir_engine::clock::pause(CHECK_EVERY).await;
+            }
         }
     }
 }

@@ -22,6 +22,7 @@ pub(crate) const PROGRAM: &str = "kubectl-weir";
   kubectl weir -n shop run -- bench verify --topic orders --seconds 30
   echo hello | kubectl weir -n shop run -- publish orders
   kubectl weir -n shop port-forward -- consume --topic orders
+  kubectl weir port-forward --listener laptop
   kubectl weir can-i Publish shop/orders --service-account billing/job
   kubectl weir access request Publish shop/orders --service-account billing/job
   kubectl weir token --service-account shop/checkout > token
@@ -78,8 +79,12 @@ enum PluginCommand {
     },
     /// Runs `weir` on this machine, through a forwarded port to each broker.
     PortForward {
+        /// Runs no command, but forwards the ports of this listener for other clients, such as
+        /// Kafka's, until it is interrupted. Its exposure must have the type PortForward.
+        #[arg(long, conflicts_with = "arguments", value_parser = args::part)]
+        listener: Option<String>,
         /// Arguments of `weir`, without those for the connection.
-        #[arg(last = true, required = true)]
+        #[arg(last = true, required_unless_present = "listener")]
         arguments: Vec<String>,
     },
 }
@@ -117,7 +122,10 @@ pub(crate) async fn run(Plugin { flags, command }: Plugin) -> anyhow::Result<()>
             access::request(principal.to_string(), permission, flags.cluster, Output::Text)
         }
         PluginCommand::Run { arguments } => pod::run(&account, arguments).await,
-        PluginCommand::PortForward { arguments } => forward::run(&account, arguments).await,
+        PluginCommand::PortForward { listener: Some(name), .. } => {
+            forward::keep_open(&account.flags, &name).await
+        }
+        PluginCommand::PortForward { arguments, .. } => forward::run(&account, arguments).await,
     }
 }
 

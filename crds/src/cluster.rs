@@ -274,6 +274,10 @@ pub struct StreamClusterStatus {
     pub cluster_id: Option<String>,
     /// Address for clients, `host:port`.
     pub address: Option<String>,
+    /// Addresses for clients outside of Kubernetes. One with a load balancer appears once that has
+    /// an address.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub external_addresses: Vec<listeners::ExternalAddress>,
     /// Audience that ServiceAccount tokens need for this cluster.
     pub audience: Option<String>,
     /// Listeners, certificates and modes as the brokers report them.

@@ -140,8 +140,8 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
     require(tls.secret_ref.is_none() || tls.issuer_ref.is_none(), listeners::TWO_SOURCES)?;
     if let Some(listeners::Exposure { hosts, bootstrap_host, kind, port, .. }) = &listener.exposure
     {
-        let by_port = *kind == listeners::ExposureKind::NodePort;
-        require(!by_port || port.is_some_and(|port| port <= 65_436), listeners::NO_NODE_PORT)?;
+        let by_port = kind.has_port_for_each_broker();
+        require(!by_port || port.is_some_and(|port| port <= 65_436), listeners::NO_FIRST_PORT)?;
         let differs = hosts.first().is_some_and(|host| by_port || host.contains(ORDINAL));
         require(differs, listeners::NO_ORDINAL)?;
         require(!by_port || bootstrap_host.is_none(), listeners::NO_BOOTSTRAP)?;
@@ -267,7 +267,8 @@ mod tests {
             ("listeners: [{name: a, protocol: http}]", listeners::FIRST_IS_NATIVE),
             ("listeners: [{name: a, apis: [pubsub]}]", listeners::FIRST_IS_NATIVE),
             ("listeners: [{name: a, cors: {origins: ['*']}}]", "use exact origins"),
-            ("listeners: [{name: a, exposure: {type: NodePort, hosts: [a]}}]", "NodePort needs"),
+            ("listeners: [{name: a, exposure: {type: NodePort, hosts: [a]}}]", "need port"),
+            ("listeners: [{name: a, exposure: {type: PortForward, hosts: [a]}}]", "need port"),
             (
                 "listeners: [{name: a, exposure: {type: NodePort, port: 1, hosts: [a], \
                  bootstrapHost: a}}]",

@@ -26,11 +26,11 @@ fn cluster(name: &str, spec: &str) -> String {
 /// The topic to which load is published.
 pub const VALID: &str = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: load}\n\
     spec: {partitions: 6, replicas: 3}\n";
+const ELSEWHERE: &str = "partitions: 6, replicas: 3, clusterRef: {name: other}";
 
 /// Returns manifests, each with a part of the expected message. `default`, `load` and `mail` exist
 /// already.
 pub fn cases() -> Vec<(String, &'static str)> {
-    let elsewhere = "partitions: 6, replicas: 3, clusterRef: {name: other}";
     vec![
         (topic("bad", "replicas: 0"), "greater than or equal to 1"),
         (topic("bad", "replicas: 2"), "an even number survives no more failures"),
@@ -50,7 +50,7 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (topic("bad", "deletionPolicy: Maybe"), "Unsupported value"),
         (topic("bad", "partitons: 3"), "partitons"),
         (topic("load", "partitions: 3, replicas: 3"), "partitions can grow, never shrink"),
-        (topic("load", elsewhere), "clusterRef cannot change"),
+        (topic("load", ELSEWHERE), "clusterRef cannot change"),
         (cluster("default", "storage: {size: 1Mi}"), "storage can grow, never shrink"),
         (
             cluster("default", "topicDefaults: {replicas: 5}"),
@@ -66,6 +66,7 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (cluster("other", "listeners: [{name: a, authentication: []}]"), "[anonymous]"),
         (cluster("other", "listeners: [{name: a, tls: {mode: 'Off'}}]"), "credentials need TLS"),
         (cluster("other", "listeners: [{name: a, exposure: {hosts: [a]}}]"), "the first host"),
+        (cluster("o", "listeners: [{name: a, exposure: {type: PortForward, hosts: [a]}}]"), "need"),
         (cluster("other", "tokenIssuers: [{name: a, issuer: a, jwks: {}}]"), "either uri or keys"),
         (cluster("other", "authorization: {sameNamespace: [Administer]}"), "use administrators"),
         (cluster("other", "logLevel: inof"), "spec.logLevel"),

@@ -439,3 +439,34 @@ async fn the_kubectl_plugin_publishes_through_a_forwarded_port() {
     assert!(output.status.success(), "{output:?}");
     secure.expect("consume --topic t --from earliest --max 1 AS_ADMIN", 0, "hello");
 }
+
+/// Answers like kubectl for a listener of two brokers. The first forwarding to each of them ends.
+const LISTENER_KUBECTL: &str = r#"#!/bin/sh
+case "$*" in
+  "get streamclusters"*) echo '{"spec": {"listeners": [{"name": "out", "port": 1},
+    {"name": "laptop", "port": 9094, "exposure": {"type": "PortForward"}}]},
+    "status": {"externalAddresses": [{"listener": "out", "broker": "a", "address": "out:1"},
+    {"listener": "laptop", "broker": "a", "address": "localhost:19092"},
+    {"listener": "laptop", "broker": "b", "address": "localhost:19093"}]}}' ;;
+  "port-forward a 19092:9094 -n weir"* | "port-forward b 19093:9094 -n weir"*)
+    echo "Forwarding from 127.0.0.1:$3"; mkdir "$2" 2>/dev/null || exec sleep 600 ;;
+esac"#;
+
+#[test]
+fn the_kubectl_plugin_keeps_the_advertised_ports_of_a_listener_forwarded() {
+    let folder = tempfile::tempdir().unwrap();
+    let line = r#"echo "$SCRIPT" > kubectl; chmod +x kubectl; ln -s "$WEIR" kubectl-weir
+        PATH=$PWD:$PATH; : > lines
+        kubectl-weir -n a port-forward --listener out && exit 9
+        kubectl-weir -n a port-forward --listener laptop > lines &
+        for _ in $(seq 1200); do [ "$(wc -l < lines)" -lt 4 ] || break; sleep 0.1; done
+        kill $!; wait $! && sort lines"#;
+    let mut shell = Command::new("sh");
+    shell.current_dir(&folder).env("WEIR", program()).env("SCRIPT", LISTENER_KUBECTL);
+    // the output ends only when the forwarding has ended, too
+    let output = shell.args(["-c", line]).output().unwrap();
+    let expected = ["localhost:19092 reaches a\n", "localhost:19093 reaches b\n"];
+    let expected = expected.map(|line| line.repeat(2)).concat();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("no listener 'out' with"));
+}

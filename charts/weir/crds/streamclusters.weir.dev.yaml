@@ -304,7 +304,7 @@ spec:
                         port:
                           description: |-
                             Port of these Services, which brokers advertise. Default: the port of the listener.
-                            With `NodePort`, it is the node port of the first broker, and the others have the next ones.
+                            With `NodePort` and `PortForward`, the first broker has it, and the others the next ones.
                           format: int32
                           maximum: 65535.0
                           minimum: 1.0
@@ -314,22 +314,23 @@ spec:
                           default: LoadBalancer
                           description: |-
                             Type of the Services: `LoadBalancer`, `NodePort`, or `ClusterIP` behind a gateway that
-                            passes TLS on.
+                            passes TLS on. `PortForward` has no Services; it is for `kubectl weir port-forward`.
                           enum:
                           - LoadBalancer
                           - ClusterIP
                           - NodePort
+                          - PortForward
                           type: string
                       required:
                       - hosts
                       type: object
                       x-kubernetes-validations:
                       - message: the first host must contain {ordinal}, because clients connect to each broker
-                        rule: self.type == 'NodePort' || size(self.hosts) > 0 && self.hosts[0].contains('{ordinal}')
-                      - message: NodePort needs port, the node port of the first broker, up to 65436
-                        rule: self.type != 'NodePort' || has(self.port) && self.port <= 65436
-                      - message: NodePort has no bootstrapHost; clients start with the port of any broker
-                        rule: self.type != 'NodePort' || !has(self.bootstrapHost)
+                        rule: self.type in ['NodePort', 'PortForward'] || size(self.hosts) > 0 && self.hosts[0].contains('{ordinal}')
+                      - message: NodePort and PortForward need port, the port of the first broker, up to 65436
+                        rule: '!(self.type in [''NodePort'', ''PortForward'']) || has(self.port) && self.port <= 65436'
+                      - message: NodePort and PortForward have no bootstrapHost; clients start with the port of any broker
+                        rule: '!(self.type in [''NodePort'', ''PortForward'']) || !has(self.bootstrapHost)'
                     name:
                       description: Name of the listener and of its port in Services.
                       maxLength: 15
@@ -1255,6 +1256,32 @@ spec:
                   that raises `featureLevel` ends this.
                 nullable: true
                 type: boolean
+              externalAddresses:
+                description: |-
+                  Addresses for clients outside of Kubernetes. One with a load balancer appears once that has
+                  an address.
+                items:
+                  description: An address of a listener with `exposure`.
+                  properties:
+                    address:
+                      description: Address that clients use, `host:port`.
+                      type: string
+                    broker:
+                      description: Name of the broker; absent for the address of `bootstrapHost`.
+                      nullable: true
+                      type: string
+                    listener:
+                      description: Name of the listener.
+                      type: string
+                    loadBalancer:
+                      description: IP address or DNS name of the load balancer, to which the host must point.
+                      nullable: true
+                      type: string
+                  required:
+                  - address
+                  - listener
+                  type: object
+                type: array
               featureLevel:
                 description: Feature level of the cluster. Versions that support only lower levels cannot run any more.
                 minimum: 0.0

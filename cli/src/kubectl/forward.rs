@@ -1,17 +1,23 @@
-//! Runs a command of `weir` in this process, with one `kubectl port-forward` for each broker.
+//! Runs one `kubectl port-forward` for each broker, for a command of `weir` in this process or for
+//! other clients.
 
 use super::{Account, Flags, output_of};
 use crate::Cli;
+use crate::consume::Stop;
 use crate::context::Connection;
 use anyhow::Context as _;
 use clap::Parser as _;
+use serde_json::Value;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
+use weir_broker::outln;
 
 /// Time within which kubectl must listen.
 const LISTENS_WITHIN: Duration = Duration::from_secs(15);
+/// Pause before a port is forwarded again.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Runs the command to its end. Brokers that start meanwhile are not reached.
 pub(super) async fn run(account: &Account, arguments: Vec<String>) -> anyhow::Result<()> {
@@ -22,7 +28,8 @@ pub(super) async fn run(account: &Account, arguments: Vec<String>) -> anyhow::Re
     let selector = format!("app.kubernetes.io/name=weir-broker,weir.dev/cluster={name}");
     let mut list = flags.kubectl(&["get", "pods", "-n", namespace, "-l", &selector]);
     let pods = output_of(list.args(["-o", "jsonpath={.items[*].metadata.name}"])).await?;
-    let started = pods.split_whitespace().map(|pod| forward(flags, pod, port));
+    let ports = format!(":{port}");
+    let started = pods.split_whitespace().map(|pod| forward(flags, pod, &ports));
     let (_running, tunnels): (Vec<_>, Vec<_>) =
         futures::future::join_all(started).await.into_iter().flatten().unzip();
     anyhow::ensure!(
@@ -42,10 +49,44 @@ pub(super) async fn run(account: &Account, arguments: Vec<String>) -> anyhow::Re
     crate::run(Cli { connection, ..cli }).await
 }
 
-/// Forwards a free port to a pod until the child is dropped. Returns the pod with its local
-/// address, or `None` if kubectl fails, which prints its own errors.
-async fn forward(flags: &Flags, pod: &str, port: &str) -> Option<(Child, (String, String))> {
-    let mut kubectl = flags.kubectl(&["port-forward", pod, &format!(":{port}")]);
+/// Forwards the ports that the brokers advertise for a listener, until a signal arrives. kubectl
+/// ends when its pod restarts, and is then started again. Brokers that are added are not reached.
+pub(super) async fn keep_open(flags: &Flags, listener: &str) -> anyhow::Result<()> {
+    let (namespace, name) = &flags.cluster;
+    let object = format!("streamclusters.weir.dev/{name}");
+    let mut get = flags.kubectl(&["get", &object, "-n", namespace, "-o", "json"]);
+    let cluster: Value = serde_json::from_str(&output_of(&mut get).await?)?;
+    let elements = |part: &str, field: &str| cluster[part][field].as_array().into_iter().flatten();
+    let is_named = |l: &&Value| l["name"] == listener && l["exposure"]["type"] == "PortForward";
+    let port = &elements("spec", "listeners").find(is_named).with_context(|| {
+        format!("{namespace}/{name} has no listener '{listener}' with the exposure PortForward")
+    })?["port"];
+    let brokers = elements("status", "externalAddresses").filter(|at| at["listener"] == listener);
+    let brokers = brokers.filter_map(|at| at["broker"].as_str().zip(at["address"].as_str()));
+    let keep = async |(pod, address): (&str, &str)| -> anyhow::Result<()> {
+        let ports = format!("{}:{port}", address.rsplit(':').next().unwrap_or_default());
+        loop {
+            if let Some((mut kubectl, _)) = forward(flags, pod, &ports).await {
+                outln!("{address} reaches {pod}")?;
+                kubectl.wait().await?;
+            }
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+    };
+    let mut stop = Stop::new()?;
+    tokio::select! {
+        () = stop.requested() => Ok(()),
+        ended = futures::future::try_join_all(brokers.map(keep)) => {
+            ended?;
+            anyhow::bail!("the status of {namespace}/{name} has no address of '{listener}'; retry")
+        }
+    }
+}
+
+/// Forwards `ports`, as kubectl takes them, to a pod until the child is dropped. Returns the pod
+/// with its local address, or `None` if kubectl fails, which prints its own errors.
+async fn forward(flags: &Flags, pod: &str, ports: &str) -> Option<(Child, (String, String))> {
+    let mut kubectl = flags.kubectl(&["port-forward", pod, ports]);
     kubectl.args(["-n", &flags.cluster.0, "--address", "127.0.0.1"]);
     let mut child = kubectl.stdout(Stdio::piped()).spawn().ok()?;
     let mut lines = BufReader::new(child.stdout.take()?).lines();

@@ -27,10 +27,10 @@ pub(crate) const FIRST_IS_NATIVE: &str = "the first listener must have the proto
 pub(crate) const TWO_SOURCES: &str = "set secretRef or issuerRef, not both";
 pub(crate) const NO_ORDINAL: &str =
     "the first host must contain {ordinal}, because clients connect to each broker";
-pub(crate) const NO_NODE_PORT: &str =
-    "NodePort needs port, the node port of the first broker, up to 65436";
+pub(crate) const NO_FIRST_PORT: &str =
+    "NodePort and PortForward need port, the port of the first broker, up to 65436";
 pub(crate) const NO_BOOTSTRAP: &str =
-    "NodePort has no bootstrapHost; clients start with the port of any broker";
+    "NodePort and PortForward have no bootstrapHost; clients start with the port of any broker";
 
 /// A port for clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
@@ -148,15 +148,15 @@ pub struct IssuerRef {
 /// How clients outside of Kubernetes reach each broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[x_kube(validation = Rule::new("self.type == 'NodePort' || size(self.hosts) > 0 && \
-    self.hosts[0].contains('{ordinal}')").message(NO_ORDINAL))]
-#[x_kube(validation = Rule::new("self.type != 'NodePort' || has(self.port) && self.port <= 65436")
-    .message(NO_NODE_PORT))]
-#[x_kube(validation = Rule::new("self.type != 'NodePort' || !has(self.bootstrapHost)")
-    .message(NO_BOOTSTRAP))]
+#[x_kube(validation = Rule::new("self.type in ['NodePort', 'PortForward'] || \
+    size(self.hosts) > 0 && self.hosts[0].contains('{ordinal}')").message(NO_ORDINAL))]
+#[x_kube(validation = Rule::new("!(self.type in ['NodePort', 'PortForward']) || \
+    has(self.port) && self.port <= 65436").message(NO_FIRST_PORT))]
+#[x_kube(validation = Rule::new("!(self.type in ['NodePort', 'PortForward']) || \
+    !has(self.bootstrapHost)").message(NO_BOOTSTRAP))]
 pub struct Exposure {
     /// Type of the Services: `LoadBalancer`, `NodePort`, or `ClusterIP` behind a gateway that
-    /// passes TLS on.
+    /// passes TLS on. `PortForward` has no Services; it is for `kubectl weir port-forward`.
     #[serde(default, rename = "type")]
     pub kind: ExposureKind,
     /// DNS names in the certificate, such as `b{ordinal}.weir.example.org`. Each broker advertises
@@ -170,7 +170,7 @@ pub struct Exposure {
     #[schemars(length(min = 1, max = 253), regex(pattern = "^[-.a-z0-9]+$"))]
     pub bootstrap_host: Option<String>,
     /// Port of these Services, which brokers advertise. Default: the port of the listener.
-    /// With `NodePort`, it is the node port of the first broker, and the others have the next ones.
+    /// With `NodePort` and `PortForward`, the first broker has it, and the others the next ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: Option<i32>,
@@ -188,7 +188,13 @@ impl Exposure {
     /// Returns the port at which clients reach a listener of the broker with this ordinal.
     pub fn port_of(&self, listener: &Listener, ordinal: i32) -> i32 {
         let first = self.port.unwrap_or(listener.port);
-        if self.kind == ExposureKind::NodePort { first + ordinal } else { first }
+        if self.kind.has_port_for_each_broker() { first + ordinal } else { first }
+    }
+
+    /// Returns the `host:port` that the broker with this ordinal advertises.
+    pub fn address_of(&self, listener: &Listener, ordinal: i32) -> String {
+        let host = self.hosts.first().map(|host| host.replace(ORDINAL, &ordinal.to_string()));
+        format!("{}:{}", host.unwrap_or_default(), self.port_of(listener, ordinal))
     }
 }
 
@@ -202,6 +208,31 @@ pub enum ExposureKind {
     ClusterIP,
     /// It has a port on every node.
     NodePort,
+    /// There is no Service. Clients forward a port of their machine to each broker.
+    PortForward,
+}
+
+impl ExposureKind {
+    /// Returns true if the addresses of the brokers differ in their ports, and may share a host.
+    pub fn has_port_for_each_broker(self) -> bool {
+        matches!(self, Self::NodePort | Self::PortForward)
+    }
+}
+
+/// An address of a listener with `exposure`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ExternalAddress {
+    /// Name of the listener.
+    pub listener: String,
+    /// Name of the broker; absent for the address of `bootstrapHost`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub broker: Option<String>,
+    /// Address that clients use, `host:port`.
+    pub address: String,
+    /// IP address or DNS name of the load balancer, to which the host must point.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub load_balancer: Option<String>,
 }
 
 /// Client certificates, and the lifetimes of serving certificates.

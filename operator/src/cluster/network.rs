@@ -17,7 +17,7 @@ use kube::ResourceExt as _;
 use std::collections::BTreeSet;
 use tonic::transport::Uri;
 use weir_crds::StreamCluster;
-use weir_crds::cluster::listeners::{Exposure, ExposureKind, Listener, ORDINAL};
+use weir_crds::cluster::listeners::{Exposure, ExposureKind, ExternalAddress, Listener, ORDINAL};
 use weir_security::settings::{Protocol, TlsMode};
 
 /// Builds the Services: for the DNS names of brokers, for clients, for the operator, and those of
@@ -66,7 +66,7 @@ pub(super) fn services(
     for listener in &all {
         // a load balancer that exists is kept, because a new one would have another address
         let exists = |s: &Service| s.labels().get(LISTENER_LABEL) == Some(&listener.name);
-        if let Some(exposure) = &listener.exposure
+        if let Some(exposure) = with_services(listener)
             && (is_offered(&listener) || seen.services.iter().any(exists))
         {
             services.extend((0..pods).map(|at| exposed(cluster, names, listener, exposure, at)));
@@ -74,6 +74,55 @@ pub(super) fn services(
         }
     }
     services
+}
+
+/// Lists the addresses of exposed listeners that clients can use.
+pub(super) fn external_addresses(
+    cluster: &StreamCluster,
+    names: &Names,
+    seen: &Seen,
+    pods: i32,
+) -> Vec<ExternalAddress> {
+    let mut all = Vec::new();
+    for listener in &cluster.spec.listeners {
+        let Some(exposure) = &listener.exposure else { continue };
+        let brokers = (0..pods).map(|at| (Some(at), exposure.address_of(listener, at)));
+        let bootstrap = exposure.bootstrap_host.iter();
+        let bootstrap = bootstrap.map(|at| format!("{at}:{}", exposure.port_of(listener, 0)));
+        for (ordinal, address) in bootstrap.map(|address| (None, address)).chain(brokers) {
+            let name = exposed_name(names, listener, ordinal);
+            let service = seen.services.iter().find(|service| service.name_any() == name);
+            let load_balancer = service.and_then(load_balancer_of);
+            let is_usable = match exposure.kind {
+                ExposureKind::LoadBalancer => load_balancer.is_some(),
+                ExposureKind::ClusterIP | ExposureKind::NodePort => service.is_some(),
+                ExposureKind::PortForward => true,
+            };
+            if is_usable {
+                let (listener, broker) = (listener.name.clone(), ordinal.map(|o| names.broker(o)));
+                all.push(ExternalAddress { listener, broker, address, load_balancer });
+            }
+        }
+    }
+    all
+}
+
+fn load_balancer_of(service: &Service) -> Option<String> {
+    let ingress = service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref()?;
+    ingress.iter().find_map(|at| at.hostname.clone().or_else(|| at.ip.clone()))
+}
+
+/// Returns the exposure of a listener if clients reach it through Services of its own.
+fn with_services(listener: &Listener) -> Option<&Exposure> {
+    listener.exposure.as_ref().filter(|exposure| exposure.kind != ExposureKind::PortForward)
+}
+
+/// Returns the name of the Service of an exposed listener for a broker, or for bootstrapping.
+fn exposed_name(names: &Names, listener: &Listener, ordinal: Option<i32>) -> String {
+    match ordinal {
+        Some(ordinal) => format!("{}-{}", names.broker(ordinal), listener.name),
+        None => format!("{}-bootstrap-{}", names.client(), listener.name),
+    }
 }
 
 fn service_port(name: &str, port: i32, protocol: &str) -> ServicePort {
@@ -104,7 +153,7 @@ fn exposed(
     ordinal: i32,
 ) -> Service {
     let broker = names.broker(ordinal);
-    let mut metadata = metadata(cluster, names, format!("{broker}-{}", listener.name));
+    let mut metadata = metadata(cluster, names, exposed_name(names, listener, Some(ordinal)));
     metadata.labels.get_or_insert_default().insert(LISTENER_LABEL.into(), listener.name.clone());
     for (key, value) in &exposure.annotations {
         let value = value.replace(ORDINAL, &ordinal.to_string());
@@ -142,7 +191,7 @@ fn bootstrap(
         !value.contains(ORDINAL)
     });
     let mut service = exposed(cluster, names, listener, &own, 0);
-    service.metadata.name = Some(format!("{}-bootstrap-{}", names.client(), listener.name));
+    service.metadata.name = Some(exposed_name(names, listener, None));
     let spec = service.spec.as_mut()?;
     (spec.selector, spec.publish_not_ready_addresses) = (Some(names.selector()), None);
     Some(service)
@@ -191,7 +240,8 @@ pub(super) fn policy(
         from => Some(from.iter().cloned().chain([brokers.clone()]).collect()),
     };
     // a load balancer may replace the address of a client by that of a node
-    let of_listener = |l: &Listener| rule(l.port, clients.clone().filter(|_| l.exposure.is_none()));
+    let of_listener =
+        |l: &Listener| rule(l.port, clients.clone().filter(|_| with_services(l).is_none()));
     let mut ingress: Vec<_> = spec.listeners_or_default().iter().map(of_listener).collect();
     ingress.extend([
         rule(METRICS_PORT, only(&spec.monitoring.namespaces)),

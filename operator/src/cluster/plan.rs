@@ -2,6 +2,7 @@
 //! are pure: the same input gives the same plan.
 
 use super::names::Names;
+use super::network::external_addresses;
 use super::seen::{PodSeen, Seen};
 use super::status::{members, moves, rebuilt, rolled_back};
 use super::upgrade;
@@ -149,6 +150,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         conditions: before.conditions,
         cluster_id: Some(cluster_id).filter(|id| !id.is_empty()),
         address: Some(names.client_address(spec.listeners_or_default()[0].port)),
+        external_addresses: external_addresses(cluster, names, seen, pods),
         audience: Some(cluster.audience()),
         brokers: Some(seen.pods.len() as i32),
         ready_brokers: Some(health.ready),

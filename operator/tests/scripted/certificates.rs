@@ -483,6 +483,54 @@ async fn a_bootstrap_host_has_a_service_of_the_ready_brokers_and_is_in_the_certi
 }
 
 #[tokio::test]
+async fn an_external_address_is_in_the_status_once_its_load_balancer_has_one() {
+    let world = World::secured().await;
+    let exposure = json!({"hosts": ["b{ordinal}.example.org"], "bootstrapHost": "example.org"});
+    let listeners = json!([{"name": "grpc"}, {"name": "out", "port": 9094, "exposure": exposure}]);
+    world.server.change_spec(CLUSTER, "listeners", listeners);
+    world.steps(3).await;
+    let shown = || world.server.get(CLUSTER).unwrap()["status"]["externalAddresses"].clone();
+    assert_eq!(shown(), json!(null));
+    for (service, ingress) in
+        [("bootstrap", json!({"hostname": "lb.example"})), ("broker-1", json!({"ip": "10.0.0.1"}))]
+    {
+        world.server.change(|all| {
+            let found = all.get_mut(&format!("{SERVICE}-{service}-out")).unwrap();
+            found["status"] = json!({"loadBalancer": {"ingress": [ingress]}});
+        });
+    }
+    world.steps(1).await;
+    let expected = json!([
+        {"listener": "out", "address": "example.org:9094", "loadBalancer": "lb.example"},
+        {"listener": "out", "broker": "default-broker-1", "address": "b1.example.org:9094",
+            "loadBalancer": "10.0.0.1"}]);
+    assert_eq!(shown(), expected);
+    world.server.change_spec(CLUSTER, "listeners", json!([]));
+    world.steps(1).await;
+    assert_eq!(shown(), json!(null));
+}
+
+#[tokio::test]
+async fn a_listener_for_forwarded_ports_advertises_them_and_admits_no_further_clients() {
+    let world = World::secured().await;
+    let exposure = json!({"type": "PortForward", "hosts": ["localhost"], "port": 19_092});
+    let listeners = json!([{"name": "grpc"}, {"name": "out", "port": 9094, "exposure": exposure}]);
+    world.server.change_spec(CLUSTER, "listeners", listeners);
+    world.steps(3).await;
+    let advertised = &world.first().settings.listeners[1].advertise;
+    assert_eq!(advertised["default-broker-2"], "localhost:19094");
+    assert_eq!(
+        world.server.get(CLUSTER).unwrap()["status"]["externalAddresses"][2],
+        json!({"listener": "out", "broker": "default-broker-2", "address": "localhost:19094"})
+    );
+    assert_eq!(world.server.get(&format!("{SERVICE}-broker-2-out")), None);
+    let objects = world.server.objects();
+    let (_, policy) = objects.iter().find(|(path, _)| path.contains("/networkpolicies/")).unwrap();
+    let rules = &policy["spec"]["ingress"];
+    assert!(rules[1]["from"].is_array() && rules[1]["from"] == rules[0]["from"], "{rules}");
+}
+
+#[tokio::test]
 async fn each_broker_advertises_its_own_node_port() {
     let world = World::secured().await;
     let exposure = json!({"type": "NodePort", "hosts": ["nodes.example.org"], "port": 30_420});

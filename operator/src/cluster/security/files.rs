@@ -108,9 +108,8 @@ impl Plan {
             setting.certificate = (listener.tls.mode != TlsMode::Off).then(|| paths(stem));
             let Some(exposure) = &listener.exposure else { continue };
             for ordinal in 0..input.pods {
-                let host = exposure.hosts[0].replace(ORDINAL, &ordinal.to_string());
-                let port = exposure.port_of(listener, ordinal);
-                setting.advertise.insert(input.names.broker(ordinal), format!("{host}:{port}"));
+                let address = exposure.address_of(listener, ordinal);
+                setting.advertise.insert(input.names.broker(ordinal), address);
             }
         }
         settings.listeners.extend(spec.monitoring.authentication.then(metrics_listener));

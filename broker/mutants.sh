@@ -16,7 +16,7 @@ survived=0
 # suites FILE: prints cargo's arguments for the tests of a file, one line for each run, the cheapest first
 suites() {
   case $1 in
-    broker/engine/*) echo "-p weir-engine --lib -- subscribe::tests access::tests latest::tests" ;;
+    broker/engine/*) echo "-p weir-engine --lib -- subscribe::tests access::tests latest::tests adoption::" ;;
     broker/gateway/*) echo "-p weir-broker --test broker -- gateway::" ;;
     clients/rust/*) echo "-p weir-client --lib -- follow::" ;;
     *) printf '%s\n' "-p weir-core --lib" "-p weir-sim --test single" "-p weir-sim --test seeds" "-p weir-sim" ;;
@@ -190,6 +190,7 @@ mutate "adoption: the offsets of an adopted group expire" $core/node/coordinator
 mutate "adoption: retention ignores a group that holds it" $core/node/maintenance.rs '|group| !group.holds_retention' '|_| true'
 mutate "adoption: every adopted group holds retention" $core/node/maintenance.rs '|group| !group.holds_retention' '|_| false'
 mutate "adoption: older brokers ignore the adopted group" $core/machine/metadata/levels.rs 'return LEVEL_ADOPTION;' 'return LEVEL_ADOPTION.min(LEVEL_KAFKA);'
+mutate "adoption: a cursor follows its group only forward" broker/engine/src/adoption.rs 'offset != position' 'offset > position'
 latest=broker/engine/src/latest.rs
 mutate "lookup: a key is lost while it is compacted" $latest '|| weir_records::is_compacted(&batch.data)' ''
 mutate "lookup: a superseded record counts as a deleted key" $latest 'removed = found;' 'removed = found; if removed.is_some() { return Ok(None); }'

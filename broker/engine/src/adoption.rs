@@ -84,6 +84,9 @@ impl Engine {
 }
 
 #[cfg(test)]
+mod schedules;
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing;

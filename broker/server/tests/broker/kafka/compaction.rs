@@ -15,6 +15,7 @@ use weir_engine::fetch::Position;
 use weir_engine::publish::Batch;
 use weir_gateway::{PullSpec, Settlement};
 use weir_proto::v1::admin_client::AdminClient;
+use weir_proto::v1::log_client::LogClient;
 use weir_proto::v1::{self, SubscriptionMode};
 use weir_records::{Compression, Record};
 use weir_security::Session;
@@ -120,6 +121,20 @@ async fn all_replicas_are_compacted_and_every_reader_finds_the_last_records_at_t
     let answers = broker.api().budget().answers(Default::default());
     let fetched = broker.gateway().fetch(&session, &from, PATIENCE, &answers).await.unwrap();
     assert_eq!(Vec::from_iter(fetched.records.iter().map(|r| r.offset)), LEFT[1..]);
+
+    // A reader of `weir.v1` continues after the last batch, also if an answer has room for none.
+    let mut log = LogClient::new(trio.channel(0).await);
+    for offset in 0..17 {
+        let (topic, partition, bytes_max) = ("t".into(), Some(0), Some(1));
+        let request =
+            v1::FetchRequest { topic, partition, offset, bytes_max, ..Default::default() };
+        let answer = available(async || log.fetch(request.clone()).await).await.unwrap();
+        let last = answer.batches.last().expect("an answer below the end has a batch");
+        let next = last.base_offset + u64::from(last.count);
+        let read = answer.batches.iter().flat_map(|b| offsets_of(b.base_offset, &b.batch));
+        let due = LEFT.into_iter().filter(|left| (offset..next).contains(left));
+        assert!(next > offset && read.filter(|at| *at >= offset).eq(due), "at {offset}");
+    }
 
     let client = weir_client::Client::new(&broker.client.to_string()).unwrap();
     let (out, mut lists) = tokio::sync::mpsc::channel(16);

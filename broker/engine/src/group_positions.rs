@@ -23,8 +23,7 @@ type Coordinated = (String, usize, Option<Arc<Group>>);
 /// applied ones: a commit that is only proposed may be lost, and must not release any record.
 fn read_named(node: &Node, name: String) -> Option<Coordinated> {
     let replica = node.group(node.metadata().coordinator_of(&name)?)?;
-    let listed = replica.consumer_groups(&name)?;
-    let members = listed.iter().find(|group| group.name == name).map_or(0, |group| group.members);
+    let members = replica.member_count(&name)?;
     let applied = replica.machine().coordinator()?.group(&name).cloned();
     Some((name, members, applied))
 }

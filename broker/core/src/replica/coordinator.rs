@@ -77,6 +77,16 @@ impl Replica {
         Some(Coordinator::new(state, self.limits.groups, 0, Now::default()).list(prefix).collect())
     }
 
+    /// Returns the number of members of the consumer group with a full name. Returns `None` as
+    /// [`Self::consumer_groups`] does.
+    pub fn member_count(&self, name: &str) -> Option<usize> {
+        if let Some(coordinator) = &self.current_lead()?.coordinator {
+            return Some(coordinator.member_count(name));
+        }
+        let state = self.machine().coordinator().filter(|_| self.serves())?;
+        Some(state.group(name).map_or(0, |group| group.membership.members.len()))
+    }
+
     /// Returns true if a request about a group may add to the replicated state.
     pub(crate) fn needs_space_for(&self, name: &str, ask: &GroupRequest) -> bool {
         let applied = || self.machine().coordinator()?.group(name).map(|group| &**group);

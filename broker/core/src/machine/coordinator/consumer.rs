@@ -211,8 +211,13 @@ impl<'a> Draft<'a> {
 
     /// Takes over what a heartbeat states about its member.
     pub(super) fn update(&mut self, at: usize, beat: &ConsumerBeat, selection: Selection) {
-        let member = self.members[at].to_mut();
         let is_join = beat.caller.generation == JOIN_EPOCH;
+        let has_news =
+            beat.rebalance_ms.is_some() || beat.assignor.is_some() || beat.topics.is_some();
+        if !is_join && !has_news && self.members[at].state().selection == selection {
+            return; // most heartbeats, which need no copy of their member
+        }
+        let member = self.members[at].to_mut();
         if is_join {
             member.client_id.clone_from(&beat.client_id);
             member.client_host.clone_from(&beat.client_host);
@@ -269,8 +274,11 @@ impl<'a> Draft<'a> {
 
     /// Moves a member towards its target. `owned` is its sorted report, if it has sent one.
     pub(super) fn reconcile(&mut self, at: usize, owned: Option<&[TopicPartition]>) {
+        if self.members[at].state().is_settled(self.epoch) {
+            return;
+        }
         let state = self.members[at].to_mut().state_mut();
-        if state.is_settled(self.epoch) || !state.release(owned) {
+        if !state.release(owned) {
             return;
         }
         state.enter(self.epoch);

@@ -6,6 +6,7 @@ mod consumers;
 use super::CoordinatorState;
 use super::classic::{Classic, Step};
 use super::consumer_protocol::{CONSUMER, subscribed_topics};
+use super::deadlines::Deadlines;
 use super::records::{self, *};
 use super::requests::*;
 use super::shares::Shares;
@@ -68,6 +69,9 @@ pub(crate) struct Coordinator {
     active: BTreeMap<String, Active>,
     /// Groups of the consumer protocol that have members. They are never in `active`.
     consumers: BTreeMap<String, consumers::Sessions>,
+    /// Deadlines of `active`, and those of `consumers`.
+    active_deadlines: Deadlines,
+    consumer_deadlines: Deadlines,
     active_bytes: Shares,
     limits: GroupLimits,
     /// Source of member ids.
@@ -77,8 +81,18 @@ pub(crate) struct Coordinator {
 impl Coordinator {
     /// Continues from a state that contains the whole log. Each leader needs another `seed`.
     pub(crate) fn new(state: CoordinatorState, limits: GroupLimits, seed: u64, now: Now) -> Self {
-        let (active, consumers, active_bytes) = Default::default();
-        let mut new = Self { state, active, consumers, active_bytes, limits, seed };
+        let (active, consumers, active_deadlines, consumer_deadlines, active_bytes) =
+            Default::default();
+        let mut new = Self {
+            state,
+            active,
+            consumers,
+            active_deadlines,
+            consumer_deadlines,
+            active_bytes,
+            limits,
+            seed,
+        };
         for stored in new.state.groups.clone().into_values() {
             if stored.membership.group_type() == GroupType::Consumer {
                 new.restore_consumers(&stored, now);
@@ -106,10 +120,16 @@ impl Coordinator {
                 phase: head.phase(),
                 group_type: head.group_type(),
                 protocol_type: head.protocol_type.clone(),
-                members: active.map_or(head.members.len(), |group| group.members().len()),
+                members: self.member_count(name),
                 stored: stored.cloned(),
             })
         })
+    }
+
+    /// Returns the number of members of the group with a full name.
+    pub(crate) fn member_count(&self, name: &str) -> usize {
+        let stored = || self.state.group(name).map_or(0, |group| group.membership.members.len());
+        self.with_members(name).map_or_else(stored, |group| group.members().len())
     }
 
     /// Handles a request about the group with a full name. Each ticket is answered once.
@@ -165,8 +185,7 @@ impl Coordinator {
 impl Coordinator {
     /// Ends the sessions and rebalances that are overdue.
     pub(crate) fn tick(&mut self, now: Now, out: &mut Output) {
-        let due = self.active.iter().filter(|(_, active)| active.deadline_ms <= now.mono_ms);
-        for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        for name in self.active_deadlines.due(now.mono_ms) {
             self.step(&name, now, out, Classic::expire);
         }
         self.expire_consumers(now, out);
@@ -186,8 +205,17 @@ impl Coordinator {
             let stored = self.state.group(&name).map_or(0, |g| g.membership.encoded_len());
             let (bytes, deadline_ms) = (group.bytes().max(stored), group.deadline_ms());
             self.active_bytes.replace(&name, 0, bytes);
+            self.active_deadlines.insert(&name, deadline_ms);
             self.active.insert(name, Active { group, bytes, deadline_ms });
         }
+    }
+
+    /// Undoes [`Self::keep`].
+    fn take(&mut self, name: &str) -> Option<Classic> {
+        let Active { group, bytes, deadline_ms } = self.active.remove(name)?;
+        self.active_bytes.replace(name, bytes, 0);
+        self.active_deadlines.remove(name, deadline_ms);
+        Some(group)
     }
 
     /// Changes the members of a group, and replicates them if the change asks for that.
@@ -199,13 +227,10 @@ impl Coordinator {
         change: impl FnOnce(&mut Classic, &mut Step<'_>) -> T,
     ) -> T {
         let room = self.active_bytes.room(name, ACTIVE_BYTES_MAX);
-        let mut group = if let Some(active) = self.active.remove(name) {
-            self.active_bytes.replace(name, active.bytes, 0);
-            active.group
-        } else {
+        let mut group = self.take(name).unwrap_or_else(|| {
             let stored = self.state.group(name).map(|group| &group.membership);
             Classic::restore(stored.unwrap_or(&Membership::default()), now.mono_ms)
-        };
+        });
         let (now_ms, limits, answers) = (now.mono_ms, self.limits, &mut out.answers);
         let mut step = Step { now_ms, limits, room, answers, is_changed: false };
         let result = change(&mut group, &mut step);

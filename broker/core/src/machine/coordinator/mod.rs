@@ -8,6 +8,7 @@
 //! | `requests.rs` | requests of clients, their answers, and their limits |
 //! | `leader.rs` | what only the leader knows; commits, retention and the size of the shard |
 //! | `shares.rs` | how namespaces divide the size of the shard |
+//! | `deadlines.rs` | which groups are due at a tick |
 //! | `classic.rs` | one group of Kafka's classic protocol: joins, rebalances and sessions |
 //! | `consumer.rs` | one group of Kafka's consumer protocol: epochs, targets and revocations |
 //! | `assignors.rs` | how the partitions of such a group are divided |
@@ -17,6 +18,7 @@ mod assignors;
 mod classic;
 mod consumer;
 pub mod consumer_protocol;
+mod deadlines;
 pub mod leader;
 pub mod records;
 pub mod requests;
@@ -66,10 +68,7 @@ impl CoordinatorState {
                 self.bytes.replace(name, before.encoded_len(), membership.encoded_len());
             }
             Change::Update(update) => {
-                let membership = &mut self.edit(name).membership;
-                let before = membership.encoded_len();
-                membership.update(update);
-                let after = membership.encoded_len();
+                let (before, after) = self.edit(name).membership.update(update);
                 self.bytes.replace(name, before, after);
             }
             Change::Commit(commit) => {

@@ -255,15 +255,23 @@ impl Membership {
         self.members.get(position(&self.members, id).ok()?)
     }
 
-    pub(super) fn update(&mut self, Update { head, changed, removed }: &Update) {
-        *self = Self { members: std::mem::take(&mut self.members), ..head.clone() };
-        self.members.retain(|member| !removed.contains(&member.id));
+    /// Applies an update. Returns the encoded size of the parts that it changes, before and after.
+    pub(super) fn update(&mut self, Update { head, changed, removed }: &Update) -> (usize, usize) {
+        let size = |member: &MemberRecord| prost::encoding::message::encoded_len(6, member);
+        let mut members = std::mem::take(&mut self.members);
+        let mut before = self.encoded_len();
+        *self = Self { members: Vec::new(), ..head.clone() };
+        let after = self.encoded_len() + changed.iter().map(size).sum::<usize>();
+        let stays = |member: &MemberRecord| !removed.contains(&member.id);
+        before += members.extract_if(.., |m| !stays(m)).map(|m| size(&m)).sum::<usize>();
         for member in changed {
-            match position(&self.members, &member.id) {
-                Ok(at) => self.members[at] = member.clone(),
-                Err(at) => self.members.insert(at, member.clone()),
+            match position(&members, &member.id) {
+                Ok(at) => before += size(&std::mem::replace(&mut members[at], member.clone())),
+                Err(at) => members.insert(at, member.clone()),
             }
         }
+        self.members = members;
+        (before, after)
     }
 }
 

@@ -57,15 +57,28 @@ impl Coordinator {
             let start = |m: &MemberRecord| (m.id.clone(), Session::new(m, now.mono_ms, session_ms));
             let (by_member, bytes) =
                 (members.iter().map(start).collect(), reserved_bytes(members.iter()));
-            self.active_bytes.replace(&group.name, 0, bytes);
-            let sessions = Sessions { by_member, bytes, deadline_ms: 0 };
-            self.consumers.insert(group.name.clone(), sessions);
+            self.keep_sessions(&group.name, Sessions { by_member, bytes, deadline_ms: 0 });
         }
+    }
+
+    fn keep_sessions(&mut self, name: &str, all: Sessions) {
+        self.active_bytes.replace(name, 0, all.bytes);
+        self.consumer_deadlines.insert(name, all.deadline_ms);
+        self.consumers.insert(name.to_owned(), all);
+    }
+
+    /// Undoes [`Self::keep_sessions`].
+    fn take_sessions(&mut self, name: &str) -> Option<Sessions> {
+        let all = self.consumers.remove(name)?;
+        self.active_bytes.replace(name, all.bytes, 0);
+        self.consumer_deadlines.remove(name, all.deadline_ms);
+        Some(all)
     }
 
     /// Returns a group of the consumer protocol, if it has members.
     pub(super) fn with_consumers(&self, name: &str) -> Option<&Membership> {
-        self.consumers.get(name).and(self.state.group(name)).map(|group| &group.membership)
+        self.consumers.get(name)?;
+        self.state.group(name).map(|group| &group.membership)
     }
 
     /// Returns a group with the changes that are only proposed so far.
@@ -172,23 +185,20 @@ impl Coordinator {
         let Some((member, all)) = member.zip(self.consumers.get_mut(name)) else { return };
         let mut session = Session::new(member, now.mono_ms, self.limits.consumer_session_ms);
         adjust(&mut session, all.by_member.get(id));
-        all.deadline_ms = all.deadline_ms.min(session.deadline_ms());
+        let first_ms = all.deadline_ms.min(session.deadline_ms());
+        self.consumer_deadlines.change(name, &mut all.deadline_ms, first_ms);
         all.by_member.insert(id.to_owned(), session);
     }
 
     fn store(&mut self, name: &str, (update, bytes): (Update, usize), out: &mut Output) {
         // Ids that wait for a classic join belong to the group as it was.
-        if let Some(classic) = self.active.remove(name) {
-            self.active_bytes.replace(name, classic.bytes, 0);
-        }
-        let mut all = self.consumers.remove(name).unwrap_or_default();
-        self.active_bytes.replace(name, all.bytes, 0);
+        self.take(name);
+        let mut all = self.take_sessions(name).unwrap_or_default();
         if update.head.phase() != GroupPhase::Empty {
             for id in &update.removed {
                 all.by_member.remove(id);
             }
-            self.active_bytes.replace(name, 0, bytes);
-            self.consumers.insert(name.to_owned(), Sessions { bytes, ..all });
+            self.keep_sessions(name, Sessions { bytes, ..all });
         }
         self.record(name, Change::Update(update), out);
     }
@@ -226,18 +236,16 @@ impl Coordinator {
 
     /// Removes the members that have sent no heartbeat, or have not revoked partitions in time.
     pub(super) fn expire_consumers(&mut self, now: Now, out: &mut Output) {
-        let mut overdue = Vec::new();
-        for (name, all) in self.consumers.iter_mut().filter(|(_, a)| a.deadline_ms <= now.mono_ms) {
+        for name in self.consumer_deadlines.due(now.mono_ms) {
+            let all = self.consumers.get_mut(&name).expect("only these groups have a deadline");
             let ended = all.by_member.iter().filter(|(_, s)| s.deadline_ms() <= now.mono_ms);
             let caller = |id: &String| Caller { member_id: id.clone(), ..Default::default() };
             let callers: Vec<_> = ended.map(|(id, _)| caller(id)).collect();
-            all.deadline_ms = all.by_member.values().map(Session::deadline_ms).min().unwrap_or(0);
+            let first_ms = all.by_member.values().map(Session::deadline_ms).min().unwrap_or(0);
+            self.consumer_deadlines.change(&name, &mut all.deadline_ms, first_ms);
             if !callers.is_empty() {
-                overdue.push((name.clone(), callers));
+                self.remove_consumers(&name, &callers, now, out);
             }
-        }
-        for (name, callers) in overdue {
-            self.remove_consumers(&name, &callers, now, out);
         }
     }
 }

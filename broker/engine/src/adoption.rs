@@ -30,7 +30,7 @@ impl Engine {
     /// Lets the cursors in the partitions led here follow their adopted groups. Never returns.
     pub async fn follow_adopted_groups(self) {
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            crate::clock::pause(INTERVAL).await;
             let adopted = self.adopted_here();
             let mut members = HashMap::new();
             if !adopted.is_empty() {

@@ -149,7 +149,7 @@ impl Audit {
     /// Writes the counts of combined and omitted events when they are due. Never returns.
     pub async fn write_counts(&self) {
         loop {
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            crate::clock::pause(Duration::from_secs(1)).await;
             self.log().advance(now());
         }
     }

@@ -48,7 +48,7 @@ pub async fn watch(engine: Engine) {
                 wait = CHECK_EVERY;
             }
         }
-        tokio::time::sleep(wait).await;
+        crate::clock::pause(wait).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! The clock of the core: monotonic time, and the log time that advances with it, also while the
 //! machine is suspended. At start, the wall clock is checked, and compared with the times of the
-//! records.
+//! records. The periodic checks of a broker also share this clock.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -52,6 +52,21 @@ const CLOCK: ClockId = ClockId::Monotonic;
 /// Reads [`CLOCK`], which begins when the machine boots.
 fn since_boot() -> Duration {
     clock_gettime(CLOCK).try_into().expect("the clock begins at 0")
+}
+
+/// Waits between two runs of a periodic check, until the next multiple of its interval. Checks then
+/// run together, which matters because waking an idle broker costs more than any of them.
+pub async fn pause(interval: Duration) {
+    // A simulation must not depend on the clock of the machine.
+    let wait = if cfg!(test) { interval } else { until_multiple(since_boot(), interval) };
+    tokio::time::sleep(wait).await;
+}
+
+/// Returns the time until a multiple of `interval` that is at least a quarter of it away.
+fn until_multiple(now: Duration, interval: Duration) -> Duration {
+    let over = now.as_nanos().checked_rem(interval.as_nanos()).unwrap_or(0);
+    let wait = interval - Duration::from_nanos(over as u64);
+    if wait < interval / 4 { wait + interval } else { wait }
 }
 
 /// Readings of the two clocks, of which the quickest is used.
@@ -132,6 +147,14 @@ impl Clock {
 mod tests {
     use super::*;
     use crate::testing;
+
+    #[test]
+    fn periodic_checks_end_their_pauses_together_and_never_run_twice_at_once() {
+        let ms = Duration::from_millis;
+        let ends = |now, interval| (ms(now) + until_multiple(ms(now), ms(interval))).as_millis();
+        assert_eq!([ends(803, 200), ends(751, 250), ends(500, 500)], [1_000; 3]);
+        assert_eq!([ends(1_000, 200), ends(999, 200), ends(7, 0)], [1_200, 1_200, 7]);
+    }
 
     #[test]
     fn a_date_that_http_cannot_express_is_refused() {

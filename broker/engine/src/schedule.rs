@@ -120,7 +120,7 @@ impl Schedules {
                         }
                     });
                 }
-                tokio::time::sleep(CHECK_EVERY).await;
+                crate::clock::pause(CHECK_EVERY).await;
             }
         })
     }

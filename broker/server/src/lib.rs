@@ -335,7 +335,7 @@ async fn keep_addresses(engine: Engine, mut me: Broker, in_use: watch::Receiver<
         {
             tracing::debug!(%error, "cannot update the addresses in the metadata; retrying");
         }
-        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+        weir_engine::clock::pause(Duration::from_millis(wait_ms)).await;
     }
 }
 

@@ -99,7 +99,7 @@ impl Reloader {
     /// Follows the files. Never returns.
     pub(crate) async fn run(mut self) {
         while self.config.settings.is_some() {
-            tokio::time::sleep(self.config.reload_every).await;
+            weir_engine::clock::pause(self.config.reload_every).await;
             if let Err(error) = self.reload().await {
                 self.report_failure(&error);
             }

@@ -56,6 +56,11 @@ impl CatchUp {
         self.waiting.extend(reads);
     }
 
+    /// Returns true if a read waits for the budget.
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
     /// Returns the next read that the budget allows. It counts with its limit until
     /// [`Self::finished`].
     pub(super) fn next_read(&mut self, now_ms: u64) -> Option<Fetch> {

@@ -215,6 +215,14 @@ impl Node {
         self.now = now;
     }
 
+    /// Returns the time at which [`Self::tick`] is due without another input, in monotonic ms.
+    pub fn next_tick_ms(&self) -> u64 {
+        let next_ms = self.last_tick_ms + self.limits.tick_ms;
+        // Smaller steps of the budget for old entries disturb live traffic less.
+        let soon_ms = self.now.mono_ms + self.limits.tick_ms / 2;
+        if self.catch_up.is_waiting() { next_ms.min(soon_ms) } else { next_ms }
+    }
+
     /// Advances time. After a long stop, only some of the missed ticks are made up for.
     pub fn tick(&mut self, now: Now) {
         self.now = now;

@@ -19,7 +19,7 @@ impl Authenticator {
     /// Ends the sessions whose credentials are no longer valid. Never returns.
     pub async fn supervise(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(CHECK_EVERY).await;
+            crate::clock::pause(CHECK_EVERY).await;
             for logins in self.logins.open().chunks(CHECKED_AT_ONCE) {
                 logins.iter().for_each(|login| self.review(login));
                 tokio::task::yield_now().await;

@@ -38,7 +38,7 @@ impl Subscriptions {
     async fn keep_dispatchers(&self) {
         let Engine { view, access, .. } = &self.engine;
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            crate::clock::pause(INTERVAL).await;
             let Ok(meta) = view.recent_metadata() else { continue };
             let mut starts = Vec::new();
             for found in meta.subscriptions.values().filter(|s| has_limits(&s.spec)) {
@@ -81,7 +81,7 @@ struct Expiry {
 impl Expiry {
     async fn run(mut self) {
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            crate::clock::pause(INTERVAL).await;
             let Ok(meta) = self.engine.view.recent_metadata() else { continue };
             self.count_losses(&meta);
             self.record_uses(&meta, self.engine.view.stamp_ms()).await;

@@ -55,7 +55,7 @@ pub async fn supervise(broker: Broker, requests_max: usize) {
             Ok(cluster) => supervisor.update(&cluster),
             Err(_) => supervisor.pushers.clear(), // the broker may not see any subscription
         }
-        tokio::time::sleep(CHECK_EVERY).await;
+        weir_engine::clock::pause(CHECK_EVERY).await;
     }
 }
 

@@ -216,7 +216,7 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the stored incarnations, see [`WriteOp::Incarnation`].
     fn incarnations(&self) -> Result<Vec<(BrokerId, Incarnation)>, StoreError>;
     /// Returns the entries `low..high`, in order, without gaps, and with verified checksums. It
-    /// stops after `bytes_max`, but returns at least one entry.
+    /// stops at `bytes_max` or up to one entry earlier, but returns at least one entry.
     fn entries(
         &self,
         group: RaftGroupId,

@@ -51,6 +51,9 @@ const META: &str = "meta";
 /// Name of the file that notes damage in a database's folder.
 const DAMAGED: &str = "DAMAGED";
 
+/// Size of an entry that takes longer to read than to find, in bytes.
+const LARGE_BYTES_MIN: u64 = 16 << 10;
+
 /// A store in a RocksDB database.
 pub struct RocksStore {
     db: DB,
@@ -392,12 +395,14 @@ impl Store for RocksStore {
                 index,
                 what: what.to_owned(),
             })?;
-            bytes += entry_bytes(&entry);
+            let size = entry_bytes(&entry);
+            bytes += size;
             if !out.is_empty() && bytes > bytes_max {
                 break;
             }
             out.push(entry);
-            if bytes >= bytes_max {
+            // The iterator would read the whole next payload, which is probably too large as well.
+            if bytes >= bytes_max || size >= LARGE_BYTES_MIN && bytes + size > bytes_max {
                 break;
             }
             iterator.next();

@@ -300,6 +300,17 @@ fn a_replica_that_is_created_and_quarantined_in_one_round_is_quarantined() {
     assert!(held[0].quarantined && held[0].replica == replica, "{held:?}");
 }
 
+#[test]
+fn a_read_does_not_try_a_further_large_entry_that_is_unlikely_to_fit() {
+    let folder = tempfile::tempdir().unwrap();
+    let ((store, mut known), group) = (compacted(folder.path(), 1), RaftGroupId(1));
+    let first = known.last() + 1;
+    let entries = [(1, 100_000), (1, 100_000), (1, 100), (1, 100)];
+    store.write(&[known.append(group, &entries, 0)]).unwrap();
+    let count = |bytes_max| store.entries(group, first, first + 4, bytes_max).unwrap().len();
+    assert_eq!([0, 250_000, 350_000, u64::MAX].map(count), [1, 2, 4, 4]);
+}
+
 /// Creates a group with `count` entries after checkpoint 0, and compacts it into tables.
 fn compacted(path: &Path, count: u64) -> (RocksStore, Known) {
     let store = RocksStore::open(path).unwrap();

@@ -17,7 +17,7 @@ CRATE_TESTS = $(filter-out system,$(sort $(shell cargo metadata --no-deps --form
 # Folder in which scripts find the programs.
 export WEIR_BIN_DIR ?= $(abspath $(or $(CARGO_TARGET_DIR),target))/release
 
-.PHONY: help run test fast unit system examples clients kafka-clients kfake stubs e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-reach bench-kafka bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
+.PHONY: help run test fast unit system examples clients kafka-clients kfake librdkafka stubs e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-reach bench-kafka bench-kafka-tools bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
 
 help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
@@ -64,16 +64,21 @@ examples: build ## run five examples of typical uses of a message queue against 
 clients: build ## test clients in Python, Go, Node and Java; ADAPTERS=a,b and SCENARIOS=c,d select by parts of names
 	$(TEST) --test system -- --ignored --nocapture --test-threads 1 clients::$(if $(SCENARIOS),table) --skip reach::
 
-# The tests in NEED_KAFKA use both Weir and Kafka. Those of kafka::matrix run once with each.
-NEED_KAFKA := kafka::compared mirror_maker
-IGNORED := $(TEST) --test system -- --ignored --nocapture --test-threads 1
+# Each test runs with a Weir of its own, and then with one Kafka for all. Those in WITH_BOTH use both at once.
+WITH_BOTH := kafka::compared mirror_maker
+WITHOUT_KAFKA := streams_with_exactly_once
+KAFKA_TESTS = $(TEST) --test system -- --ignored --nocapture --test-threads 1 $(or $(ONLY),kafka::)
 kafka-clients: PACKAGES += kcat
-kafka-clients: build ## test Kafka's clients and applications, and compare Weir with Kafka; ADAPTERS=a,b selects clients; sizes: tests/clients/README.md
-	$(IGNORED) kafka:: $(addprefix --skip ,$(NEED_KAFKA))
-	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --beside-kafka '$(IGNORED) $(NEED_KAFKA) kafka::matrix'
+kafka-clients: build ## test Kafka's clients and applications with Weir and with Kafka; ONLY=name selects tests, ADAPTERS=a,b clients; sizes: tests/clients/README.md
+	$(KAFKA_TESTS) $(addprefix --skip ,$(WITH_BOTH))
+	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --beside-kafka '$(KAFKA_TESTS) $(addprefix --skip ,$(WITHOUT_KAFKA))'
 
 kfake: build ## run the behaviour tests of franz-go against Weir, and print the share that passes; ONLY=PATTERN selects
 	./tests/clients/kfake/run.sh '$(ONLY)'
+
+librdkafka: PACKAGES += libssl-dev libzstd-dev zlib1g-dev
+librdkafka: build ## run the tests of librdkafka against Weir, and print the share that passes; ONLY=PATTERN selects
+	./tests/clients/librdkafka/run.sh '$(ONLY)'
 
 stubs: ## generate the Python and Go packages of weir.v1 into OUT (target/stubs); needs Python, and no protoc
 	@./clients/stubs/build.sh python
@@ -124,8 +129,12 @@ bench: deps rocksdb ## measure duration and allocations of the hot paths (criter
 bench-reach: build ## measure forwarding, HTTP readers, many consumers and many subscriptions; ONLY=name selects one
 	$(TEST) --test system -- --ignored --nocapture --test-threads 1 reach::$(ONLY)
 
-bench-kafka: build ## measure the Kafka port beside gRPC, idle fetch sessions and 10,000 groups; ONLY=produce,fetch,idle,groups selects
-	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --kafka-goals $(if $(ONLY),--only $(ONLY))
+bench-kafka: build ## measure the Kafka port beside gRPC, idle fetch sessions and 10,000 groups; write docs/benchmarks.md, unless ONLY=produce,fetch,idle,groups selects
+	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --out docs --kafka-goals $(if $(ONLY),--only $(ONLY))
+
+bench-kafka-tools: PACKAGES += default-jdk-headless maven
+bench-kafka-tools: build ## compare Weir with Kafka through Kafka's own tools, in ROUNDS rounds (3) of SCALE (0.3); write docs/benchmarks.md
+	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --out docs --kafka-tools --rounds $(or $(ROUNDS),3) --scale $(or $(SCALE),0.3)
 
 bench-share: build ## compare a shared subscription with RabbitMQ (needs Debian's rabbitmq-server, a JVM and Maven)
 	./bench/share.sh

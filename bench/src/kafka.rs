@@ -1,10 +1,10 @@
 //! Kafka: three brokers by KRaft, driven by its own tools, which can also drive Weir.
 
-use crate::report::{spread, written};
-use crate::run::{
-    Stage, free_port, jars, java, loopback, number_after, number_before, own_cpu_seconds, run,
-};
-use crate::{Args, Figures, Load, weir, wire};
+pub(crate) mod beside;
+pub(crate) mod compare;
+
+use crate::run::{Stage, free_port, jars, java, loopback, number_after, number_before, run};
+use crate::{Figures, Load, wire};
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,11 +20,11 @@ pub(crate) const SETTINGS: &str = "4.3.1, three brokers by KRaft with a heap of 
     linger 5 ms, batches of 128 KiB; its ProducerPerformance and ConsumerPerformance, of which \
     the second half of a run counts, and its EndToEndLatency";
 
-/// The measurements of [`Tools::round`].
-const WORKS: [&str; 4] = ["produce", "consume", "raw produce", "raw consume"];
-/// Time for which the raw client produces.
-const RAW_RUN: Duration = Duration::from_secs(3);
 const BATCH_BYTES: usize = 128 << 10;
+/// Records each second while leaders are killed.
+const FAILOVER_RATE: usize = 500;
+/// Time within which the producer must continue after a kill.
+const FAILOVER_WITHIN: Duration = Duration::from_secs(90);
 
 /// Kafka's tools, and the brokers that they use.
 struct Tools {
@@ -58,63 +58,12 @@ pub(crate) fn figures(cache: &Path, load: &Load) -> anyhow::Result<Figures> {
         out.put(&format!("one {name}"), kafka.produce(&topic, bytes, records)?);
     }
     out.put("memory MiB", stage.memory_mib());
-    out.put("leader killed ms", kafka.failover("latency", |id| pid(&stage, id))?);
+    out.put("leader killed ms", kafka.failovers("latency", 1, |id| pid(&stage, id))?[0]);
     Ok(out)
 }
 
-/// Prints what Kafka's tools measure with Weir and with Kafka, in turns. The tools can need more
-/// processor time than the brokers, so the raw client of [`wire`] does the same work.
-pub(crate) fn compare_tools(args: &Args, load: &Load, machine: &str) -> anyhow::Result<()> {
-    let jars = download(&args.cache)?;
-    let weir = weir::start(&args.weir, 3, &["--kafka=0".as_ref()], String::new())?;
-    let (stage, kafka) = start(jars.clone(), &[])?;
-    let both = [Tools { jars, servers: weir.kafka_servers.clone() }, kafka];
-    println!(
-        "On {machine}:\n\n| work | Weir, records/s | Kafka {VERSION}, records/s | ratio | \
-         µs of processor for a record: Weir, its client | Kafka, its client |\n\
-         |---|---|---|---|---|---|"
-    );
-    let stages = [&weir.stage, &stage];
-    for (name, bytes, records) in load.sizes() {
-        let mut pairs = Vec::new();
-        for round in 0..=args.rounds {
-            let mut pair = [[[0.0; 3]; WORKS.len()]; 2];
-            // the order alternates, because the second run finds a busier disk
-            for at in [round % 2, 1 - round % 2] {
-                pair[at] = both[at].round(stages[at], round, bytes, records)?;
-            }
-            pairs.extend((round > 0).then_some(pair)); // the first round warms up the JVMs
-        }
-        for (at, work) in WORKS.into_iter().enumerate() {
-            let of = |value: &dyn Fn([[f64; 3]; 2]) -> f64| {
-                let values = pairs.iter().map(|[a, b]| value([a[at], b[at]]));
-                spread(values.collect()).context("--rounds must be at least 1")
-            };
-            let (median, least, most) = of(&|[a, b]| a[0] / b[0])?;
-            let medians = |system: usize| {
-                let [rate, brokers, client] = [0, 1, 2].map(|at| of(&|pair| pair[system][at]));
-                anyhow::Ok((written(rate?.0), format!("{:.2}, {:.2}", brokers?.0, client?.0)))
-            };
-            let ((ours, our_cost), (theirs, their_cost)) = (medians(0)?, medians(1)?);
-            let ratio = format!("{median:.2} ({least:.2} to {most:.2})");
-            println!("| {work} {name} | {ours} | {theirs} | {ratio} | {our_cost} | {their_cost} |");
-        }
-    }
-    both.iter().try_for_each(|tools| tools.topic("failover", 1, 3))?;
-    let ours = both[0].failover("failover", |id| weir.pid_of(id))?;
-    let theirs = both[1].failover("failover", |id| pid(&stage, id))?;
-    println!("\nA killed leader, once: {ours:.0} ms with Weir, {theirs:.0} ms with Kafka.");
-    Ok(())
-}
-
-/// Runs a shell command with the addresses of a new Kafka in `KAFKA_SERVERS`, and the folder of its
-/// jars in `KAFKA_JARS`.
-pub(crate) fn run_beside(cache: &Path, command: &str) -> anyhow::Result<()> {
-    let (_running, kafka) = start(download(cache)?, QUICK_START)?;
-    let mut shell = Command::new("sh");
-    shell.args(["-c", command]).env("KAFKA_SERVERS", kafka.servers).env("KAFKA_JARS", kafka.jars);
-    anyhow::ensure!(shell.status()?.success(), "'{command}' failed");
-    Ok(())
+fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
 /// Returns the process of the broker with an id.
@@ -122,8 +71,25 @@ fn pid(stage: &Stage, id: u64) -> Option<u32> {
     stage.pid(&format!("kafka-{}", id - 1))
 }
 
+/// Returns the command that runs a broker.
+fn broker(jars: &Path, jvm_options: &[&str], config: &Path) -> Command {
+    let mut command = java(jars, "-Xmx1G");
+    command.args(jvm_options).args(["-Xms1G", "kafka.Kafka"]).arg(config);
+    command
+}
+
 fn start(jars: PathBuf, jvm_options: &[&str]) -> anyhow::Result<(Stage, Tools)> {
-    let mut stage = Stage::new()?;
+    start_on(Stage::new()?, jars, jvm_options, &[], |_, config| config)
+}
+
+/// Starts the brokers. `adapt` changes the configuration of each, which it gets with its index.
+fn start_on(
+    mut stage: Stage,
+    jars: PathBuf,
+    jvm_options: &[&str],
+    format_options: &[&str],
+    adapt: impl Fn(usize, String) -> String,
+) -> anyhow::Result<(Stage, Tools)> {
     let ports: Vec<(u16, u16)> =
         (0..BROKERS).map(|_| Ok((free_port()?, free_port()?))).collect::<anyhow::Result<_>>()?;
     let voters: Vec<String> = ports
@@ -143,17 +109,14 @@ fn start(jars: PathBuf, jvm_options: &[&str]) -> anyhow::Result<(Stage, Tools)> 
             voters.join(","),
             data.display()
         );
-        let config = stage.file(&format!("server-{i}.properties"), &text)?;
+        let config = stage.file(&format!("server-{i}.properties"), &adapt(i, text))?;
         let mut format = java(&jars, "-Xmx256m");
         format
             .args(QUICK_START)
             .args(["kafka.tools.StorageTool", "format", "-t", "d0nXLJDnTSyI3mm5YQZpdA", "-c"])
             .arg(&config);
-        run(&mut format)?;
-        stage.start(
-            &format!("kafka-{i}"),
-            java(&jars, "-Xmx1G").args(jvm_options).args(["-Xms1G", "kafka.Kafka"]).arg(&config),
-        )?;
+        run(format.args(format_options))?;
+        stage.start(&format!("kafka-{i}"), &mut broker(&jars, jvm_options, &config))?;
     }
     for (i, (clients, _)) in ports.iter().enumerate() {
         stage.until_open(&format!("kafka-{i}"), loopback(*clients))?;
@@ -173,47 +136,8 @@ impl Tools {
         command
     }
 
-    fn topic(&self, name: &str, partitions: u32, replicas: u32) -> anyhow::Result<()> {
-        let mut command = self.tool("TopicCommand");
-        command.args(["--bootstrap-server", &self.servers, "--create", "--topic", name]);
-        run(command.args([
-            "--partitions",
-            &partitions.to_string(),
-            "--replication-factor",
-            &replicas.to_string(),
-        ]))?;
-        Ok(())
-    }
-
-    /// Does each of [`WORKS`] on new topics. Returns its records per second, and the processor time
-    /// of the brokers and of the client for a record in µs, which includes the start of a JVM.
-    fn round(
-        &self,
-        brokers: &Stage,
-        round: usize,
-        bytes: usize,
-        records: u64,
-    ) -> anyhow::Result<[[f64; 3]; WORKS.len()]> {
-        let [topic, raw] = ["load", "raw"].map(|name| format!("{name}-{bytes}-{round}"));
-        [&topic, &raw].into_iter().try_for_each(|topic| self.topic(topic, 6, 3))?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let (batch, count) = wire::batch(bytes, BATCH_BYTES)?;
-        // The work returns its records, and its rate if it measures that itself.
-        let measure = |work: &dyn Fn() -> anyhow::Result<(u64, Option<f64>)>| {
-            let (begun, servers, own) = (Instant::now(), brokers.cpu_seconds(), own_cpu_seconds());
-            let (records, rate) = work()?;
-            let rate = rate.unwrap_or(records as f64 / begun.elapsed().as_secs_f64());
-            let us = |seconds: f64| seconds * 1e6 / records as f64;
-            anyhow::Ok([rate, us(brokers.cpu_seconds() - servers), us(own_cpu_seconds() - own)])
-        };
-        let produce = || runtime.block_on(wire::produce(&self.servers, &raw, &batch, RAW_RUN));
-        let figures = [
-            measure(&|| Ok((records, Some(self.produce(&topic, bytes, records)?))))?,
-            measure(&|| Ok((records, Some(self.consume(&topic, records)?))))?,
-            measure(&|| Ok((produce()? * count, None)))?,
-            measure(&|| Ok((runtime.block_on(wire::consume(&self.servers, &raw))?, None)))?,
-        ];
-        Ok(figures)
+    fn topic(&self, name: &str, partitions: i32, replicas: i16) -> anyhow::Result<()> {
+        block_on(wire::create_topic(&self.servers, name, partitions, replicas))
     }
 
     /// Records per second in the second half of a run, when the JVM has compiled the tool.
@@ -291,39 +215,47 @@ impl Tools {
         Ok(ms * 1_000.0)
     }
 
-    /// Kills the leader of a topic's partition during publishing, and returns the longest wait for
-    /// an acknowledgement, ms.
-    fn failover(&self, topic: &str, pid_of: impl Fn(u64) -> Option<u32>) -> anyhow::Result<f64> {
-        let mut command = self.tool("TopicCommand");
-        let text = run(command.args([
-            "--bootstrap-server",
-            &self.servers,
-            "--describe",
-            "--topic",
-            topic,
-        ]))?;
-        let leader = number_after(&text, "Leader: ")
-            .with_context(|| format!("no leader in: {text}"))? as u64;
-        let pid = pid_of(leader).context("a broker that runs")?;
-        let killer = std::thread::spawn(move || {
-            std::thread::sleep(Duration::from_secs(8)); // by then the producer's JVM is warm
-            Command::new("kill").args(["-9", &pid.to_string()]).status()
-        });
-        let mut command = self.tool("VerifiableProducer");
-        command.args([
-            "--bootstrap-server",
-            &self.servers,
-            "--topic",
-            topic,
-            "--throughput",
-            "500",
-            "--acks",
-            "-1",
-        ]);
-        let text = run(command.args(["--max-messages", "15000"]))?;
-        let _ = killer.join();
-        let acked = text.lines().filter(|l| l.contains("producer_send_success"));
-        let at: Vec<f64> = acked.filter_map(|l| number_after(l, "\"timestamp\":")).collect();
-        at.windows(2).map(|pair| pair[1] - pair[0]).reduce(f64::max).context("no acknowledgements")
+    /// Kills leaders of a topic's partition while one producer publishes. Returns for each kill the
+    /// longest time between two acknowledgements, ms. `pid_of` waits until a broker may be killed.
+    fn failovers(
+        &self,
+        topic: &str,
+        kills: usize,
+        pid_of: impl Fn(u64) -> Option<u32>,
+    ) -> anyhow::Result<Vec<f64>> {
+        let (mut stage, mut command) = (Stage::new()?, self.tool("VerifiableProducer"));
+        command.args(["--bootstrap-server", &self.servers, "--topic", topic, "--acks", "-1"]);
+        stage.start("producer", command.args(["--throughput", &FAILOVER_RATE.to_string()]))?;
+        longest_pause(&stage, 0.0, 5 * FAILOVER_RATE)?; // warms up the JVM's compiler
+        let (leader, mut pauses) = (|| block_on(wire::leader(&self.servers, topic)), Vec::new());
+        while pauses.len() < kills {
+            let id = leader()?;
+            let pid = pid_of(id).context("no leader that may be killed")?;
+            // Leadership may have returned to the preferred broker meanwhile.
+            if leader()? == id {
+                let killed_ms = std::time::UNIX_EPOCH.elapsed()?.as_millis() as f64;
+                run(Command::new("kill").args(["-9", &pid.to_string()]))?;
+                pauses.push(longest_pause(&stage, killed_ms, 3 * FAILOVER_RATE)?);
+            }
+        }
+        Ok(pauses)
+    }
+}
+
+/// Waits until the producer has `count` acknowledgements after a time in ms since the epoch.
+/// Returns the longest pause before one of them, ms.
+fn longest_pause(stage: &Stage, after_ms: f64, count: usize) -> anyhow::Result<f64> {
+    let begun = Instant::now();
+    loop {
+        std::thread::sleep(Duration::from_millis(500));
+        let log = stage.log("producer");
+        let acked = log.lines().filter(|line| line.contains("producer_send_success"));
+        let at: Vec<f64> = acked.filter_map(|line| number_after(line, "\"timestamp\":")).collect();
+        let pauses = at.windows(2).filter(|pair| pair[1] > after_ms).map(|pair| pair[1] - pair[0]);
+        if pauses.clone().count() >= count {
+            return Ok(pauses.fold(0.0, f64::max));
+        }
+        let last = log.lines().last();
+        anyhow::ensure!(begun.elapsed() < FAILOVER_WITHIN, "the producer has stopped: {last:?}");
     }
 }

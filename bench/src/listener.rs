@@ -1,9 +1,9 @@
 //! The goals of the Kafka listener that need no other system: its speed beside gRPC, and the cost
-//! of idle partitions and of consumer groups. Each takes less than a minute.
+//! of idle partitions and of consumer groups. Each takes about a minute at most.
 
 use crate::Args;
-use crate::report::{spread, written};
-use crate::run::{cpu_seconds, resident_mib};
+use crate::report::{LISTENER_HEADING, publish_section, spread, written};
+use crate::run::{cpu_seconds, resident_mib, thread_cpu_seconds};
 use crate::weir::{self, Weir};
 use crate::wire::{self, Connection, IN_FLIGHT, check};
 use anyhow::{Context as _, bail, ensure};
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, sleep_until};
 use weir_client::Client;
 use weir_kafka::codec::*;
@@ -28,7 +29,7 @@ const GROUPS: usize = 10_000;
 const GROUPS_OF_CONNECTION: usize = 20;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Measures the goals that `--only` selects, and prints a table.
+/// Measures the goals that `--only` selects, and publishes a table.
 pub(crate) fn run(args: &Args, machine: &str) -> anyhow::Result<()> {
     let names = ["produce", "fetch", "idle", "groups"];
     let is_known = args.only.iter().all(|only| names.contains(&only.as_str()));
@@ -37,32 +38,36 @@ pub(crate) fn run(args: &Args, machine: &str) -> anyhow::Result<()> {
         names.map(|name| args.only.is_empty() || args.only.iter().any(|only| only == name));
     let start = |brokers, topics| weir::start(&args.weir, brokers, &["--kafka=0".as_ref()], topics);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    println!("On {machine}:\n\n| measurement | result | goal |\n|---|---|---|");
+    let mut text = format!(
+        "Written by `make bench-kafka` on {machine}. The load has no cost for single records.\n\n\
+         | measurement | result | goal |\n|---|---|---|\n"
+    );
     if produce {
         let weir = start(3, weir::topic("load", PARTITIONS, 3, ", retention: {bytes: 32Mi}"))?;
         for batch_kib in [128, 16] {
-            runtime.block_on(compare_ports(&weir, batch_kib))?;
+            text += &runtime.block_on(compare_ports(&weir, batch_kib))?;
         }
     }
     if fetch {
-        runtime.block_on(read_backlog(&start(3, weir::topic("load", PARTITIONS, 3, ""))?))?;
+        text +=
+            &runtime.block_on(read_backlog(&start(3, weir::topic("load", PARTITIONS, 3, ""))?))?;
     }
     if idle {
         let weir = start(1, weir::topic("idle", IDLE_PARTITIONS as u32, 1, ""))?;
-        runtime.block_on(idle_session(&weir))?;
+        text += &runtime.block_on(idle_session(&weir))?;
     }
     if groups {
-        runtime.block_on(many_groups(&start(3, String::new())?))?;
+        text += &runtime.block_on(many_groups(start(3, String::new())?))?;
     }
-    Ok(())
+    publish_section(args, LISTENER_HEADING, &text)
 }
 
-fn print(what: &str, result: &str, goal: &str, is_reached: bool) {
-    println!("| {what} | {result} | {goal}{} |", if is_reached { "" } else { ": **not reached**" });
+fn row(what: &str, result: &str, goal: &str, is_reached: bool) -> String {
+    format!("| {what} | {result} | {goal}{} |\n", if is_reached { "" } else { ": **not reached**" })
 }
 
 /// Sends the same batches through both ports in turns.
-async fn compare_ports(weir: &Weir<'_>, batch_kib: usize) -> anyhow::Result<()> {
+async fn compare_ports(weir: &Weir<'_>, batch_kib: usize) -> anyhow::Result<String> {
     let (client, (batch, records)) =
         (Client::new(&weir.servers)?, wire::batch(100, batch_kib << 10)?);
     client.connect(Duration::from_secs(10)).await?;
@@ -83,15 +88,14 @@ async fn compare_ports(weir: &Weir<'_>, batch_kib: usize) -> anyhow::Result<()> 
         |value: fn(&[f64; 2]) -> f64| spread(pairs.iter().map(value).collect()).context("pairs");
     let (kafka, grpc) = (written(of(|pair| pair[0])?.0), written(of(|pair| pair[1])?.0));
     let (median, least, most) = of(|[kafka, grpc]| kafka / grpc)?;
-    print(
+    Ok(row(
         &format!(
             "Produce and gRPC, records of 100 bytes in batches of {batch_kib} KiB, three brokers"
         ),
         &format!("{kafka} and {grpc} records/s; ratio {median:.2} ({least:.2} to {most:.2})"),
         "0.95",
         median >= 0.95,
-    );
-    Ok(())
+    ))
 }
 
 /// As [`wire::produce`], with a stream of gRPC to each leader.
@@ -127,7 +131,7 @@ async fn publish(client: &Client, topic: &str, batch: &Bytes) -> anyhow::Result<
 }
 
 /// Reads a backlog as Java's consumer does, but without its work for each record.
-async fn read_backlog(weir: &Weir<'_>) -> anyhow::Result<()> {
+async fn read_backlog(weir: &Weir<'_>) -> anyhow::Result<String> {
     let (batch, count) = wire::batch(1_024, 128 << 10)?;
     let records = count * wire::produce(&weir.kafka_servers, "load", &batch, 4 * RUN).await?;
     let begun = Instant::now();
@@ -135,8 +139,7 @@ async fn read_backlog(weir: &Weir<'_>) -> anyhow::Result<()> {
     let rate = written(read as f64 / begun.elapsed().as_secs_f64());
     ensure!(read == records, "{records} records were acknowledged, and {read} were read");
     let what = format!("Fetch of {} records of 1 KiB, three brokers", written(read as f64));
-    print(&what, &format!("{rate} records/s"), "", true);
-    Ok(())
+    Ok(row(&what, &format!("{rate} records/s"), "", true))
 }
 
 /// Returns the percent of a core that each broker uses until some work ends.
@@ -152,7 +155,7 @@ async fn load_during(
 }
 
 /// Keeps a fetch session on partitions to which nothing is published.
-async fn idle_session(weir: &Weir<'_>) -> anyhow::Result<()> {
+async fn idle_session(weir: &Weir<'_>) -> anyhow::Result<String> {
     let mut request = wire::fetching("idle", (0..IDLE_PARTITIONS).map(|partition| (partition, 0)));
     sleep(Duration::from_secs(3)).await; // the new partitions become quiescent
     let alone = load_during(weir, futures::FutureExt::map(sleep(OBSERVED), Ok)).await?[0];
@@ -174,13 +177,12 @@ async fn idle_session(weir: &Weir<'_>) -> anyhow::Result<()> {
         Ok(())
     };
     let percent = load_during(weir, fetching).await?[0];
-    print(
+    Ok(row(
         "one broker with 1,000 idle partitions in a fetch session",
         &format!("{percent:.1}% of a core; {alone:.1}% without the session"),
         "1%",
         percent <= 1.0,
-    );
-    Ok(())
+    ))
 }
 
 /// Returns the names of all groups by the addresses of their coordinators.
@@ -238,8 +240,11 @@ async fn join(connection: &mut Connection, group_id: &Text) -> anyhow::Result<He
     Ok(HeartbeatRequest { group_id, generation_id, member_id, group_instance_id: None })
 }
 
-/// Keeps groups alive with heartbeats that are spread evenly over time.
-async fn many_groups(weir: &Weir<'_>) -> anyhow::Result<()> {
+/// A connection, and the heartbeats of the members that share it.
+type Members = (Connection, Vec<HeartbeatRequest>);
+
+/// Measures the cost of stable groups.
+async fn many_groups(weir: Weir<'_>) -> anyhow::Result<String> {
     coordinators(&weir.kafka_servers).await?;
     sleep(Duration::from_secs(8)).await; // the coordinators move to their preferred leaders
     let groups = coordinators(&weir.kafka_servers).await?;
@@ -254,31 +259,69 @@ async fn many_groups(weir: &Weir<'_>) -> anyhow::Result<()> {
         anyhow::Ok((connection, heartbeats))
     };
     let members = try_join_all(shares.map(open)).await?;
+    let busiest = groups.values().map(Vec::len).max().context("a coordinator")?;
+    let heartbeats = members[0].1.clone();
+    let percents = load_during(&weir, send_heartbeats(members)).await?;
+    let mib = weir.pids().map(resident_mib).fold(0.0, f64::max);
+    drop(weir);
+    let least = empty_server(busiest / heartbeats.len(), &heartbeats).await?;
+    let (most, sum) = (percents.iter().copied().fold(0.0, f64::max), percents.iter().sum::<f64>());
+    let what = "10,000 groups of one member, a heartbeat every 3 s, three brokers";
+    let result = format!("at most {most:.1}% of a core for each broker, {sum:.1}% together");
+    let empty = format!(
+        "for comparison, a server that only reads and answers the heartbeats of the busiest \
+         broker's {} groups",
+        written(busiest as f64)
+    );
+    let memory = "memory of the largest of these brokers";
+    Ok(row(what, &result, "5% for each", most <= 5.0)
+        + &row(memory, &format!("{mib:.0} MiB"), "200 MiB", mib <= 200.0)
+        + &row(&empty, &format!("{least:.1}% of a core"), "", true))
+}
+
+/// Sends heartbeats that are spread evenly over time.
+async fn send_heartbeats(members: Vec<Members>) -> anyhow::Result<()> {
     let (begun, connections) = (Instant::now(), members.len() as u32);
-    let beat = async |(at, (mut connection, heartbeats)): (u32, (Connection, Vec<_>))| {
+    let beat = async |(at, (mut connection, heartbeats)): (u32, Members)| {
         let step = HEARTBEAT_INTERVAL / heartbeats.len() as u32;
         let times = (0..).map(|count| begun + step * count + step * at / connections);
         for (time, heartbeat) in
             times.take_while(|t| *t < begun + OBSERVED).zip(heartbeats.iter().cycle())
         {
             sleep_until(time).await;
-            check(connection.call::<HeartbeatRequest>(heartbeat).await?.error_code, "Heartbeat")?;
+            check(connection.call(heartbeat).await?.error_code, "Heartbeat")?;
         }
         anyhow::Ok(())
     };
-    let beating = async { try_join_all((0..).zip(members).map(beat)).await.map(drop) };
-    let percents = load_during(weir, beating).await?;
+    try_join_all((0..).zip(members).map(beat)).await?;
     ensure!(begun.elapsed() < OBSERVED + HEARTBEAT_INTERVAL, "the heartbeats are late");
-    let (most, sum) = (percents.iter().copied().fold(0.0, f64::max), percents.iter().sum::<f64>());
-    let what = "10,000 groups of one member, a heartbeat every 3 s, three brokers";
-    let result = format!("at most {most:.1}% of a core for each broker, {sum:.1}% together");
-    print(what, &result, "5% for each", most <= 5.0);
-    let mib = weir.pids().map(resident_mib).fold(0.0, f64::max);
-    print(
-        "memory of the largest of these brokers",
-        &format!("{mib:.0} MiB"),
-        "200 MiB",
-        mib <= 200.0,
-    );
     Ok(())
+}
+
+/// Returns the percent of a core that heartbeats cost a thread which decodes and checks nothing.
+/// That is the cost of waking up, of one read and of one write, which no broker can avoid.
+async fn empty_server(connections: usize, heartbeats: &[HeartbeatRequest]) -> anyhow::Result<f64> {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let (address, mut members, mut streams) = (listener.local_addr()?, Vec::new(), Vec::new());
+    for _ in 0..connections {
+        members.push((Connection::open(&address.to_string()).await?, heartbeats.to_vec()));
+        streams.push(listener.accept()?.0);
+    }
+    let answer = encode_response::<HeartbeatRequest>(4, 0, &Default::default()).to_vec();
+    let server = std::thread::spawn(move || {
+        let serve = async |stream: std::net::TcpStream| {
+            stream.set_nonblocking(true)?;
+            let (mut stream, mut request) = (tokio::net::TcpStream::from_std(stream)?, [0; 256]);
+            while stream.read(&mut request).await? > 0 {
+                stream.write_all(&answer).await?;
+            }
+            std::io::Result::Ok(())
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(try_join_all(streams.into_iter().map(serve)))?;
+        thread_cpu_seconds()
+    });
+    send_heartbeats(members).await?;
+    let seconds = server.join().map_err(|_| anyhow::anyhow!("the server has panicked"))??;
+    Ok(seconds * 100.0 / OBSERVED.as_secs_f64())
 }

@@ -58,8 +58,8 @@ struct Args {
     /// Only run this shell command, with the address of a new RocketMQ in `ROCKETMQ_PROXY`.
     #[arg(long, value_name = "COMMAND")]
     beside_rocketmq: Option<String>,
-    /// Only run this shell command, with the addresses of a new Kafka in `KAFKA_SERVERS` and the
-    /// folder of its jars in `KAFKA_JARS`.
+    /// Only run this shell command, with the addresses of a new Kafka in `KAFKA_SERVERS`.
+    /// tests/clients/README.md lists further variables.
     #[arg(long, value_name = "COMMAND")]
     beside_kafka: Option<String>,
     /// Only compare Weir's Kafka listener with Kafka, through Kafka's own tools.
@@ -178,7 +178,7 @@ fn main() -> anyhow::Result<()> {
         return rocket::run_beside(&args.cache, command);
     }
     if let Some(command) = &args.beside_kafka {
-        return kafka::run_beside(&args.cache, command);
+        return kafka::beside::run_command(&args.cache, command);
     }
     if args.rocketmq_client {
         return rocket::compare_singles(&args);
@@ -205,7 +205,7 @@ fn main() -> anyhow::Result<()> {
         return tls::run(&args, &load, &machine);
     }
     if args.kafka_tools {
-        return kafka::compare_tools(&args, &load, &machine);
+        return kafka::compare::run_all(&args, &load, &machine);
     }
     let begun = Instant::now();
     let mut runs: BTreeMap<&'static str, Vec<Figures>> = BTreeMap::new();

@@ -2,7 +2,7 @@
 
 use crate::costs::{Costs, Row};
 use crate::goals::{Bound, GOALS, WRITTEN_TWICE};
-use crate::{Figures, System};
+use crate::{Args, Figures, System};
 use anyhow::Context as _;
 use plotters::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +19,10 @@ const LEGEND: &str = "\
     its disk is rebuilt. *leader killed*: the longest wait for an acknowledgement. *memory*: the \
     largest resident memory of any server process.\n\n## Settings\n";
 
-/// Begins the last section of the page, which another run writes.
+/// Begin the last sections of the page, each of which another run writes.
 pub(crate) const TLS_HEADING: &str = "\n## Cost of security\n";
+pub(crate) const TOOLS_HEADING: &str = "\n## Kafka's tools\n";
+pub(crate) const LISTENER_HEADING: &str = "\n## Kafka listener\n";
 
 /// Median, smallest and largest of a figure's runs.
 pub(crate) fn spread(mut values: Vec<f64>) -> Option<(f64, f64, f64)> {
@@ -118,15 +120,30 @@ pub(crate) fn write(
         _ = writeln!(page, "\nPayloads are written twice: {}.", WRITTEN_TWICE);
         page += "\nFlame graphs: [profile.md](profile.md).\n";
     }
-    replace_before_tls(&folder.join("benchmarks.md"), page)?;
+    replace_own_sections(&folder.join("benchmarks.md"), page)?;
     let drawn =
         names.iter().copied().filter(|n| ["three", "one", "read"].iter().any(|p| n.starts_with(p)));
     draw(&folder.join("benchmarks.svg"), systems, runs, &drawn.collect::<Vec<_>>())
 }
 
-fn replace_before_tls(path: &Path, page: String) -> std::io::Result<()> {
+fn replace_own_sections(path: &Path, page: String) -> std::io::Result<()> {
     let old = std::fs::read_to_string(path).unwrap_or_default();
-    std::fs::write(path, page + old.find(TLS_HEADING).map_or("", |at| &old[at..]))
+    let others = [TLS_HEADING, TOOLS_HEADING, LISTENER_HEADING].map(|heading| old.find(heading));
+    std::fs::write(path, page + others.into_iter().flatten().min().map_or("", |at| &old[at..]))
+}
+
+/// Prints a section. Replaces it in the page of `--out`, unless `--only` has selected parts.
+pub(crate) fn publish_section(args: &Args, heading: &str, text: &str) -> anyhow::Result<()> {
+    println!("{heading}{text}");
+    let Some(folder) = args.out.as_ref().filter(|_| args.only.is_empty()) else { return Ok(()) };
+    let path = folder.join("benchmarks.md");
+    let page = std::fs::read_to_string(&path).unwrap_or_default();
+    Ok(std::fs::write(path, with_section(&page, heading, text))?)
+}
+
+fn with_section(page: &str, heading: &str, text: &str) -> String {
+    let (before, rest) = page.split_once(heading).unwrap_or((page, ""));
+    [before, heading, text, rest.find("\n## ").map_or("", |at| &rest[at..])].concat()
 }
 
 /// Explanation of the table of costs.
@@ -192,6 +209,13 @@ fn draw(file: &Path, systems: &[&System], runs: &Runs, names: &[&str]) -> anyhow
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_section_is_replaced_or_added_and_the_others_remain() {
+        let page = "top\n\n## A\nold\n\n## B\nb\n";
+        assert_eq!(with_section(page, "\n## A\n", "new\n"), page.replace("old", "new"));
+        assert_eq!(with_section(page, "\n## C\n", "c\n"), format!("{page}\n## C\nc\n"));
+    }
 
     #[test]
     fn figures_have_no_decimals_and_commas_between_thousands() {

@@ -51,6 +51,12 @@ impl Stage {
         self.running.iter().find(|(n, _)| n == name).map(|(_, c)| c.id())
     }
 
+    /// Forgets the servers that have ended, and returns their names.
+    pub(crate) fn take_ended(&mut self) -> Vec<String> {
+        let has_ended = |(_, child): &mut (String, Child)| matches!(child.try_wait(), Ok(Some(_)));
+        self.running.extract_if(.., has_ended).map(|(name, _)| name).collect()
+    }
+
     /// Output of a server.
     pub(crate) fn log(&self, name: &str) -> String {
         std::fs::read_to_string(self.folder.path().join(format!("{name}.log"))).unwrap_or_default()
@@ -81,6 +87,15 @@ impl Stage {
         self.running.iter().map(|(_, c)| cpu_seconds(c.id())).sum()
     }
 
+    /// Disk space of the folder, in bytes.
+    pub(crate) fn disk_bytes(&self) -> f64 {
+        // `du` fails if a file is deleted meanwhile, but still prints the sum.
+        let output = Command::new("du").arg("-sk").arg(self.folder.path()).output();
+        let kib =
+            output.ok().and_then(|o| number_before(&String::from_utf8_lossy(&o.stdout), "\t"));
+        kib.unwrap_or(0.0) * 1024.0
+    }
+
     /// Sum of [`handed`] over all servers.
     pub(crate) fn handed(&self) -> (f64, f64) {
         self.running
@@ -104,6 +119,12 @@ pub(crate) fn cpu_seconds(pid: u32) -> f64 {
 /// Processor time of this process and of the commands that it has run to their end, in seconds.
 pub(crate) fn own_cpu_seconds() -> f64 {
     times(std::process::id(), 4)
+}
+
+/// Processor time of the calling thread, in seconds.
+pub(crate) fn thread_cpu_seconds() -> anyhow::Result<f64> {
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat")?;
+    Ok(number_before(&text, " ").context("no time of the thread")? / 1e9)
 }
 
 /// Adds the first `count` times of a process, in seconds: in user mode, in the kernel, and both for

@@ -1,7 +1,7 @@
 //! The cost of security: the same work on an open and on a secured cluster, in pairs. The result is
-//! the last section of the page of benchmarks.
+//! a section of the page of benchmarks.
 
-use crate::report::{TLS_HEADING, spread, written};
+use crate::report::{TLS_HEADING, publish_section, spread, written};
 use crate::run::resident_mib;
 use crate::weir::{Weir, start, topic};
 use crate::{Args, Figures, Load};
@@ -75,7 +75,7 @@ pub(crate) fn run(args: &Args, load: &Load, machine: &str) -> anyhow::Result<()>
         pairs.push(pair);
     }
     let mut section = format!(
-        "{TLS_HEADING}Written by `TLS=1 make bench-peers` on {machine}: {rounds} pairs of an open \
+        "Written by `TLS=1 make bench-peers` on {machine}: {rounds} pairs of an open \
          cluster and one with TLS on all ports, tokens and enforced authorization. Cells are \
          medians, with the smallest and the largest pair. Each cluster's failover is the median \
          of {KILLS} kills.\n\n{}",
@@ -87,12 +87,7 @@ pub(crate) fn run(args: &Args, load: &Load, machine: &str) -> anyhow::Result<()>
     if is_wanted("policies") {
         writeln!(section, "\n{}", policies(&args.weir)?)?;
     }
-    println!("{section}");
-    let Some(folder) = args.out.as_ref().filter(|_| args.only.is_empty()) else { return Ok(()) };
-    let path = folder.join("benchmarks.md");
-    let page = std::fs::read_to_string(&path).unwrap_or_default();
-    let before = page.split_once(TLS_HEADING).map_or(&*page, |(before, _)| before);
-    Ok(std::fs::write(path, format!("{before}{section}"))?)
+    publish_section(args, TLS_HEADING, &section)
 }
 
 fn throughput(program: &Path, load: &Load, flags: &[&OsStr]) -> anyhow::Result<Figures> {

@@ -14,6 +14,8 @@ use weir_kafka::codec::*;
 pub(crate) const IN_FLIGHT: usize = 16;
 /// Default of `max.partition.fetch.bytes` in Java's consumer.
 const PARTITION_BYTES: i32 = 1 << 20;
+/// Time within which a new topic must have leaders.
+const CREATED_WITHIN: Duration = Duration::from_secs(60);
 /// Highest version that is sent. Later ones name topics by their ids.
 const VERSION_MAX: i16 = 12;
 
@@ -61,16 +63,63 @@ impl Connection {
     }
 }
 
-/// Returns a connection to each leader of a topic, with its partitions.
-async fn leaders(servers: &str, topic: &str) -> anyhow::Result<Vec<(Connection, Vec<i32>)>> {
+/// Creates a topic, and waits until all brokers know its leaders.
+pub(crate) async fn create_topic(
+    servers: &str,
+    name: &str,
+    num_partitions: i32,
+    replication_factor: i16,
+) -> anyhow::Result<()> {
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions,
+        replication_factor,
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    let response = Connection::open(servers).await?.call(&request).await?;
+    check(response.topics.first().context("an outcome")?.error_code, "CreateTopics")?;
+    let begun = Instant::now();
+    for server in servers.split(',') {
+        while let Err(error) = describe(server, name).await {
+            ensure!(begun.elapsed() < CREATED_WITHIN, error);
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes a topic.
+pub(crate) async fn delete_topic(servers: &str, name: &str) -> anyhow::Result<()> {
+    let topics = vec![DeleteTopicState { name: Some(name.into()), ..Default::default() }];
+    let request = DeleteTopicsRequest { topics, timeout_ms: 60_000, ..Default::default() };
+    let response = Connection::open(servers).await?.call(&request).await?;
+    check(response.responses.first().context("an outcome")?.error_code, "DeleteTopics")
+}
+
+/// Returns the metadata of one topic. Fails unless all its partitions have leaders.
+async fn describe(servers: &str, topic: &str) -> anyhow::Result<MetadataResponse> {
     let topics =
         Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]);
-    let request = MetadataRequest { topics, ..Default::default() };
+    let request =
+        MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
     let metadata = Connection::open(servers).await?.call(&request).await?;
     let found = metadata.topics.first().context("the topic")?;
     check(found.error_code, topic)?;
     found.partitions.iter().try_for_each(|partition| check(partition.error_code, topic))?;
-    let mut leaders = Vec::new();
+    Ok(metadata)
+}
+
+/// Returns the id of the broker that leads the first partition of a topic.
+pub(crate) async fn leader(servers: &str, topic: &str) -> anyhow::Result<u64> {
+    let metadata = describe(servers, topic).await?;
+    Ok(metadata.topics[0].partitions.first().context("a partition")?.leader_id.try_into()?)
+}
+
+/// Returns a connection to each leader of a topic, with its partitions.
+async fn leaders(servers: &str, topic: &str) -> anyhow::Result<Vec<(Connection, Vec<i32>)>> {
+    let metadata = describe(servers, topic).await?;
+    let (found, mut leaders) = (&metadata.topics[0], Vec::new());
     for MetadataResponseBroker { node_id, host, port, .. } in &metadata.brokers {
         let led = found.partitions.iter().filter(|partition| partition.leader_id == *node_id);
         let led: Vec<i32> = led.map(|partition| partition.partition_index).collect();

@@ -89,6 +89,7 @@ impl StreamClusterSpec {
         }
         let retention = self.topic_defaults.retention.clone().unwrap_or_default();
         settings::TopicDefaults {
+            partitions: None, // a Topic must state them
             replicas: self.topic_defaults.replicas,
             retention_ms: retention.time.and_then(|text| duration::millis(&text).ok()),
             retention_bytes: retention.bytes.and_then(|text| quantity::bytes(&text).ok()),

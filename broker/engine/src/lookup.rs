@@ -4,6 +4,7 @@
 use crate::broker::Broker;
 use crate::error::{Error, ErrorKind};
 use crate::model::{Subscription, Topic};
+use crate::readiness::why_outdated;
 use weir_security::{Action, Resource, Session};
 
 impl Broker {
@@ -41,6 +42,22 @@ impl Broker {
         self.check_visible(session, intent, Resource::Topic(name))?;
         self.engine.view.metadata().topics.get(name).cloned().ok_or_else(|| {
             self.engine.not_found(ErrorKind::UnknownTopic, format!("topic {name} does not exist"))
+        })
+    }
+
+    /// As [`Self::visible_topic`], but reports a missing topic also while a partition has no
+    /// leader. Kafka's applications create their topics only after that answer.
+    pub fn listed_topic(
+        &self,
+        session: &Session,
+        intent: Action,
+        name: &str,
+    ) -> Result<Topic, Error> {
+        self.check_visible(session, intent, Resource::Topic(name))?;
+        let view = &self.engine.view;
+        view.metadata().topics.get(name).cloned().ok_or_else(|| match why_outdated(view) {
+            Some(why) => Error::new(ErrorKind::NotReady, format!("broker not ready: {why}")),
+            None => Error::new(ErrorKind::UnknownTopic, format!("topic {name} does not exist")),
         })
     }
 

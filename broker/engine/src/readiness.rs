@@ -13,6 +13,15 @@ const STALLED_MS_MAX: u64 = 5_000;
 /// Returns why the broker cannot serve. A broker is ready if it commits, not merely if its process
 /// runs.
 pub fn why_not_ready(view: &BrokerView) -> Option<String> {
+    why_not(view, || is_member(view) && are_replicas_led(view))
+}
+
+/// Returns why the broker's metadata may be outdated. The leaders of partitions do not matter.
+pub(crate) fn why_outdated(view: &BrokerView) -> Option<String> {
+    why_not(view, || is_member(view))
+}
+
+fn why_not(view: &BrokerView, is_led: impl Fn() -> bool) -> Option<String> {
     match view.startup() {
         Startup::TakingPart => {}
         Startup::Asking => {
@@ -35,22 +44,25 @@ pub fn why_not_ready(view: &BrokerView) -> Option<String> {
             stalled / 1_000
         ));
     }
-    if !is_led(view) {
+    if !is_led() {
         return Some("a partition held here has no leader".to_owned());
     }
     (!view.is_metadata_current()).then(|| "the metadata has not caught up".to_owned())
 }
 
+/// Returns true if the metadata lists this broker, and has a leader.
+fn is_member(view: &BrokerView) -> bool {
+    view.metadata().broker(view.broker).is_some() && view.controller().is_some()
+}
+
 /// Returns true if every group with a replica here has a leader. Damaged groups without another
 /// replica do not count.
-fn is_led(view: &BrokerView) -> bool {
+fn are_replicas_led(view: &BrokerView) -> bool {
     let meta = view.metadata();
-    let mine = meta.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
-    meta.broker(view.broker).is_some()
-        && view.controller().is_some()
-        && mine.clone().all(|(id, _)| {
-            view.leader(RaftGroupId(*id)).is_some() || view.not_opened.contains(&RaftGroupId(*id))
-        })
+    let mut mine = meta.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
+    mine.all(|(id, _)| {
+        view.leader(RaftGroupId(*id)).is_some() || view.not_opened.contains(&RaftGroupId(*id))
+    })
 }
 
 /// Describes what this broker lacks, for health probes; `None` if it has caught up.

@@ -73,7 +73,7 @@ pub fn topic_defaults(broker: &Broker, session: &Session) -> Result<v1::TopicSpe
     let brokers = broker.cluster(session)?.brokers().count();
     let defaults = &broker.settings().borrow().topic_defaults;
     Ok(v1::TopicSpec {
-        partitions: 1,
+        partitions: defaults.partitions.unwrap_or(1),
         replicas: defaults.replicas.unwrap_or(if matches!(brokers, 1 | 2) { 1 } else { 3 }),
         retention_ms: defaults.retention_ms,
         retention_bytes: defaults.retention_bytes,

@@ -50,7 +50,7 @@ fn find(cx: &RequestContext, resource: &DescribeConfigsResource) -> Result<Vec<C
     match resource.resource_type {
         TOPIC => {
             let name = cx.topic_name(&resource.resource_name)?;
-            let topic = cx.broker.visible_topic(&cx.session, Action::Describe, &name);
+            let topic = cx.broker.listed_topic(&cx.session, Action::Describe, &name);
             let topic = topic.map_err(|e| Refusal::new(errors::of_lookup(e.kind), e.message))?;
             Ok(Configs::of(&topic.spec).all().collect())
         }

@@ -141,7 +141,7 @@ fn groups_of<'a>(
 ) -> Result<&'a [u64], Refusal> {
     let name = cx.topic_name(name)?;
     let Some(topic) = cluster.topic(&name) else {
-        let found = cx.broker.visible_topic(&cx.session, Action::Describe, &name);
+        let found = cx.broker.listed_topic(&cx.session, Action::Describe, &name);
         // It may have been created a moment ago; its partitions are unknown then.
         return found
             .map(|_| &[][..])

@@ -55,8 +55,8 @@ pub(crate) fn defaults(cx: &RequestContext) -> Result<v1::TopicSpec, Refusal> {
 /// Finds a topic that the caller may change.
 fn changeable(cx: &RequestContext, name: &str) -> Result<Topic, Refusal> {
     let name = cx.topic_name(name)?;
-    cx.broker.topic_route(&cx.session, Action::Manage, &name)?;
-    let topic = cx.broker.visible_topic(&cx.session, Action::Manage, &name)?;
+    existing(cx, &name)?; // authorizes the change
+    let topic = cx.broker.listed_topic(&cx.session, Action::Manage, &name)?;
     if topic.owner_uid.is_empty() {
         return Ok(topic);
     }
@@ -142,6 +142,10 @@ async fn create_one(
         return Err(Refusal::new(Code::INVALID_TOPIC_EXCEPTION, text));
     }
     if !topic.assignments.is_empty() {
+        if (topic.num_partitions, topic.replication_factor) != (-1, -1) {
+            let text = "an assignment excludes numbers of partitions and replicas; omit it";
+            return Err(Refusal::new(Code::INVALID_REQUEST, text));
+        }
         return no_assignments();
     }
     let mut configs = Configs::new(defaults(cx)?);
@@ -263,7 +267,7 @@ async fn delete_one(cx: &RequestContext, asked: &mut DeleteTopicState) -> Result
         (Some(name), true) => changeable(cx, name)?,
         (None, false) => {
             let (name, id) = cx.topic_by_uuid(asked.topic_id).ok_or_else(unknown)?;
-            let visible = cx.broker.visible_topic(&cx.session, Action::Manage, &name);
+            let visible = cx.broker.listed_topic(&cx.session, Action::Manage, &name);
             visible.map_err(|_| unknown())?;
             let topic = changeable(cx, cx.short_name(&name).unwrap_or_default())?;
             Some(topic).filter(|topic| topic.id == id).ok_or_else(unknown)?

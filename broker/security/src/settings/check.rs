@@ -47,6 +47,10 @@ impl Settings {
             "authorization.sameNamespace: Administer applies to the cluster; use administrators",
         )?;
         require(
+            self.topic_defaults.partitions != Some(0),
+            "topicDefaults.partitions: use at least 1",
+        )?;
+        require(
             (1..=100).contains(&self.per_address.share_percent),
             "perAddress.sharePercent: use 1 to 100",
         )
@@ -185,6 +189,13 @@ mod tests {
             assert_eq!(found.trim_start_matches("listeners[1]."), refused, "{second}");
         }
         assert_eq!(refused_field(json!({})), "listeners");
+    }
+
+    #[test]
+    fn a_default_of_no_partitions_is_refused() {
+        let mut settings = json!(Settings::open());
+        settings["topicDefaults"] = json!({"partitions": 0});
+        assert_eq!(refused_field(settings), "topicDefaults.partitions");
     }
 
     #[test]

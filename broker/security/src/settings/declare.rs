@@ -37,6 +37,9 @@ pub struct DeclaredLimits {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct TopicDefaults {
+    /// Number of partitions, which Kafka calls `num.partitions`. Default: 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<u32>,
     /// Replicas of each partition.
     pub replicas: Option<u32>,
     /// Age from which records may be removed, ms.

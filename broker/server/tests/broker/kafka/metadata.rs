@@ -60,6 +60,19 @@ async fn every_broker_names_the_running_brokers_and_the_leaders_at_the_callers_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_automatically_created_topic_has_the_default_number_of_partitions() {
+    let broker = single().await;
+    broker.change(|settings| settings.listeners[1].auto_create_topics = true).await;
+    let mut client = Client::of(&broker.running).await;
+    for (name, default, expected) in [("a", None, 1), ("b", Some(4), 4)] {
+        broker.change(|settings| settings.topic_defaults.partitions = default).await;
+        let request = MetadataRequest { allow_auto_topic_creation: true, ..of_topics(&[name]) };
+        assert_eq!(client.call(9, &request).await.topics[0].partitions.len(), expected);
+    }
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_topic_is_created_only_if_both_the_listener_and_the_request_allow_it() {
     let broker = single().await;
     let mut client = Client::of(&broker.running).await;

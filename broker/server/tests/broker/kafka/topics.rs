@@ -77,6 +77,48 @@ async fn apply(client: &mut Client, request: &IncrementalAlterConfigsRequest) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_assignment_of_replicas_is_refused_and_is_malformed_beside_a_size() {
+    let broker = single().await;
+    let mut client = Client::of(&broker.running).await;
+    for (size, code) in [
+        ((-1, -1), Code::INVALID_REPLICA_ASSIGNMENT),
+        ((1, -1), Code::INVALID_REQUEST),
+        ((-1, 1), Code::INVALID_REQUEST),
+    ] {
+        let mut request = creation("t", size, &[]);
+        request.topics[0].assignments.push(Default::default());
+        assert_eq!(client.call(7, &request).await.topics[0].error_code, code);
+    }
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_is_reported_as_missing_while_others_elect_their_leaders() {
+    let broker = single().await;
+    let mut creator = Client::of(&broker.running).await;
+    let mut client = Client::of(&broker.running).await;
+    let create = async {
+        for name in ["a", "b", "c"] {
+            creator.call(7, &creation(name, (20, 1), &[])).await;
+            let api = broker.running.api();
+            until("it has leaders", async || api.has_leaders(&format!("default/{name}"))).await;
+        }
+    };
+    let ask = async {
+        loop {
+            let described = client.call(4, &description(2)).await.results.remove(0);
+            let deleted = client.call(5, &deletion()).await.responses.remove(0);
+            for message in [described.error_message, deleted.error_message] {
+                // A broker on an overloaded machine can have other reasons not to be ready.
+                assert!(!message.unwrap().contains("no leader"));
+            }
+        }
+    };
+    tokio::select! { () = create => {}, _ = ask => {} }
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn configurations_pass_through_any_broker_and_change_the_spec() {
     let trio = trio().await;
     let follows = |b: &&weir_broker::Running| b.view.controller() != Some(b.broker);

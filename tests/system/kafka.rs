@@ -1,10 +1,12 @@
-//! Unmodified Kafka clients against `weir serve --kafka`. `make kafka-clients` runs these tests;
-//! tests/clients/README.md describes their adapters.
+//! Unmodified Kafka clients against `weir serve --kafka`, and against Kafka itself.
+//! `make kafka-clients` runs these tests; tests/clients/README.md describes their adapters.
 
 mod applications;
 mod compared;
+mod kills;
 mod matrix;
 mod scram;
+mod system;
 
 use self::Skill::{AllCodecs, Idempotence, Membership, NewProtocol, Recreation};
 use crate::clients::{built, script};
@@ -16,7 +18,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use weir_client::Client;
 use weir_client::consumer::{Message, Pull};
 use weir_proto::v1;
@@ -72,12 +74,18 @@ fn size(variable: &str, default: u64) -> u64 {
 async fn probe(args: &[&str]) -> String {
     static PROGRAM: LazyLock<String> =
         LazyLock::new(|| script("tests/clients/build.sh", "kafka-probe-go").expect("it needs Go"));
-    let output = Command::new(&*PROGRAM).args(args).output().await.unwrap();
-    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    let child = Command::new(&*PROGRAM).args(args).stdout(Stdio::piped()).spawn().unwrap();
+    let output = child.wait_with_output().await.unwrap();
+    assert!(
+        output.status.success(),
+        "{:?}: {}",
+        &args[..2],
+        String::from_utf8_lossy(&output.stdout)
+    );
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Three brokers with a topic `t`.
+/// Three brokers of Weir.
 struct Brokers {
     cluster: Cluster,
     client: Client,
@@ -85,6 +93,7 @@ struct Brokers {
 }
 
 /// A topic of Weir or of Kafka, as adapters reach it.
+#[derive(Clone)]
 struct Topic {
     bootstrap: String,
     name: String,
@@ -107,27 +116,30 @@ impl Brokers {
         let kafka = format!("--kafka={}", down.port + 4);
         let cluster = down.start(|serve| _ = serve.arg(kafka));
         let client = Client::new(&cluster.servers).unwrap();
-        cluster::make_topic(&client, "t", PARTITIONS, 3).await;
         let addresses =
             [0, 1, 2].map(|at| cluster.printed["brokers"][at]["kafka"].as_str().unwrap());
         Self { bootstrap: addresses.join(","), cluster, client }
     }
 
-    fn topic(&self) -> Topic {
-        Topic { bootstrap: self.bootstrap.clone(), name: "t".into(), variables: BTreeMap::new() }
+    /// Reads a topic with Weir's client.
+    async fn log(&self, topic: &str) -> Log {
+        let messages = cluster::read_all(&self.client, topic, PARTITIONS).await;
+        messages.iter().map(place_and_value).collect()
     }
 
-    /// Reads the topic with Weir's client.
-    async fn log(&self) -> Log {
-        cluster::read_all(&self.client, "t", PARTITIONS).await.iter().map(place_and_value).collect()
+    /// Creates the subscription that [`Self::pull`] reads.
+    async fn subscribe(&self, spec: v1::SubscriptionSpec) {
+        cluster::subscribe(&self.client, &format!("of-{}", spec.topic), spec).await.unwrap();
     }
 
-    /// Reads `count` messages of subscription `s`.
-    async fn pull(&self, count: usize) -> Log {
+    /// Reads `count` messages of the subscription of a topic.
+    async fn pull(&self, topic: &str, count: usize) -> Log {
+        let name = format!("of-{topic}");
         let all = Mutex::new(Log::new());
         let of_partition = async |partition| {
             while all.lock().unwrap().len() < count {
-                let Ok(mut pull) = Pull::open(&self.client, "s", "t", partition, "c", 1_000).await
+                let Ok(mut pull) =
+                    Pull::open(&self.client, &name, topic, partition, "c", 1_000).await
                 else {
                     let _ = self.client.refresh().await;
                     continue;
@@ -148,6 +160,16 @@ impl Brokers {
 }
 
 impl Topic {
+    /// Returns the stored records, and the codec and the value of each.
+    async fn stored(&self) -> (Log, BTreeSet<(usize, u64)>) {
+        let records = system::read(&self.bootstrap, &self.name).await.into_iter();
+        let parse = |record: system::Stored| {
+            let value = record.value.parse().unwrap();
+            (((record.partition, record.offset), value), (record.codec, value))
+        };
+        records.map(parse).unzip()
+    }
+
     fn run(&self, adapter: &Path, verb: &str, more: &[&str]) -> Program {
         println!("{} {verb} {more:?}", adapter.parent().unwrap().file_name().unwrap().display());
         let mut command = Command::new(adapter);
@@ -208,6 +230,10 @@ impl Program {
 /// Waits until the consumers together have read all of `log`, and nothing else.
 async fn have_read(consumers: &[Program], log: &Log) {
     until("the consumers have read the log", async || {
+        let count: usize = consumers.iter().map(|c| c.printed.lock().unwrap().len()).sum();
+        if count < log.len() {
+            return Err((count, log.len()));
+        }
         let read: Log = consumers.iter().flat_map(|c| c.printed.lock().unwrap().clone()).collect();
         assert!(
             read.iter().all(|(at, value)| log.get(at) == Some(value)),
@@ -225,50 +251,4 @@ fn assert_complete(log: &Log, count: u64) {
         (count as usize, count as usize)
     );
     assert!(log.iter().map(|((partition, _), value)| (partition, value)).is_sorted(), "reordered");
-}
-
-/// For each client, `KILLS` leaders are killed while it writes at least `RECORDS` records.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the clients of Kafka: make kafka-clients"]
-async fn killed_leaders_neither_lose_nor_repeat_records_for_a_group_and_a_subscription() {
-    let kills = size("KILLS", 20) as usize;
-    let step_records = size("RECORDS", 60_000).div_ceil(100 * kills as u64);
-    for (name, skills) in ADAPTERS {
-        let Some(adapter) = built(name) else { continue };
-        let writer = match skills.contains(&Idempotence) {
-            true => adapter.clone(),
-            false => script("tests/clients/build.sh", "kafka-kcat").unwrap().into(),
-        };
-        let (brokers, mut count) = (Brokers::start().await, 3_000);
-        let topic = brokers.topic();
-        cluster::make_subscription(&brokers.client, "s", "t", v1::SubscriptionMode::Shared).await;
-        let members = [(); 2].map(|()| topic.run(&adapter, "consume", &["g", "range"]));
-        let mut producer = topic.run(&writer, "produce", &["gzip"]);
-        producer.send(0..count).await;
-        let has_begun = async || members.iter().any(|m| !m.printed.lock().unwrap().is_empty());
-        cluster::until_is("the group reads", true, has_begun).await;
-        for kill in 0..kills {
-            cluster::in_sync(&brokers.client, "t", 3).await;
-            let topics = cluster::refreshed(&brokers.client).await;
-            let leader = topics.topic("t").unwrap().partitions[kill % 3].leader.max(1);
-            let name = format!("weir-{}", leader - 1);
-            let before = brokers.cluster.pid(&name);
-            for step in 0..100 {
-                producer.send(count..count + step_records).await;
-                count += step_records;
-                if step == 50 {
-                    brokers.cluster.kill(&name);
-                }
-                sleep(Duration::from_millis(5)).await;
-            }
-            brokers.cluster.started_again(&name, before).await;
-        }
-        producer.finish().await;
-        let log = brokers.log().await;
-        assert_complete(&log, count);
-        have_read(&members, &log).await;
-        assert!(brokers.pull(log.len()).await == log, "the subscription has other records");
-        futures::future::join_all(members.map(Program::finish)).await;
-        println!("{count} records, {kills} leaders killed");
-    }
 }

@@ -22,6 +22,8 @@ func (c *conversation) Begin(user, password, id string) error {
 
 func (ibm) config() *sarama.Config {
 	config := sarama.NewConfig()
+	// By default, a record fails when its partition has had no leader for 750 ms.
+	config.Metadata.Retry.Max = 480
 	if mechanism != "" {
 		config.Net.TLS.Enable, config.Net.TLS.Config = true, trusted()
 		sasl := &config.Net.SASL
@@ -35,7 +37,7 @@ func (i ibm) produce(codec string) {
 	config := i.config()
 	check(config.Producer.Compression.UnmarshalText([]byte(codec)))
 	config.Producer.Idempotent, config.Producer.RequiredAcks, config.Net.MaxOpenRequests = true, sarama.WaitForAll, 1
-	config.Producer.Partitioner, config.Producer.Retry.Max = sarama.NewMurmur2Partitioner, 300
+	config.Producer.Partitioner, config.Producer.Retry.Max = sarama.NewMurmur2Partitioner, 1200
 	config.Producer.Flush.Frequency = 5 * time.Millisecond
 	producer := must(sarama.NewAsyncProducer(servers, config))
 	go func() {

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -26,40 +28,129 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// Prints the partition, offset, key, value and codec of each record that the topic has now.
+// Prints the partition, offset, codec, key and value of each record that the topic has now.
 func dump(c *cluster, topic string) {
-	left := int64(0)
-	for partition := range int32(len(c.describe(topic).Partitions)) {
-		left += c.end(topic, partition)
-	}
-	client := must(kgo.NewClient(kgo.SeedBrokers(c.servers...), kgo.ConsumeTopics(topic)))
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	for left > 0 {
-		check(ctx.Err())
-		for r := range client.PollFetches(ctx).RecordsAll() {
-			fmt.Println(r.Partition, r.Offset, string(r.Key), string(r.Value), r.Attrs.CompressionType())
-			left--
-		}
+	var described kmsg.MetadataResponseTopic
+	until("the topic "+topic, func() bool { described = c.describe(topic); return described.Partitions != nil })
+	out := bufio.NewWriter(os.Stdout)
+	defer out.Flush()
+	for partition := range int32(len(described.Partitions)) {
+		at, end := kgo.ProcessFetchPartitionOpts{}, c.end(topic, partition)
+		until("the records of "+topic, func() bool {
+			leader := c.leader(topic, partition)
+			if leader == "" {
+				return false
+			}
+			start := c.send(leader, search(topic, partition, -2)).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+			for at.Offset = max(at.Offset, start.Offset); at.Offset < end; {
+				answer := c.send(leader, reading(described, partition, at.Offset)).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+				fetched, next := kgo.ProcessFetchPartition(at, &answer, kgo.DefaultDecompressor(), nil)
+				if next == at.Offset {
+					return false
+				}
+				for _, r := range fetched.Records {
+					fmt.Fprintf(out, "%d\t%d\t%d\t%q\t%q\n", partition, r.Offset, r.Attrs.CompressionType(), r.Key, r.Value)
+				}
+				at.Offset = next
+			}
+			return true
+		})
 	}
 }
 
-func main() {
-	if os.Args[1] == "compare" {
-		compare(os.Args[2], os.Args[3])
-		return
+// Deletes a topic and creates it again. Kafka's brokers learn of both after the answers, and until
+// then they acknowledge records for the old topic. So this waits until they serve the new id.
+func recreate(c *cluster, topic string) {
+	old := c.describe(topic)
+	partitions := int32(len(old.Partitions))
+	check(failure(c.send(c.servers[0], deletion(topic)).(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode))
+	// a running client may cause its creation with fewer partitions
+	c.send(c.servers[0], creation(topic, partitions, 3))
+	c.send(c.servers[0], growth(topic, partitions))
+	for _, server := range c.servers {
+		until("a new id of "+topic, func() bool {
+			known := c.send(server, metadata(topic)).(*kmsg.MetadataResponse).Topics[0]
+			return known.ErrorCode == 0 && known.TopicID != old.TopicID
+		})
 	}
-	c, name := connect(strings.Split(os.Args[2], ",")), os.Args[3]
+	c.settle(topic, partitions)
+	for partition := range partitions {
+		until("the new log of "+topic, func() bool {
+			leader := c.leader(topic, partition)
+			if leader == "" {
+				return false
+			}
+			answer := c.send(leader, reading(c.describe(topic), partition, 0)).(*kmsg.FetchResponse)
+			return answer.Topics[0].Partitions[0].ErrorCode == 0
+		})
+	}
+}
+
+// Sends each argument `KEY VALUE`. A broker may be down meanwhile.
+func write(servers []string, topic string, lines []string) {
+	client := must(kgo.NewClient(kgo.SeedBrokers(servers...), kgo.DefaultProduceTopic(topic), kgo.MetadataMinAge(100*time.Millisecond)))
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	var records []*kgo.Record
+	for _, line := range lines {
+		key, value, _ := strings.Cut(line, " ")
+		records = append(records, kgo.KeyStringRecord(key, value))
+	}
+	check(client.ProduceSync(ctx, records...).FirstErr())
+}
+
+// Prints each topic with the leaders of its partitions, once every broker finds all replicas in sync.
+func leaders(c *cluster) {
+	var lines string
+	for _, server := range c.servers {
+		until("replicas that are in sync", func() bool {
+			known := c.send(server, &kmsg.MetadataRequest{}).(*kmsg.MetadataResponse)
+			lines = ""
+			for _, topic := range known.Topics {
+				lines += *topic.Topic
+				for _, p := range topic.Partitions {
+					if p.Leader < 0 || len(p.ISR) < len(p.Replicas) {
+						return false
+					}
+					lines += fmt.Sprint(" ", p.Leader)
+				}
+				lines += "\n"
+			}
+			return len(known.Brokers) == len(c.servers)
+		})
+	}
+	fmt.Print(lines)
+}
+
+func main() {
+	servers := strings.Split(os.Args[2], ",")
+	switch os.Args[1] {
+	case "compare":
+		compare(os.Args[2], os.Args[3])
+	case "write":
+		write(servers, os.Args[3], os.Args[4:])
+	case "leaders":
+		leaders(connect(servers))
+	default:
+		administer(connect(servers), os.Args[3])
+	}
+}
+
+func administer(c *cluster, name string) {
 	switch os.Args[1] {
 	case "create":
-		// a running client may have caused its creation with fewer partitions
-		partitions := int32(must(strconv.Atoi(os.Args[4])))
-		c.send(c.servers[0], creation(name, partitions, 3))
-		c.send(c.servers[0], growth(name, partitions))
-		c.settle(name, partitions)
-	case "delete":
-		response := c.send(c.servers[0], deletion(name)).(*kmsg.DeleteTopicsResponse)
-		check(failure(response.Topics[0].ErrorCode))
+		c.create(name, int32(must(strconv.Atoi(os.Args[4]))))
+	case "recreate":
+		recreate(c, name)
+	case "set":
+		response := c.send(c.servers[0], alteration(name, kmsg.IncrementalAlterConfigOpSet, os.Args[4]))
+		check(failure(response.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode))
+		key, value := config(os.Args[4])
+		for _, server := range c.servers {
+			until("the configuration of "+name, func() bool {
+				return *c.send(server, configsOf(name, key)).(*kmsg.DescribeConfigsResponse).Resources[0].Configs[0].Value == *value
+			})
+		}
 	case "dump":
 		dump(c, name)
 	case "requests", "tools":

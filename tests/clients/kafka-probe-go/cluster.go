@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-const patience = time.Minute
+const patience = 2 * time.Minute
 
 // Connections to three brokers, and their recorded answers.
 type cluster struct {
@@ -64,7 +64,11 @@ func (c *cluster) send(address string, request kmsg.Request) kmsg.Response {
 	version, _ := c.versions.LookupMaxKeyVersion(request.Key())
 	request.SetVersion(version)
 	if c.connections[address] == nil {
-		c.connections[address] = must(net.Dial("tcp", address))
+		// a killed broker needs time to start again
+		until("a connection to "+address, func() bool {
+			c.connections[address], _ = net.Dial("tcp", address)
+			return c.connections[address] != nil
+		})
 	}
 	connection, size := c.connections[address], uint32(0)
 	check(connection.SetDeadline(time.Now().Add(patience)))

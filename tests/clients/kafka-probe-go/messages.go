@@ -122,6 +122,15 @@ func produce(topic string, partition int32, data []byte) *kmsg.ProduceRequest {
 	return &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: timeoutMs, Topics: topics}
 }
 
+func reading(topic kmsg.MetadataResponseTopic, partition int32, offset int64) *kmsg.FetchRequest {
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 1<<20
+	return with(kmsg.NewPtrFetchRequest(), func(r *kmsg.FetchRequest) {
+		r.ReplicaID, r.SessionEpoch = -1, -1
+		r.Topics = []kmsg.FetchRequestTopic{{Topic: *topic.Topic, TopicID: topic.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	})
+}
+
 func search(topic string, partition int32, ms int64) *kmsg.ListOffsetsRequest {
 	partitions := []kmsg.ListOffsetsRequestTopicPartition{{Partition: partition, CurrentLeaderEpoch: -1, Timestamp: ms}}
 	topics := []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: partitions}}

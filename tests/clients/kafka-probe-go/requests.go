@@ -226,14 +226,7 @@ func readers(c *cluster) {
 	ask("bad-name", search("a b", 0, -1))
 	c.ask("follower", c.other(leader), search(t, 0, -1))
 
-	fetch := func(offset int64) F {
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.FetchOffset, p.PartitionMaxBytes = offset, 1<<20
-		return with(kmsg.NewPtrFetchRequest(), func(r F) {
-			r.ReplicaID, r.SessionEpoch = -1, -1
-			r.Topics = []kmsg.FetchRequestTopic{{Topic: t, TopicID: described.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
-		})
-	}
+	fetch := func(offset int64) F { return reading(described, 0, offset) }
 	for _, offset := range []int64{-1, 0, 4, 9, 10} {
 		ask(fmt.Sprint("at-", offset), fetch(offset))
 	}

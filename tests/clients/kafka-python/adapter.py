@@ -6,6 +6,9 @@ import threading
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 
+# librdkafka refuses further records instead of waiting.
+QUEUE_RECORDS_MAX = 100_000
+
 
 def connection(servers):
     config = {"bootstrap.servers": servers}
@@ -37,6 +40,8 @@ def produce(servers, topic, codec):
         key, value = line.split()
         producer.produce(topic, value, key, headers={"key": key}, on_delivery=delivered)
         producer.poll(0)
+        while len(producer) >= QUEUE_RECORDS_MAX:
+            producer.poll(0.1)
     producer.flush()
     if failures:
         sys.exit(f"{len(failures)} records failed: {failures[0]}")

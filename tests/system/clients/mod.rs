@@ -53,7 +53,7 @@ fn in_repository(path: &str) -> PathBuf {
 }
 
 /// Returns true if the variable is unset, or lists a part of the name.
-fn is_selected(variable: &str, name: &str) -> bool {
+pub(crate) fn is_selected(variable: &str, name: &str) -> bool {
     std::env::var(variable).unwrap_or_default().split(',').any(|part| name.contains(part))
 }
 

@@ -1,8 +1,10 @@
 //! Scenarios that all clients play with Weir, or with the Kafka in `KAFKA_SERVERS`.
 
 use super::Skill::{AllCodecs, Membership, NewProtocol, Recreation};
-use super::{Brokers, KEYS, Log, PARTITIONS, Program, Topic};
+use super::system::System;
+use super::{KEYS, Log, PARTITIONS, Program, Topic};
 use super::{adapters, assert_complete, have_read, probe, size};
+use crate::clients::is_selected;
 use crate::cluster::{self, PATIENCE, until_is};
 use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
@@ -14,30 +16,7 @@ use weir_proto::v1;
 /// The codecs, in the order of their numbers.
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// Starts Weir, unless Kafka is tested.
-async fn weir() -> Option<Brokers> {
-    if std::env::var_os("KAFKA_SERVERS").is_some() { None } else { Some(Brokers::start().await) }
-}
-
 impl Topic {
-    /// Creates a topic with a new name, which is also that of its group.
-    async fn create(weir: Option<&Brokers>, partitions: u32) -> Self {
-        let kafka = || std::env::var("KAFKA_SERVERS").unwrap();
-        let bootstrap = weir.map_or_else(kafka, |weir| weir.bootstrap.clone());
-        let name = format!("t{}", fastrand::u64(..));
-        probe(&["create", &bootstrap, &name, &partitions.to_string()]).await;
-        Self { bootstrap, name, variables: Default::default() }
-    }
-
-    /// Returns the stored records, and the codec and the value of each.
-    async fn stored(&self) -> (Log, BTreeSet<(usize, u64)>) {
-        let parse = |line: &str| {
-            let n: Vec<u64> = line.split(' ').map(|n| n.parse().unwrap()).collect();
-            (((n[0] as u32, n[1]), n[3]), (n[4] as usize, n[3]))
-        };
-        probe(&["dump", &self.bootstrap, &self.name]).await.lines().map(parse).unzip()
-    }
-
     fn join(&mut self, adapter: &Path, assignor: &str, owners: &Owners) -> Program {
         self.variables.insert("KAFKA_OWNERS_FILE", owners.0.path().display().to_string());
         self.run(adapter, "consume", &[&self.name, assignor])
@@ -74,11 +53,8 @@ impl Owners {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the clients of Kafka: make kafka-clients"]
 async fn every_client_reads_what_every_client_wrote_with_every_codec() {
-    let weir = weir().await;
-    let topic = match &weir {
-        Some(weir) => weir.topic(),
-        None => Topic::create(None, PARTITIONS).await,
-    };
+    let system = System::start().await;
+    let topic = system.new_topic(PARTITIONS).await;
     let (mut log, mut count, mut written) = (Log::new(), 0, vec![]);
     let (all, able) = (adapters(&[]), adapters(&[AllCodecs]));
     let limited: Vec<_> = all.iter().filter(|adapter| !able.contains(adapter)).cloned().collect();
@@ -100,23 +76,23 @@ async fn every_client_reads_what_every_client_wrote_with_every_codec() {
             topic.read(adapter, &[], &log).await;
         }
     }
-    let Some(weir) = weir else { return };
-    assert!(weir.log().await == log, "Weir's client reads other records");
+    let Some(weir) = &system.weir else { return };
+    assert!(weir.log(&topic.name).await == log, "Weir's client reads other records");
     // kcat adds no header
     let filter = "key == '7' || 'key' in headers && headers.key == '8'".into();
     let has_header =
         |value: u64| !written[value as usize / 1_000].0.to_string_lossy().contains("/kafka-kcat/");
     log.retain(|_, value| *value % KEYS == 7 || *value % KEYS == 8 && has_header(*value));
-    let spec = v1::SubscriptionSpec { filter, ..cluster::spec("t", v1::SubscriptionMode::Shared) };
-    cluster::subscribe(&weir.client, "s", spec).await.unwrap();
-    assert!(weir.pull(log.len()).await == log, "the filter selects other records");
+    let spec = cluster::spec(&topic.name, v1::SubscriptionMode::Shared);
+    weir.subscribe(v1::SubscriptionSpec { filter, ..spec }).await;
+    assert!(weir.pull(&topic.name, log.len()).await == log, "the filter selects other records");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the clients of Kafka: make kafka-clients"]
 async fn each_member_of_a_group_continues_at_the_offsets_that_its_predecessor_committed() {
-    let (weir, all, newer) = (weir().await, adapters(&[]), adapters(&[NewProtocol]));
-    let topic = Topic::create(weir.as_ref(), PARTITIONS).await;
+    let (system, all, newer) = (System::start().await, adapters(&[]), adapters(&[NewProtocol]));
+    let topic = system.new_topic(PARTITIONS).await;
     let members = all.iter().map(|a| (a, "range")).chain(newer.iter().map(|a| (a, "consumer")));
     for ((adapter, assignor), first) in
         members.clone().chain(members.take(1)).zip((0..).step_by(300))
@@ -131,16 +107,15 @@ async fn each_member_of_a_group_continues_at_the_offsets_that_its_predecessor_co
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the clients of Kafka: make kafka-clients"]
 async fn a_running_producer_and_consumer_continue_in_a_topic_that_is_created_again() {
-    let weir = weir().await;
+    let system = System::start().await;
     for adapter in adapters(&[Recreation]) {
-        let topic = Topic::create(weir.as_ref(), PARTITIONS).await;
+        let topic = system.new_topic(PARTITIONS).await;
         let mut producer = topic.run(&adapter, "produce", &["none"]);
         let consumer = topic.run(&adapter, "consume", &[]);
         // A consumer may keep its offsets, so each topic is longer than its predecessor.
         for values in [0..90, 90..390, 390..1_290] {
             if values.start > 0 {
-                probe(&["delete", &topic.bootstrap, &topic.name]).await;
-                probe(&["create", &topic.bootstrap, &topic.name, &PARTITIONS.to_string()]).await;
+                probe(&["recreate", &topic.bootstrap, &topic.name]).await;
             }
             producer.send(values.clone()).await;
             let has_read = async || consumer.printed.lock().unwrap().values().max().copied();
@@ -156,9 +131,9 @@ async fn a_running_producer_and_consumer_continue_in_a_topic_that_is_created_aga
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the clients of Kafka: make kafka-clients"]
 async fn a_static_member_is_replaced_without_a_rebalance_and_its_predecessor_is_fenced() {
-    let weir = weir().await;
+    let system = System::start().await;
     for adapter in adapters(&[Membership]) {
-        let mut topic = Topic::create(weir.as_ref(), 2).await;
+        let mut topic = system.new_topic(2).await;
         let mut join = async |instance: &str, partitions| {
             topic.variables.insert("KAFKA_INSTANCE", instance.to_owned());
             let owners = Owners::new();
@@ -180,37 +155,47 @@ async fn a_static_member_is_replaced_without_a_rebalance_and_its_predecessor_is_
     }
 }
 
-/// In a group of `MEMBERS`, `CHANGES` members join or leave, at most one each second.
+/// In a group of `MEMBERS`, `CHANGES` members join or leave, at most one each second. Returns the
+/// longest time from a change until a partition was assigned and all had owners.
+async fn change_members(system: &System, adapter: &Path, assignor: &str) -> Duration {
+    let count = size("MEMBERS", 2) as usize;
+    let (mut topic, owners) = (system.new_topic(3 * count as u32).await, Owners::new());
+    let mut members: VecDeque<_> =
+        (0..count).map(|_| topic.join(adapter, assignor, &owners)).collect();
+    let owned = async || owners.owned().len();
+    until_is("all partitions have owners", 3 * count, owned).await;
+    let mut longest = Duration::ZERO;
+    for change in 0..size("CHANGES", 4) {
+        let (begun, before) = (Instant::now(), owners.text().len());
+        match change % 2 {
+            0 => members.push_back(topic.join(adapter, assignor, &owners)),
+            _ => members.pop_front().unwrap().finish().await,
+        }
+        let has_moved = async || owners.text()[before..].contains('+');
+        until_is("a partition is assigned", true, has_moved).await;
+        until_is("all partitions have owners", 3 * count, owned).await;
+        longest = longest.max(begun.elapsed());
+        sleep_until(begun + Duration::from_secs(1)).await;
+    }
+    topic.write(adapter, "none", 0..300).await;
+    have_read(members.make_contiguous(), &topic.stored().await.0).await;
+    until_is("all partitions have owners", 3 * count, owned).await;
+    longest
+}
+
+/// The groups of the `ASSIGNORS` of one client run at the same time.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the clients of Kafka: make kafka-clients"]
 async fn no_partition_has_two_owners_while_members_join_and_leave() {
-    let (weir, count) = (weir().await, size("MEMBERS", 2) as usize);
-    for adapter in adapters(&[Membership, NewProtocol]) {
+    let system = &System::start().await;
+    for adapter in &adapters(&[Membership, NewProtocol]) {
         let is_librdkafka = adapter.to_string_lossy().contains("/kafka-python");
-        let assignors = ["range", "sticky", "cooperative-sticky", "consumer"];
-        for assignor in assignors.into_iter().filter(|a| !(is_librdkafka && *a == "sticky")) {
-            let mut topic = Topic::create(weir.as_ref(), 3 * count as u32).await;
-            let owners = Owners::new();
-            let mut members: VecDeque<_> =
-                (0..count).map(|_| topic.join(&adapter, assignor, &owners)).collect();
-            let owned = async || owners.owned().len();
-            until_is("all partitions have owners", 3 * count, owned).await;
-            let mut longest = Duration::ZERO;
-            for change in 0..size("CHANGES", 4) {
-                let (begun, before) = (Instant::now(), owners.text().len());
-                match change % 2 {
-                    0 => members.push_back(topic.join(&adapter, assignor, &owners)),
-                    _ => members.pop_front().unwrap().finish().await,
-                }
-                let has_moved = async || owners.text()[before..].contains('+');
-                until_is("a partition is assigned", true, has_moved).await;
-                longest = longest.max(begun.elapsed());
-                sleep_until(begun + Duration::from_secs(1)).await;
-            }
-            topic.write(&adapter, "none", 0..300).await;
-            have_read(members.make_contiguous(), &topic.stored().await.0).await;
-            until_is("all partitions have owners", 3 * count, owned).await;
-            println!("{assignor}: a change took up to {longest:.1?} until an assignment");
-        }
+        let is_used = |a: &&str| is_selected("ASSIGNORS", a) && !(is_librdkafka && *a == "sticky");
+        let assignors = ["range", "sticky", "cooperative-sticky", "consumer"].into_iter();
+        let groups = assignors.filter(is_used).map(|assignor| async move {
+            let longest = change_members(system, adapter, assignor).await;
+            println!("{assignor}: a change took up to {longest:.1?}");
+        });
+        futures::future::join_all(groups).await;
     }
 }

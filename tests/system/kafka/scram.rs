@@ -1,10 +1,12 @@
 //! Kafka's clients sign in with SCRAM over TLS.
 
-use super::{Brokers, PARTITIONS, adapters, assert_complete};
+use super::system::{System, kafka_file};
+use super::{Brokers, PARTITIONS, Topic, adapters, assert_complete};
 use crate::cluster::{self, Down};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use weir_client::Client;
 
+const MECHANISMS: [&str; 2] = ["SCRAM-SHA-256", "SCRAM-SHA-512"];
 const MANIFESTS: &str = "{apiVersion: weir.dev/v1alpha1, kind: StreamUser, metadata: {name: erp},
   spec: {mechanisms: [SCRAM-SHA-256, SCRAM-SHA-512]}}
 ---
@@ -18,9 +20,18 @@ async fn refusals(brokers: &Brokers) -> u64 {
     metrics.lines().find_map(|line| line.strip_prefix(series)?.parse().ok()).unwrap_or(0)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the clients of Kafka: make kafka-clients"]
-async fn every_client_is_served_with_each_hash_and_only_with_the_right_password() {
+/// Returns a topic as the user `default/erp` reaches it.
+fn signed_in(bootstrap: String, name: String, ca: String, password: &str) -> Topic {
+    let variables = [
+        ("KAFKA_CA_FILE", ca),
+        ("KAFKA_USER", "default/erp".to_owned()),
+        ("KAFKA_PASSWORD", password.trim().to_owned()),
+    ];
+    Topic { bootstrap, name, variables: variables.into() }
+}
+
+/// Starts a broker that requires TLS, with a user who may use the topic `t`.
+async fn start_weir() -> (Brokers, Topic) {
     let (down, manifests) = (Down::of(1), tempfile::tempdir().unwrap());
     std::fs::write(manifests.path().join("erp.yaml"), MANIFESTS).unwrap();
     let kafka = format!("--kafka={}", down.port + 4);
@@ -41,25 +52,52 @@ async fn every_client_is_served_with_each_hash_and_only_with_the_right_password(
     .await;
     let password = std::fs::read_to_string(password).unwrap();
     let bootstrap = cluster.printed["brokers"][0]["kafka"].as_str().unwrap().to_owned();
-    let brokers = Brokers { cluster, client, bootstrap };
-    let (mut topic, mut count) = (brokers.topic(), 0);
-    topic.variables = [("KAFKA_CA_FILE", ca), ("KAFKA_USER", "default/erp".to_owned())].into();
-    for adapter in adapters(&[]) {
-        for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
-            topic.variables.insert("KAFKA_MECHANISM", mechanism.to_owned());
-            topic.variables.insert("KAFKA_PASSWORD", "wrong".to_owned());
-            // some clients retry for minutes, so the broker's refusal ends the attempt
-            let before = refusals(&brokers).await;
-            let mut guesser = topic.run(&adapter, "produce", &["none"]);
-            guesser.send(count..count + 1).await;
-            cluster::until_is("it is refused", true, async || refusals(&brokers).await > before)
-                .await;
-            guesser.child.kill().await.unwrap();
+    let topic = signed_in(bootstrap.clone(), "t".into(), ca, &password);
+    (Brokers { cluster, client, bootstrap }, topic)
+}
 
-            topic.variables.insert("KAFKA_PASSWORD", password.trim().to_owned());
+/// Tries to write with a wrong password. Some clients retry silently for minutes, so the refusal
+/// in the broker's metrics ends the attempt.
+async fn guess(weir: &Brokers, mut topic: Topic, adapter: &Path) {
+    topic.variables.insert("KAFKA_PASSWORD", "wrong".to_owned());
+    let before = refusals(weir).await;
+    let mut guesser = topic.run(adapter, "produce", &["none"]);
+    guesser.send(0..1).await;
+    cluster::until_is("it is refused", true, async || refusals(weir).await > before).await;
+    guesser.child.kill().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the clients of Kafka: make kafka-clients"]
+async fn every_client_is_served_with_each_hash_and_only_with_the_right_password() {
+    let (system, mut topic) = match std::env::var("KAFKA_SCRAM_SERVERS") {
+        Ok(servers) => {
+            let (kafka, ca) = (System::start().await, kafka_file("ca.pem").display().to_string());
+            let name = kafka.new_topic(PARTITIONS).await.name;
+            (kafka, signed_in(servers, name, ca, "secret"))
+        }
+        Err(_) => {
+            let (weir, topic) = start_weir().await;
+            (System::of(weir), topic)
+        }
+    };
+    let plain = Topic { bootstrap: system.bootstrap.clone(), ..topic.clone() };
+    let mut count = 0;
+    // librdkafka before 2.6.1 repeats its nonce, which Kafka 4 refuses and Weir accepts
+    let is_old = |path: &str| path.contains("/kafka-kcat/") || path.contains("@2.0.2/");
+    let is_served = |a: &PathBuf| system.weir.is_some() || !is_old(&a.to_string_lossy());
+    for adapter in adapters(&[]).into_iter().filter(is_served) {
+        for mechanism in MECHANISMS {
+            topic.variables.insert("KAFKA_MECHANISM", mechanism.to_owned());
+            if let Some(weir) = &system.weir {
+                guess(weir, topic.clone(), &adapter).await;
+            }
             topic.write(&adapter, "none", count..count + 100).await;
             count += 100;
-            let log = brokers.log().await;
+            let log = match &system.weir {
+                Some(weir) => weir.log("t").await,
+                None => plain.stored().await.0,
+            };
             assert_complete(&log, count);
             topic.read(&adapter, &[], &log).await;
         }

@@ -1,6 +1,6 @@
 //! Kafka Connect in distributed mode copies a file to a topic, and that topic to another file.
 
-use super::{Application, Brokers, accepted, java, rest, text};
+use super::{Application, System, accepted, java, rest};
 use crate::cluster::{self, until, until_is};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -25,16 +25,16 @@ config.storage.max.compaction.lag.ms=1000
 offset.storage.max.compaction.lag.ms=1000
 status.storage.max.compaction.lag.ms=1000";
 
-fn worker(java: &Path, weir: &Brokers, port: u16) -> Application {
+fn worker(java: &Path, system: &System, port: u16) -> Application {
     let name = format!("connect-{}", port % 10);
-    let (file, servers) = (weir.cluster.data.path().join(&name), &weir.bootstrap);
+    let (file, servers) = (system.folder.path().join(&name), &system.bootstrap);
     let own = format!("bootstrap.servers={servers}\nlisteners=http://127.0.0.1:{port}");
     std::fs::write(&file, format!("{WORKER}\n{own}")).unwrap();
     Application::start(&name, Command::new(java).arg("connect").arg(file))
 }
 
 /// Appends numbers to the file `in`. Waits until `out` has all, and both connectors have committed.
-async fn copy(weir: &Brokers, folder: &Path, port: u16, numbers: Range<usize>) {
+async fn copy(system: &System, folder: &Path, port: u16, numbers: Range<usize>) {
     let lines: String = numbers.clone().map(|number| format!("{number}\n")).collect();
     let mut file = std::fs::File::options().append(true).open(folder.join("in")).unwrap();
     file.write_all(lines.as_bytes()).unwrap();
@@ -50,15 +50,15 @@ async fn copy(weir: &Brokers, folder: &Path, port: u16, numbers: Range<usize>) {
     let bytes = Some(file.metadata().unwrap().len());
     until_is("the source commits", bytes, async || committed("source", "position").await).await;
     until_is("the sink commits", true, async || {
-        committed("sink", "kafka_offset").await == Some(weir.read("lines").await.len() as u64)
+        committed("sink", "kafka_offset").await == Some(system.read("copied").await.len() as u64)
     })
     .await;
 }
 
 /// Returns how often the first line occurs in the topic and in the file `out`.
-async fn copies_of_first_line(weir: &Brokers, folder: &Path) -> (usize, usize) {
-    let (records, out) = (weir.read("lines").await, std::fs::read_to_string(folder.join("out")));
-    let in_topic = records.iter().filter(|message| text(message.record.value.as_ref()) == "0");
+async fn copies_of_first_line(system: &System, folder: &Path) -> (usize, usize) {
+    let (records, out) = (system.read("copied").await, std::fs::read_to_string(folder.join("out")));
+    let in_topic = records.iter().filter(|record| record.value == "0");
     (in_topic.count(), out.unwrap().lines().filter(|line| *line == "0").count())
 }
 
@@ -66,44 +66,44 @@ async fn copies_of_first_line(weir: &Brokers, folder: &Path) -> (usize, usize) {
 #[ignore = "needs Java: make kafka-clients"]
 async fn connect_keeps_connectors_and_offsets_through_compaction_and_restarts() {
     let Some(java) = java() else { return };
-    let (weir, folder) = (Brokers::start().await, tempfile::tempdir().unwrap());
+    let (system, folder) = (System::start().await, tempfile::tempdir().unwrap());
     let (folder, port) = (folder.path(), cluster::free_port());
-    cluster::make_topic(&weir.client, "lines", 1, 3).await;
+    system.create("copied", 1).await;
     std::fs::write(folder.join("in"), "").unwrap();
-    let mut workers = Vec::from([0, 1, 2].map(|at| worker(&java, &weir, port + at)));
+    let mut workers = Vec::from([0, 1, 2].map(|at| worker(&java, &system, port + at)));
     // The connector withholds the end of a file that exceeds one batch, so batches are large.
     let source = |batch: &str| {
-        json!({"name": "source", "connector.class": "FileStreamSource", "topic": "lines",
+        json!({"name": "source", "connector.class": "FileStreamSource", "topic": "copied",
             "file": folder.join("in"), "batch.size": batch})
     };
     let sink = |file: &str| {
         let file = folder.join(file);
-        json!({"connector.class": "FileStreamSink", "topics": "lines", "file": file})
+        json!({"connector.class": "FileStreamSink", "topics": "copied", "file": file})
     };
     accepted(port, "PUT /connectors/source/config", &source("5000")).await;
     accepted(port + 1, "PUT /connectors/sink/config", &sink("out")).await;
     accepted(port + 2, "PUT /connectors/deleted/config", &sink("other")).await;
-    copy(&weir, folder, port, 0..1_000).await;
+    copy(&system, folder, port, 0..1_000).await;
     accepted(port, "DELETE /connectors/deleted", &Value::Null).await;
-    weir.kill_leader("connect-configs", 0).await;
+    system.kill_leader("connect-configs", 0).await;
     accepted(port, "PUT /connectors/source/config", &source("6000")).await;
-    copy(&weir, folder, port, 1_000..2_000).await;
+    copy(&system, folder, port, 1_000..2_000).await;
 
     let status = accepted(port, "GET /connectors/source/status", &Value::Null).await;
     let owner = status["tasks"][0]["worker_id"].as_str().unwrap().rsplit(':').next().unwrap();
     let owner = owner.parse::<u16>().unwrap() - port;
     workers.remove(owner.into()).kill().await;
-    copy(&weir, folder, port + (owner + 1) % 3, 2_000..3_000).await;
+    copy(&system, folder, port + (owner + 1) % 3, 2_000..3_000).await;
 
     for topic in ["connect-configs", "connect-offsets", "connect-status"] {
-        weir.await_compaction(topic).await;
+        system.await_compaction(topic).await;
     }
     futures::future::join_all(workers.into_iter().map(Application::kill)).await;
-    let before = copies_of_first_line(&weir, folder).await;
-    let (weir, port) = (Brokers::start_on(weir.cluster.kill_all()).await, port + 3);
-    let _worker = worker(&java, &weir, port);
-    copy(&weir, folder, port, 3_000..4_000).await;
-    assert_eq!(copies_of_first_line(&weir, folder).await, before, "a connector began again");
+    let before = copies_of_first_line(&system, folder).await;
+    let (system, port) = (system.kill_all().await, port + 3);
+    let _worker = worker(&java, &system, port);
+    copy(&system, folder, port, 3_000..4_000).await;
+    assert_eq!(copies_of_first_line(&system, folder).await, before, "a connector began again");
     assert_eq!(accepted(port, "GET /connectors/source/config", &Value::Null).await, source("6000"));
     until("only the deleted connector is missing", async || {
         let names = rest(port, "GET /connectors", &Value::Null).await?;

@@ -1,8 +1,9 @@
 //! MirrorMaker 2 moves one topic from Kafka to Weir, and another from Weir to Kafka, with the
 //! configuration and the steps of the book.
 
-use super::{Application, Brokers, java};
+use super::{Application, System, java};
 use crate::cluster::{PATIENCE, until, until_is};
+use crate::kafka::Brokers;
 use std::ops::Range;
 use std::path::Path;
 use std::process::Stdio;
@@ -149,14 +150,14 @@ impl Move<'_> {
 async fn mirror_maker_moves_topics_and_groups_from_kafka_and_back_while_both_are_written() {
     let Some(java) = java() else { return };
     let kafka = std::env::var("KAFKA_SERVERS").expect("weir-bench-peers --beside-kafka sets it");
-    let (weir, clients) = (Brokers::start().await, &Clients::start(&java));
+    let (weir, clients) = (System::of(Brokers::start().await), &Clients::start(&java));
     let (source, target) = (kafka.as_str(), weir.bootstrap.as_str());
     let there = Move { clients, source, target, topic: "orders", group: "billing" };
     let back = Move { clients, source: target, target: source, topic: "returns", group: "refunds" };
     tokio::join!(there.prepare(), back.prepare());
     there.set("compression.type lz4").await;
 
-    let file = weir.cluster.data.path().join("mirror-maker.properties");
+    let file = weir.folder.path().join("mirror-maker.properties");
     let servers = format!("kafka.bootstrap.servers={source}\nweir.bootstrap.servers={target}");
     std::fs::write(&file, [OF_THE_BOOK, FURTHER, &servers].join("\n")).unwrap();
     let mirror_maker = Application::start("mirror", Command::new(&java).arg("mirror").arg(file));

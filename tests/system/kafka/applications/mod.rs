@@ -1,4 +1,4 @@
-//! Applications that keep their own state in Kafka, run unchanged against three brokers.
+//! Applications that keep their own state in Kafka, run unchanged against Weir and Kafka.
 //! "Kafka's applications" in tests/clients/README.md describes their programs.
 
 mod connect;
@@ -6,61 +6,18 @@ mod mirror;
 mod registry;
 mod streams;
 
-use super::Brokers;
-use crate::cluster::{self, PATIENCE, until};
+use super::system::System;
+use crate::cluster::{PATIENCE, until};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
-use weir_client::consumer::Message;
-use weir_proto::v1;
 
 /// Returns the program that starts the applications of Apache Kafka, unless Java is missing.
 fn java() -> Option<PathBuf> {
     crate::clients::built("kafka-applications-java")
-}
-
-impl Brokers {
-    /// Waits until a topic exists.
-    async fn described(&self, name: &str) -> v1::Topic {
-        let find = async || cluster::refreshed(&self.client).await.topic(name).cloned();
-        until(name, async || find().await.map(drop).ok_or("the topic is missing")).await;
-        find().await.unwrap()
-    }
-
-    /// Returns the records of a topic by partition.
-    async fn read(&self, topic: &str) -> Vec<Message> {
-        let partitions = self.described(topic).await.partitions.len() as u32;
-        cluster::read_all(&self.client, topic, partitions).await
-    }
-
-    /// Kills the leader of a partition, and waits until it runs again.
-    async fn kill_leader(&self, topic: &str, partition: usize) {
-        cluster::in_sync(&self.client, topic, 3).await;
-        let leader = self.described(topic).await.partitions[partition].leader.max(1);
-        let name = format!("weir-{}", leader - 1);
-        let before = self.cluster.pid(&name);
-        self.cluster.kill(&name);
-        self.cluster.started_again(&name, before).await;
-    }
-
-    /// Waits until compaction has left a gap in the offsets of a topic.
-    async fn await_compaction(&self, topic: &str) {
-        until(&format!("{topic} is compacted"), async || {
-            let records = self.read(topic).await;
-            let mut partitions = records.chunk_by(|a, b| a.partition == b.partition);
-            let has_gap = partitions.any(|all| all[all.len() - 1].offset >= all.len() as u64);
-            has_gap.then_some(()).ok_or(records.len())
-        })
-        .await;
-    }
-}
-
-/// Returns the key or the value of a record.
-fn text(bytes: Option<&bytes::Bytes>) -> String {
-    String::from_utf8(bytes.unwrap().to_vec()).unwrap()
 }
 
 /// A running program. Dropping it kills the process.
@@ -72,7 +29,8 @@ struct Application {
 
 impl Application {
     fn start(name: &str, command: &mut Command) -> Self {
-        let log = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("kafka-{name}.log"));
+        let run = if std::env::var_os("KAFKA_SERVERS").is_some() { "kafka" } else { "weir" };
+        let log = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{run}-{name}.log"));
         println!("{name} logs to {}", log.display());
         std::fs::create_dir_all(log.parent().unwrap()).unwrap();
         command.stdin(Stdio::piped()).stderr(std::fs::File::create(&log).unwrap());

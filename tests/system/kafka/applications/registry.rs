@@ -1,19 +1,19 @@
 //! The schema registry Karapace 3. It keeps its state in the compacted topic `_schemas`, and its
 //! instances elect their primary in a consumer group.
 
-use super::{Application, Brokers, accepted};
+use super::{Application, System, accepted};
 use crate::cluster::{self, until_is};
+use crate::kafka::probe;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tokio::process::Command;
-use weir_proto::v1;
 
-fn instance(weir: &Brokers, port: u16) -> Application {
+fn instance(system: &System, port: u16) -> Application {
     let name = format!("registry-{}", port % 10);
-    let config = json!({"karapace_registry": true, "bootstrap_uri": weir.bootstrap, "port": port,
+    let config = json!({"karapace_registry": true, "bootstrap_uri": system.bootstrap, "port": port,
         "advertised_hostname": "127.0.0.1", "client_id": name, "replication_factor": 3,
         "log_level": "INFO"});
-    let file = weir.cluster.data.path().join(&name);
+    let file = system.folder.path().join(&name);
     std::fs::write(&file, config.to_string()).unwrap();
     Application::start(&name, Command::new("karapace").arg(file))
 }
@@ -36,13 +36,13 @@ async fn a_schema_registry_keeps_its_schemas_through_killed_leaders_and_compacti
     if Command::new("karapace").arg("--version").output().await.is_err() {
         return println!("karapace: skipped, because it is not installed");
     }
-    let (weir, port, none) = (Brokers::start().await, cluster::free_port(), &Value::Null);
-    let [primary, second] = [0, 1].map(|at| instance(&weir, port + at));
+    let (system, port, none) = (System::start().await, cluster::free_port(), &Value::Null);
+    let [primary, second] = [0, 1].map(|at| instance(&system, port + at));
     let mut ids = Vec::new();
     for number in 0..30 {
         let registered = register(port + number as u16 % 2, number);
         ids.push(match number % 10 {
-            5 => tokio::join!(weir.kill_leader("_schemas", 0), registered).1,
+            5 => tokio::join!(system.kill_leader("_schemas", 0), registered).1,
             _ => registered.await,
         });
     }
@@ -55,15 +55,15 @@ async fn a_schema_registry_keeps_its_schemas_through_killed_leaders_and_compacti
         accepted(port + 1, "PUT /config", &json!({"compatibility": level})).await;
     }
 
-    let mut spec = weir.described("_schemas").await.spec.unwrap();
-    let cleanup = spec.cleanup.as_mut().unwrap();
-    assert_eq!(cleanup.policy(), v1::CleanupPolicy::Compact);
-    cleanup.max_lag_ms = Some(1_000);
-    cluster::make_topic_of(&weir.client, "_schemas", spec).await;
-    weir.await_compaction("_schemas").await;
+    probe(&["set", &system.bootstrap, "_schemas", "max.compaction.lag.ms=1000"]).await;
+    if system.weir.is_none() {
+        // Kafka compacts only closed segments, and closes one when it appends a record
+        accepted(port + 1, "PUT /config", &json!({"compatibility": "FULL"})).await;
+    }
+    system.await_compaction("_schemas").await;
     second.kill().await;
 
-    let (_new, port) = (instance(&weir, port + 2), port + 2);
+    let (_new, port) = (instance(&system, port + 2), port + 2);
     let get = async |path: &str| accepted(port, &format!("GET {path}"), none).await;
     until_is("the last record is read", json!("FULL"), async || {
         get("/config").await["compatibilityLevel"].take()

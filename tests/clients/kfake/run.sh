@@ -4,9 +4,7 @@
 set -euo pipefail
 module=github.com/twmb/franz-go/pkg/kfake@v0.0.0-20260918054303-01f206a7e32c
 here=$(cd "$(dirname "$0")" && pwd)
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-export WEIR=${WEIR_BIN_DIR:?it must name the folder of the program weir}/weir
+. "$here/../suite.sh"
 
 cd "$work"
 cp -r --no-preserve=mode "$(go mod download -json $module | jq -r .Dir)" kfake
@@ -23,20 +21,10 @@ go test -vet=off -ldflags=-s -c -o "$work/" . ./kafka_tests
 
 run_one() {
   local output status=0
-  case $2 in
-  *Txn* | *Transaction* | *Fence*ProducerCommit | *ProducersAfterCommit) echo "skip $2: needs transactions" && return ;;
-  *Share*) echo "skip $2: needs share groups" && return ;;
-  esac
-  output=$("$1" -test.run "^$2\$" -test.timeout 60s 2>&1) || status=$?
-  case $status in
-  0) echo "pass $2" ;;
-  3) echo "skip $2: $(tail -1 <<<"$output")" ;;
-  *) echo "FAIL $2: $(grep -m1 -E '_test.go:[0-9]+: |panic' <<<"$output" | sed 's/^ *//' | cut -c-200)" ;;
-  esac
+  output=$("$2" -test.run "^Test$1\$" -test.timeout 60s 2>&1) || status=$?
+  grep -m1 -E "_test.go:[0-9]+: |panic|^needs the fake" <<<"$output" | sed 's/^ *//'
+  return $status
 }
-export -f run_one
 for program in "$work"/*.test; do
-  "$program" -test.list "${1:-.}" | sed "s|^|$program |"
-done | TMPDIR=$work xargs -r -n2 -P4 bash -c 'run_one "$@"' - | sort | awk '
-  { print; count[$1]++ }
-  END { printf "%d of %d applicable tests pass; %d are skipped\n", count["pass"], NR - count["skip"], count["skip"] }'
+  "$program" -test.list "${1:-.}" | sed -n "s|^Test\(.*\)|\1 $program|p"
+done | run_all 4

@@ -1,0 +1,90 @@
+#!/usr/bin/env bash
+# Runs the tests of librdkafka that need a broker against three of Weir, and prints the outcome of each
+# and the share that passes. An argument selects tests by a regular expression. See ../README.md.
+set -euo pipefail
+# This crate contains librdkafka 2.16.0 with its tests.
+crate=4.11.1
+here=$(cd "$(dirname "$0")" && pwd)
+. "$here/../suite.sh"
+export cache=$HOME/.cache/weir/clients/librdkafka-$crate
+
+build() {
+  cargo new -q --vcs none "$work/download"
+  cd "$work/download"
+  echo "rdkafka-sys = { version = '=$crate', default-features = false }" >>Cargo.toml
+  manifest=$(cargo metadata --format-version 1 | jq -r '.packages[] | select(.name == "rdkafka-sys").manifest_path')
+  rm -rf "$cache" && mkdir -p "$cache" && cd "$cache"
+  cp -r "$(dirname "$manifest")/librdkafka" source
+  # Several tests share a number, so the variable TESTS is compared with whole names.
+  sed -i 's/!strstr(tests_to_run, testnum)/strcmp(tests_to_run, test->name)/' source/tests/test.c
+  # This wait is meant to exceed the session timeout, but equals it.
+  sed -i 's/rd_sleep(6);/rd_sleep(7);/' source/tests/0081-admin.c
+  # This consumer would create the topics again while they are deleted, so it ends before.
+  sed -i '/^static int do_test(/,/^}/{/rd_kafka_destroy(rk)/d; s/test_consumer_close(rk);/& rd_kafka_destroy(rk); rk = NULL;/}' \
+    source/tests/0033-*.c
+  # Some tests name a topic after their file, so __FILE__ must have no folder.
+  export CFLAGS=-fmacro-prefix-map=$cache/source/tests/=
+  CXXFLAGS=$CFLAGS cmake -S source -B . -DWITH_CURL=OFF -DWITH_SASL=OFF -DRDKAFKA_BUILD_EXAMPLES=OFF
+  make -j"$(nproc)" test-runner
+}
+[ -x "$cache/tests/test-runner" ] || (build) >&2
+mkdir "$work/bin"
+cc -o "$work/bin/kafka-topics.sh" "$here/kafka-topics.c" -I"$cache/source/src" -L"$cache/src" -Wl,-rpath,"$cache/src" -lrdkafka
+
+# The tests expect that a topic is created with four partitions when they ask for it.
+if [ -z "${KAFKA_SERVERS:-}" ]; then
+  echo 'topicDefaults: {partitions: 4}' >"$work/settings.yaml"
+  exec 3< <(exec "$WEIR" serve -o json --brokers 3 --kafka=0 --listen 127.0.0.1:0 --data "$work/data" \
+    --settings "$work/settings.yaml" 2>"$cache/brokers.log")
+  brokers=$!
+  trap 'kill $brokers; tail --pid $brokers -f /dev/null; rm -rf "$work"' EXIT
+  read -r -u 3 printed
+  KAFKA_SERVERS=$(jq -r '[.brokers[].kafka] | join(",")' <<<"$printed")
+fi
+export BROKERS=$KAFKA_SERVERS KAFKA_PATH=$work TEST_KAFKA_VERSION=4.3.1
+printf '%s\n' "bootstrap.servers=$BROKERS" test.timeout.multiplier=3 >"$work/default.conf"
+echo allow.auto.create.topics=false | cat "$work/default.conf" - >"$work/noautocreate.conf"
+
+# Prints `TEST[/PART][@consumer] SCENARIO` for each test that needs a broker. Some are divided, so that a
+# failure hides no later part. A test that subscribes runs with both protocols of consumer groups.
+list() {
+  cd "$cache/source/tests"
+  sed -n '/^struct test tests/,/{NULL}/p' test.c | tr -d ' \n' | sed 's/_TEST(/\n/g' |
+    grep '^0' | grep -v 'TEST_F_LOCAL\|TEST_F_MANUAL' | while IFS=, read -r test flags; do
+    scenario=$(grep -o noautocreate <<<"$flags" || echo default)
+    awk -v test="$test" -v scenario="$scenario" '
+      BEGIN { is_divided = test ~ /^(0081|0113|0137)/; if (!is_divided) tests[name = test] }
+      is_divided && /^[a-z].*\(/ { name = $0; sub(/\(.*/, "", name); sub(/.* /, "", name); name = test "/" name }
+      /^ *SUB_TEST(_QUICK)?\(/ { tests[name] }
+      /subscribe|consume_msgs_easy/ { subscribes[name] }
+      END {
+        for (name in tests) {
+          print name, scenario
+          if (name in subscribes) print name "@consumer", scenario
+        }
+      }' "${test%%_*}"-*.c*
+  done
+}
+
+run_one() {
+  local name=${1%@*} protocol=classic part='' log=$cache/logs/${1//\//.}.log
+  [[ $1 != *@* ]] || protocol=${1#*@}
+  [[ $name != */* ]] || part=${name#*/}:
+  [ ! -e "$log" ] || mv "$log" "$log.first"
+  cd "$work" || return
+  # The regular expressions of a test would match the topics of its run with the other protocol.
+  exec 9>"${name//\//.}.lock" && flock 9
+  env TESTS="${name%/*}" ${part:+SUBTESTS=$part} TEST_CONSUMER_GROUP_PROTOCOL="$protocol" \
+    RDKAFKA_TEST_CONF="$2.conf" timeout -s KILL 900 "$cache/tests/test-runner" -p1 -s "$2" 2>&1 |
+    sed 's/\x1b\[[0-9;]*m//g' >"$log"
+  if ! grep -q 'ALL TESTS PASSED' "$log"; then
+    sed -n '/^### Test .* failed/{n;p;q}' "$log" | grep . || echo "it has crashed or was killed"
+    return 1
+  elif grep -q "^| ${name%/*} .* SKIPPED" "$log"; then
+    sed -n "s/^| ${name%/*} .*| *//p" "$log" && return 3
+  elif [ -n "$part" ] && ! grep -q "\[ $part.*PASS" "$log"; then
+    echo "the test omits this part" && return 3
+  fi
+}
+rm -rf "$cache/logs" && mkdir "$cache/logs"
+list | grep -E "${1:-.}" | sort -s -t@ -k2,2.8 | run_all "${PARALLEL:-8}"

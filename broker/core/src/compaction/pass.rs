@@ -39,7 +39,7 @@ pub struct PassPlan {
     pub tombstones_end: u64,
     /// Limit of the keys in memory.
     pub keys_max: usize,
-    /// Bytes to read in each step, but at least one entry.
+    /// Bytes to read in each step, but at least one entry. A step that has written more ends.
     pub step_bytes: u64,
 }
 
@@ -125,12 +125,21 @@ impl<S: BuildHasher> Pass<S> {
         };
         let entries = read.map(|entries| {
             counts.read_bytes = entries.iter().map(entry_bytes).sum();
-            self.next += entries.len() as u64;
+            let mut rewritten = Vec::new();
             if self.result.is_none() {
+                self.next += entries.len() as u64;
                 self.scan(&entries);
-                return Vec::new();
+                return rewritten;
             }
-            entries.iter().filter_map(|entry| self.sweep(entry, &mut counts)).collect()
+            for entry in &entries {
+                self.next += 1;
+                rewritten.extend(self.sweep(entry, &mut counts));
+                // A batch can grow to its decompressed size when it is compressed again.
+                if counts.written_bytes > step_bytes {
+                    break;
+                }
+            }
+            rewritten
         });
         let cleaned = self.result.clone().filter(|_| self.next >= end).map(|c| self.with_sizes(c));
         Step { group, replica, first_index, entries, cleaned, counts }

@@ -66,6 +66,35 @@ fn run_pass(store: &MemStore, plan: PassPlan, steps: usize) -> Option<Cleaned> {
     })
 }
 
+/// A publisher can compress far better than the broker, for example with linked blocks of LZ4.
+#[test]
+fn a_step_is_bounded_also_if_its_batches_grow() {
+    const GROWN_BYTES: usize = 10_000;
+    let (store, entries) = store_of(&vec![vec![(Some(0), false)]; 20]);
+    let plan = PassPlan {
+        group: GROUP,
+        replica: ReplicaId(1),
+        checkpoints: vec![(1, 0), (21, entries.iter().map(entry_bytes).sum())],
+        cleaned: Cleaned::default(),
+        records_end: 20,
+        tombstones_end: 0,
+        keys_max: 20,
+        step_bytes: 25_000,
+    };
+    let mut pass = Pass::new(plan, |_, _| Ok(Some(vec![0; GROWN_BYTES].into())), Hasher::default());
+    let mut rewritten = Vec::new();
+    loop {
+        let step = pass.step(&store);
+        let entries = step.entries.unwrap();
+        assert!(entries.len() <= 3, "a step has {} grown batches", entries.len());
+        rewritten.extend(entries.iter().map(|entry| entry.index));
+        if step.cleaned.is_some() {
+            break;
+        }
+    }
+    assert_eq!(rewritten, Vec::from_iter(2..22));
+}
+
 proptest! {
     #[test]
     fn passes_with_any_table_and_any_interruption_leave_exactly_the_last_records(

@@ -17,7 +17,7 @@ CRATE_TESTS = $(filter-out system,$(sort $(shell cargo metadata --no-deps --form
 # Folder in which scripts find the programs.
 export WEIR_BIN_DIR ?= $(abspath $(or $(CARGO_TARGET_DIR),target))/release
 
-.PHONY: help run test fast unit system examples clients kafka-clients kfake librdkafka stubs e2e image chart sim sim-nightly mutants fuzz soak memory away bench bench-reach bench-kafka bench-kafka-tools bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
+.PHONY: help run test fast unit system examples clients kafka-clients kfake librdkafka stubs e2e image chart sim sim-nightly mutants fuzz soak memory away compaction bench bench-reach bench-kafka bench-kafka-tools bench-share bench-peers docs generate check-generated ratchet fmt lint deps deps-e2e rocksdb build
 
 help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
@@ -122,6 +122,9 @@ security: build ## run the tests of renewals, key floods and policies at full si
 
 away: build ## stop a broker for AWAY seconds (90) under full load; measure the time until it is in sync, and disk sizes
 	AWAY=$(or $(AWAY),90) $(TEST) --test system -- --ignored --nocapture away::
+
+compaction: build ## measure the compaction of a topic under load; check its keys on every replica after faults
+	$(TEST) --test system -- --ignored --nocapture --test-threads 1 compaction::
 
 bench: deps rocksdb ## measure duration and allocations of the hot paths (criterion)
 	cargo bench --locked --workspace --bench paths

@@ -5,6 +5,7 @@ mod backlogs;
 mod clients;
 mod cluster;
 mod commands;
+mod compaction;
 mod faults;
 mod http;
 mod kafka;

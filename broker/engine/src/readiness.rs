@@ -13,15 +13,16 @@ const STALLED_MS_MAX: u64 = 5_000;
 /// Returns why the broker cannot serve. A broker is ready if it commits, not merely if its process
 /// runs.
 pub fn why_not_ready(view: &BrokerView) -> Option<String> {
-    why_not(view, || is_member(view) && are_replicas_led(view))
+    let is_led = || is_member(view) && are_replicas_led(view);
+    why_not(view, is_led, "a partition held here has no leader")
 }
 
 /// Returns why the broker's metadata may be outdated. The leaders of partitions do not matter.
 pub(crate) fn why_outdated(view: &BrokerView) -> Option<String> {
-    why_not(view, || is_member(view))
+    why_not(view, || is_member(view), "the metadata group has no leader")
 }
 
-fn why_not(view: &BrokerView, is_led: impl Fn() -> bool) -> Option<String> {
+fn why_not(view: &BrokerView, is_led: impl Fn() -> bool, leaderless: &str) -> Option<String> {
     match view.startup() {
         Startup::TakingPart => {}
         Startup::Asking => {
@@ -45,7 +46,7 @@ fn why_not(view: &BrokerView, is_led: impl Fn() -> bool) -> Option<String> {
         ));
     }
     if !is_led() {
-        return Some("a partition held here has no leader".to_owned());
+        return Some(leaderless.to_owned());
     }
     (!view.is_metadata_current()).then(|| "the metadata has not caught up".to_owned())
 }

@@ -94,14 +94,11 @@ async fn an_assignment_of_replicas_is_refused_and_is_malformed_beside_a_size() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_is_reported_as_missing_while_others_elect_their_leaders() {
-    let broker = single().await;
-    let mut creator = Client::of(&broker.running).await;
-    let mut client = Client::of(&broker.running).await;
+    let trio = trio().await;
+    let mut client = Client::of(&trio.brokers[0]).await;
     let create = async {
         for name in ["a", "b", "c"] {
-            creator.call(7, &creation(name, (20, 1), &[])).await;
-            let api = broker.running.api();
-            until("it has leaders", async || api.has_leaders(&format!("default/{name}"))).await;
+            trio.topic(name, 4).await;
         }
     };
     let ask = async {
@@ -109,13 +106,13 @@ async fn a_topic_is_reported_as_missing_while_others_elect_their_leaders() {
             let described = client.call(4, &description(2)).await.results.remove(0);
             let deleted = client.call(5, &deletion()).await.responses.remove(0);
             for message in [described.error_message, deleted.error_message] {
-                // A broker on an overloaded machine can have other reasons not to be ready.
-                assert!(!message.unwrap().contains("no leader"));
+                // On an overloaded machine, the metadata group itself can lose its leader.
+                assert!(!message.unwrap().contains("partition"));
             }
         }
     };
     tokio::select! { () = create => {}, _ = ask => {} }
-    broker.running.stop().await;
+    trio.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

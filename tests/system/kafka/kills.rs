@@ -89,7 +89,7 @@ async fn feed(streams: &mut [Stream]) {
 #[ignore = "needs the clients of Kafka: make kafka-clients"]
 async fn killed_leaders_neither_lose_nor_repeat_records_for_a_group_and_a_subscription() {
     let system = System::start().await;
-    // Kafka needs about 20 s until a killed broker is in sync again
+    // Kafka needs about 10 s to replace each killed leader
     let kills = size("KILLS", if system.weir.is_some() { 20 } else { 3 });
     let mut streams = start(&system, kills).await;
     let fewest = |streams: &[Stream]| {

@@ -95,6 +95,7 @@ impl From<Error> for Refusal {
         let code = match error.kind {
             // administrative clients retry only this code
             ErrorKind::NoController => Code::NOT_CONTROLLER,
+            kind if code(kind) == Code::NOT_LEADER_OR_FOLLOWER => Code::NOT_CONTROLLER,
             kind => code(kind),
         };
         Self { code, error: error.shortened() }
@@ -130,6 +131,13 @@ mod tests {
         let retried = [5, 6, 7, 14, 15, 16, 19, 56, 78];
         for kind in ErrorKind::ALL.iter().filter(|kind| kind.retry() != Retry::Never) {
             assert!(retried.contains(&code(*kind).0), "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn administrative_clients_retry_when_the_metadata_leader_changes() {
+        for kind in [ErrorKind::NoController, ErrorKind::LeadershipLost, ErrorKind::Stopping] {
+            assert_eq!(Refusal::from(Error::new(kind, "")).code, Code::NOT_CONTROLLER, "{kind:?}");
         }
     }
 }

@@ -20,8 +20,10 @@ go get github.com/twmb/franz-go@v1.22.3 github.com/twmb/franz-go/pkg/kadm@v1.20.
 go test -vet=off -ldflags=-s -c -o "$work/" . ./kafka_tests
 
 run_one() {
-  local output status=0
-  output=$("$2" -test.run "^Test$1\$" -test.timeout 60s 2>&1) || status=$?
+  local data output status=0
+  data=$(mktemp -d)
+  output=$(TMPDIR=$data "$2" -test.run "^Test$1\$" -test.timeout 60s 2>&1) || status=$?
+  rm -rf "$data" 2>/dev/null # each broker keeps a reserve on its disk
   grep -m1 -E "_test.go:[0-9]+: |panic|^needs the fake" <<<"$output" | sed 's/^ *//'
   return $status
 }

@@ -2,15 +2,17 @@
 
 use crate::engine::Engine;
 use crate::quota::REPORT_INTERVAL;
-use tokio::time::timeout;
+use tokio::time::{MissedTickBehavior, timeout};
 use weir_core::machine::metadata::state::{Broker, Phase};
 
 impl Engine {
     /// Reports the demand for as long as the broker runs. Nothing is sent while no quota is used.
     pub async fn report_demand(self) {
+        let mut ticks = tokio::time::interval(REPORT_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut was_idle = true;
         loop {
-            crate::clock::pause(REPORT_INTERVAL).await;
+            ticks.tick().await;
             let meta = self.view.metadata();
             let is_running = |b: &&Broker| matches!(b.phase(), Phase::Active | Phase::Draining);
             let others =

@@ -25,11 +25,6 @@ const PARTITION_BYTES: usize = 256;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Partitions that are opened at the same time. Each may wait briefly for a new leader.
 const OPENED_MAX: usize = 1_024;
-/// Partitions that are read at the same time. Each may wait for the disk.
-const READS_MAX: usize = 8;
-/// Part of the reserved memory that each of them takes at least, in bytes. A read returns a whole
-/// batch, whatever its limit.
-const READ_BYTES_MIN: usize = 1 << 20;
 /// Bytes of a batch before its magic: base offset, length and leader epoch.
 const HEAD_BYTES: usize = 16;
 
@@ -53,12 +48,6 @@ impl Examined<'_> {
     /// The log, if it has records for the client.
     fn unread(&self) -> Option<&OpenLog<'_>> {
         self.log.as_ref().ok().filter(|log| self.offset < log.stable_offset())
-    }
-
-    /// Reads batches for an answer that has `room` bytes left.
-    async fn read(&self, room: usize) -> Result<Vec<LogBatch>, Code> {
-        let Some(log) = self.unread() else { return Ok(Vec::new()) };
-        log.read(self.offset, self.bytes_max.min(room)).await.map_err(|error| code(&error))
     }
 }
 
@@ -205,42 +194,30 @@ async fn read(
 }
 
 /// Reads whole batches within the limits. The first one may exceed them, so that the client makes
-/// progress (KIP-74). Returns their bytes.
+/// progress (KIP-74). Returns their bytes. Partitions are read one at a time, because each read may
+/// exceed the reserved memory by a batch.
 async fn read_within(partitions: &mut Partitions<'_>, bytes_max: usize) -> usize {
-    let mut unread: Vec<_> = partitions.values_mut().filter(|p| p.unread().is_some()).collect();
-    let (mut next, mut total, mut dropped) = (0, 0, 0);
-    while next < unread.len() {
+    let (mut total, mut dropped) = (0, 0);
+    for partition in partitions.values_mut() {
+        let Some(log) = partition.unread() else { continue };
         let room = bytes_max.saturating_sub(total);
-        let count = count_together(unread[next..].iter().map(|p| p.bytes_max), room);
-        let together = &mut unread[next..next + count];
-        let reads = join_all(together.iter().map(|partition| partition.read(room))).await;
-        for (partition, read) in together.iter_mut().zip(reads) {
-            let room = bytes_max.saturating_sub(total);
-            let batches = read.unwrap_or_else(|code| {
-                partition.log = Err(Refusal::Error(code));
-                Vec::new()
-            });
-            let bytes: usize = batches.iter().map(|batch| batch.data.len()).sum();
-            if total == 0 || bytes <= partition.bytes_max.min(room) {
-                (partition.batches, total) = (batches, total + bytes);
-            } else {
-                dropped += bytes;
+        let limit = partition.bytes_max.min(room);
+        match log.read(partition.offset, limit).await {
+            Ok(batches) => {
+                let bytes: usize = batches.iter().map(|batch| batch.data.len()).sum();
+                if total == 0 || bytes <= limit {
+                    (partition.batches, total) = (batches, total + bytes);
+                } else {
+                    dropped += bytes;
+                }
+                if total > 0 && (bytes >= room || dropped >= bytes_max) {
+                    break;
+                }
             }
-            if total > 0 && (bytes >= room || dropped >= bytes_max) {
-                return total;
-            }
+            Err(error) => partition.log = Err(Refusal::Error(code(&error))),
         }
-        next += count;
     }
     total
-}
-
-/// Returns the number of partitions with these limits that fit into `room` together, at least one.
-fn count_together(limits: impl Iterator<Item = usize>, mut room: usize) -> usize {
-    let fits = |limit: &usize| {
-        room.checked_sub(READ_BYTES_MIN.max(*limit)).map(|left| room = left).is_some()
-    };
-    limits.take(READS_MAX).take_while(fits).count().max(1)
 }
 
 /// Converts stored batches to those of a response, without copying their records.
@@ -306,16 +283,4 @@ fn respond(
     }
     response.throttle_time_ms = throttle_time(cx.broker.read_pause_ms(&cx.session));
     response
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn partitions_are_read_together_only_within_the_reserved_memory() {
-        let count = |limit, room| count_together([limit; 100].into_iter(), room);
-        assert_eq!([0, 2 << 20, 1 << 30].map(|limit| count(limit, 5 << 20)), [5, 2, 1]);
-        assert_eq!([0, 1 << 30].map(|room| count(1, room)), [1, READS_MAX]);
-    }
 }

@@ -57,7 +57,6 @@ async fn only_the_first_batch_may_exceed_the_limits() {
         ((9 * size, 1), [vec![0], vec![]]),
         ((9 * size, 2 * size - 1), [vec![0], vec![0]]),
         ((3 * size, 9 * size), [vec![0, 1], vec![0]]),
-        // with this much room, the partitions are read at the same time
         ((i32::MAX, 1), [vec![0], vec![]]),
         ((i32::MAX, 2 * size - 1), [vec![0], vec![0]]),
         ((i32::MAX, 2 * size), [vec![0, 1], vec![0, 1]]),

@@ -209,9 +209,9 @@ fn brokers_that_are_started_again_at_other_addresses_find_each_other_and_have_wh
     good(&first, &["publish", "t", "--key", "k", "--file", &one]);
     let (clients, peers) = (first.all("client"), first.all("peer"));
     drop(first);
-    // another program now listens on the earlier ports and never answers
+    // another program now listens on the earlier ports, unless a parallel test has taken one
     let _taken: Vec<TcpListener> =
-        peers.iter().chain(&clients).map(|at| TcpListener::bind(at).unwrap()).collect();
+        peers.iter().chain(&clients).filter_map(|at| TcpListener::bind(at).ok()).collect();
     let second = Serving::start(data.path(), &arguments);
     assert!(second.all("peer").iter().all(|peer| !peers.contains(peer)), "{}", second.said);
     let status = good(&second, &["cluster", "status", "-o", "json"]);

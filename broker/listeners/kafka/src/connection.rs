@@ -30,6 +30,9 @@ const STRANGER_BYTES_MAX: usize = 64 << 10;
 const HEAD_BYTES: usize = 8;
 /// Limit of the Produce requests of one connection that are not answered yet.
 const IN_FLIGHT_MAX: u32 = 256;
+/// Limit of their bytes, unless there is only one. It is far below what a partition accepts before
+/// it refuses batches: a producer without idempotence would send those again after later ones.
+const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 /// Time within which a connection must have a session.
 const SESSION_WITHIN: Duration = Duration::from_secs(10);
 /// Time for a request whose client has closed the connection.
@@ -181,7 +184,8 @@ impl Requests<'_> {
         let caller = needs_session.then(|| self.cx.caller());
         let mut memory = Reservation::new(&self.cx.broker, caller, is_pipelined);
         let receiving = async {
-            let turns = if is_pipelined { 1 } else { IN_FLIGHT_MAX };
+            let of_bytes = length.div_ceil(IN_FLIGHT_BYTES_MAX / IN_FLIGHT_MAX as usize) as u32;
+            let turns = if is_pipelined { of_bytes.min(IN_FLIGHT_MAX) } else { IN_FLIGHT_MAX };
             let turn = self.turns.clone().acquire_many_owned(turns).await.expect("never closed");
             memory.add(length).await;
             self.body(length, head.as_ref().map_or(&[], |head| head)).await.map(|body| (turn, body))

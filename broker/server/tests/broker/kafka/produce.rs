@@ -7,7 +7,7 @@ use crate::small_clients::Stubs;
 use bytes::Bytes;
 use weir_kafka::codec::*;
 use weir_proto::v1;
-use weir_records::{Compression, Stamp};
+use weir_records::{Compression, Record, Stamp};
 use weir_security::settings::{AuthorizationMode, Settings};
 
 /// A batch of an idempotent producer with one record, whose value is its sequence.
@@ -46,6 +46,25 @@ async fn pipelined_requests_are_stored_and_answered_in_order_with_or_without_ack
     }
     client.send(9, &ProduceRequest { acks: 0, ..producing([(2, batch(0))]) }).await;
     assert_eq!(client.frame().await, None, "an error without acks closes the connection");
+    broker.running.stop().await;
+}
+
+/// Some were once refused as an overload, so librdkafka's retries changed the order of its records.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_that_is_faster_than_the_disk_waits_and_no_batch_of_it_is_refused() {
+    let broker = single().await;
+    let mut client = with_topic(&broker, 1).await;
+    let record = Record { value: Some(vec![1; 1_000_000].into()), ..Default::default() };
+    let large = weir_records::encode(&[record], Compression::None, None).unwrap();
+    let request = ProduceRequest { timeout_ms: 60_000, ..producing([(0, large)]) };
+    for _ in 0..250 {
+        client.send(9, &request).await;
+    }
+    for offset in 0..250 {
+        let response = client.receive::<ProduceRequest>(9).await;
+        let result = &response.responses[0].partition_responses[0];
+        assert_eq!((result.error_code, result.base_offset), (Code::NONE, offset));
+    }
     broker.running.stop().await;
 }
 

@@ -63,6 +63,7 @@ enum Change {
         name: String,
         mechanisms: Vec<scram::Hash>,
         password: Vec<u8>,
+        salt: Vec<u8>,
     },
     /// Deletes the policy or the user with this kind and name.
     Delete(String),
@@ -91,8 +92,8 @@ impl Change {
                 let request = v1::ApplyPolicyRequest { owner_uid, generation: 0, ..policy };
                 security.apply_policy(request).await
             }
-            Self::User { name, mechanisms, password } => {
-                let verifiers = mechanisms.iter().map(|hash| verifier(*hash, &password)).collect();
+            Self::User { name, mechanisms, password, salt } => {
+                let verifiers = mechanisms.iter().map(|m| verifier(*m, &password, &salt)).collect();
                 let request = v1::ApplyUserRequest { name, verifiers, owner_uid, generation: 0 };
                 security.apply_user(request).await
             }
@@ -114,8 +115,8 @@ impl Change {
     }
 }
 
-fn verifier(hash: scram::Hash, password: &[u8]) -> v1::ScramVerifier {
-    let derived = scram::Verifier::derive(hash, password, &scram::salt(), scram::ITERATIONS);
+fn verifier(hash: scram::Hash, password: &[u8], salt: &[u8]) -> v1::ScramVerifier {
+    let derived = scram::Verifier::derive(hash, password, salt, scram::ITERATIONS);
     v1::ScramVerifier {
         mechanism: hash.name().to_owned(),
         salt: derived.salt.into(),
@@ -180,6 +181,15 @@ impl Manifests {
         Ok(password)
     }
 
+    /// Returns the change that declares a user. Its salt is kept in a file, because another one
+    /// would replace the password at each start, and end the sessions that have just begun.
+    fn user(&self, name: &str, mechanisms: Vec<scram::Hash>) -> anyhow::Result<Change> {
+        let password = self.password(name)?;
+        let path = self.passwords.join(format!("{name}.salt"));
+        let salt = crate::private::read_or(&path, || Ok(scram::salt()))?;
+        Ok(Change::User { name: name.to_owned(), mechanisms, password, salt })
+    }
+
     async fn apply(&mut self, declared: Declared, found: &mut BTreeSet<Fault>) {
         let Declared { topics, subscriptions, policies, users, origins } = declared;
         // A mistake in a file does not delete its resources.
@@ -199,8 +209,8 @@ impl Manifests {
             policies.into_iter().map(Change::Policy).chain(deletions).collect();
         for user in users {
             let (name, mechanisms) = (user.name, user.mechanisms);
-            match self.password(&name) {
-                Ok(password) => changes.push(Change::User { name, mechanisms, password }),
+            match self.user(&name, mechanisms) {
+                Ok(change) => changes.push(change),
                 Err(error) => refused(&format!("user {name}"), &format!("{error:#}")),
             }
         }
@@ -246,5 +256,19 @@ mod tests {
         manifests.apply_changes().await;
         let lines: Vec<usize> = manifests.reported.iter().map(|(_, line, _)| *line).collect();
         assert_eq!(lines, (0..12).map(|document| 2 * document + 1).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_user_has_the_same_verifier_after_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let after_start = |name| {
+            let manifests = Manifests { passwords: folder.path().into(), ..Default::default() };
+            let Ok(Change::User { password, salt, .. }) = manifests.user(name, Vec::new()) else {
+                panic!("it is a user");
+            };
+            verifier(scram::Hash::Sha256, &password, &salt)
+        };
+        assert_eq!(after_start("a/b"), after_start("a/b"));
+        assert_ne!(after_start("a/b").salt, after_start("a/c").salt);
     }
 }

@@ -3,7 +3,7 @@ SHELL := /bin/bash
 # RocksDB's C++ code takes long to compile. It is compiled once for each version in the user's cache; .rocksdb links to it.
 ROCKSDB_VERSION := $(shell sed -n '/^name = "librocksdb-sys"$$/{n;s/version = "\(.*\)"/\1/p}' Cargo.lock)
 ROCKSDB_CACHE := $(HOME)/.cache/weir/rocksdb-$(ROCKSDB_VERSION)-crc
-PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables jq valgrind curl
+PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables jq valgrind curl kcat
 PACKAGES_E2E := containerd runc containernetworking-plugins etcd-server conntrack iptables iproute2 prometheus openssl kcat
 RUNS ?= 1000
 # One profile and one selection of crates for tests, measurements and releases. Cargo unifies features over the selected crates,
@@ -44,9 +44,13 @@ unit: deps rocksdb ## run the tests of all crates, the simulations, and the coun
 # Most system tests wait, so several run at a time. Those in ALONE need the processors, or depend on timing.
 THREADS ?= 6
 ALONE := clients:: memory:: renewed_tokens_and_certificates
+# Tests of `make kafka-clients` that take seconds with two of its clients.
+QUICK_KAFKA := every_client_reads_what each_member_of_a_group_continues
 system: examples ## run the tests with clusters of broker processes, and the examples
 	$(TEST) --test system -- --nocapture --test-threads $(THREADS) $(addprefix --skip ,$(ALONE))
 	$(TEST) --test system -- --nocapture --test-threads 1 $(ALONE)
+	if command -v go >/dev/null; then ADAPTERS=kcat,franz $(TEST) --test system -- --ignored --test-threads 1 $(QUICK_KAFKA); \
+	else echo "the tests with Kafka's clients are skipped, because Go is not installed"; fi
 
 # Needs no RocksDB, so failures are reported before its C++ code is compiled.
 fast: deps ## check format, lint and the patterns of the mutations
@@ -68,7 +72,6 @@ clients: build ## test clients in Python, Go, Node and Java; ADAPTERS=a,b and SC
 WITH_BOTH := kafka::compared mirror_maker
 WITHOUT_KAFKA := streams_with_exactly_once
 KAFKA_TESTS = $(TEST) --test system -- --ignored --nocapture --test-threads 1 $(or $(ONLY),kafka::)
-kafka-clients: PACKAGES += kcat
 kafka-clients: build ## test Kafka's clients and applications with Weir and with Kafka; ONLY=name selects tests, ADAPTERS=a,b clients; sizes: tests/clients/README.md
 	$(KAFKA_TESTS) $(addprefix --skip ,$(WITH_BOTH))
 	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --beside-kafka '$(KAFKA_TESTS) $(addprefix --skip ,$(WITHOUT_KAFKA))'

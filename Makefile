@@ -40,7 +40,7 @@ test: ## the checks of CI in stages: fast, build, unit, system; the first failur
 # Needs no RocksDB, so failures are reported before its C++ code is compiled.
 fast: lint ## check format, lint, licences and the patterns of the mutations
 	cargo fmt --all --check
-	./broker/mutants.sh --check
+	./tests/mutants.sh --check
 	@./.ci/tool cargo-deny 0.19.0 $(TOOLS)
 	cargo deny --locked --log-level error check licenses bans sources
 
@@ -57,7 +57,7 @@ system: examples nextest ## run the tests with clusters of broker processes, the
 	$(NEXTEST) --test system
 	./tests/clients/packages/run.sh
 	$(call install,skopeo)
-	./image/test.sh
+	./packaging/test.sh
 	ADAPTERS=kcat,franz $(NEXTEST) --test system --run-ignored only $(QUICK_KAFKA)
 
 examples: build ## run five examples of typical uses of a message queue against a local cluster
@@ -145,13 +145,13 @@ programs = $(if $(filter $1,$(NATIVE)),$(WEIR_BIN_DIR),$(TARGET_DIR)/$(call targ
 .PHONY: dist programs-amd64 programs-arm64 cargo-about
 dist: $(ARCHES:%=programs-%) cargo-about ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
 	@command -v helm > /dev/null || ./.ci/tool helm 3.15.1 $(TOOLS)
-	./image/dist.sh $(DIST) $(foreach arch,$(ARCHES),$(arch)=$(call programs,$(arch)))
+	./packaging/dist.sh $(DIST) $(foreach arch,$(ARCHES),$(arch)=$(call programs,$(arch)))
 
 # The programs for this machine are those that the tests have started. Those for another processor are cross-compiled.
 programs-$(NATIVE): build
 $(filter-out programs-$(NATIVE),programs-amd64 programs-arm64): programs-%: deps
 	$(call install,g++-$(subst _,-,$(call processor,$*))-linux-gnu qemu-user-static)
-	./image/packages.sh $* > /dev/null # before the long build: apt may offer no packages for that processor
+	./packaging/packages.sh $* > /dev/null # before the long build: apt may offer no packages for that processor
 	rustup target add $(call target,$*)
 	cargo build --release --locked --workspace $(addprefix --bin ,$(SHIPPED)) --target $(call target,$*) \
 	  --config 'target.$(call target,$*).linker="$(call processor,$*)-linux-gnu-gcc"'
@@ -160,13 +160,13 @@ cargo-about:
 	@./.ci/tool cargo-about 0.9.3 $(TOOLS)
 
 image: build cargo-about ## build only the image, for this machine's processor, as the OCI archive weir.tar; needs no container engine
-	rm -rf $(TARGET_DIR)/licenses && ./image/licenses.sh $(TARGET_DIR)/licenses
-	WEIR_LICENSES=$(TARGET_DIR)/licenses ./image/oci.sh weir:$(VERSION) weir.tar
+	rm -rf $(TARGET_DIR)/licenses && ./packaging/licenses.sh $(TARGET_DIR)/licenses
+	WEIR_LICENSES=$(TARGET_DIR)/licenses ./packaging/oci.sh weir:$(VERSION) weir.tar
 	@echo "weir.tar holds weir:$(VERSION); load it with: kind load image-archive weir.tar, or: ctr -n k8s.io images import weir.tar"
 
 .PHONY: sbom
 sbom: deps ## list the crates of the programs in weir.cdx.json (CycloneDX)
-	./image/sbom.sh > weir.cdx.json
+	./packaging/sbom.sh > weir.cdx.json
 
 sim: rocksdb ## run simulated schedules: SEED=n repeats one, RUNS=n runs the first n
 	RUNS=$(RUNS) $(OPTIMIZED_TEST) --test seeds -- --nocapture
@@ -176,10 +176,10 @@ sim-nightly: rocksdb ## run RUNS schedules (10,000)
 	RUNS=$(if $(filter command environment,$(origin RUNS)),$(RUNS),10000) $(OPTIMIZED_TEST) --test seeds -- --nocapture
 
 mutants: deps rocksdb ## break one guarantee after the other in a temporary copy: the tests must fail
-	./broker/mutants.sh
+	./tests/mutants.sh
 
 fuzz: deps rocksdb ## fuzz each decoder of untrusted bytes with libFuzzer, from the kept corpus; SECONDS_EACH=n for longer
-	./broker/fuzz/run.sh
+	./tests/fuzz/run.sh
 
 soak: build ## run load, faults and checks for MINUTES (2); draw memory, open files and disk usage into OUT (soak/)
 	OUT=$(abspath $(or $(OUT),soak)) $(OPTIMIZED_TEST) --test system -- --ignored --nocapture soak::

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Derives an image whose broker supports one feature level less from an archive of image/oci.sh. The image has
+# Derives an image whose broker supports one feature level less from an archive of packaging/oci.sh. The image has
 # no shell, so a small program takes the broker's place and starts it with --feature-level-max.
 #   e2e/lower-level.sh IN.tar NAME:TAG OUT.tar
 set -euo pipefail
@@ -24,4 +24,4 @@ int main(int count, char **given) {
   return 127;
 }
 C
-"$(dirname "$0")/../image/archive.sh" "$root" "$reference" "$out" 65532:65532 /usr/local/bin/weir
+"$(dirname "$0")/../packaging/archive.sh" "$root" "$reference" "$out" 65532:65532 /usr/local/bin/weir

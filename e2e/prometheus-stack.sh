@@ -31,7 +31,7 @@ images() {
   for conda in micromamba mamba conda; do command -v "$conda" >/dev/null && break; done
   "$conda" create --quiet --yes --prefix "$work/conda" --override-channels --channel conda-forge prometheus=$prometheus
   cp conda/bin/prometheus prometheus/bin
-  for name in operator prometheus; do "$root/image/archive.sh" $name stack/$name:1 "$work/out/$name.tar" 65534:65534 /bin/$name; done
+  for name in operator prometheus; do "$root/packaging/archive.sh" $name stack/$name:1 "$work/out/$name.tar" 65534:65534 /bin/$name; done
 }
 
 case ${2:-} in

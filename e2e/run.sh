@@ -47,7 +47,7 @@ offer_release() { # COMMIT
   mkdir "$home/released"
   git -C "$root" archive "$1" charts image | tar -x -C "$home/released"
   export WEIR_IMAGE_RELEASED=weir:released WEIR_CHART_RELEASED=$home/released/charts/weir
-  WEIR_BIN_DIR=$programs "$home/released/image/oci.sh" $WEIR_IMAGE_RELEASED "$home/images/released.tar"
+  WEIR_BIN_DIR=$programs "$home/released/packaging/oci.sh" $WEIR_IMAGE_RELEASED "$home/images/released.tar"
 }
 
 on_own_cluster() ( # FOLDER 'NAME…'
@@ -91,7 +91,7 @@ on_local_clusters() {
   selected=$("$tests/$suite" --ignored --list --format=terse "${names[@]}")
   [ -n "$selected" ] || { echo "no test of e2e/tests/$suite.rs has '${ONLY:-}' in its name"; exit 1; }
   mkdir "$home/images"
-  [ "${PRELOAD:-}" = no ] || "$root/image/oci.sh" $WEIR_IMAGE "$home/images/weir.tar"
+  [ "${PRELOAD:-}" = no ] || "$root/packaging/oci.sh" $WEIR_IMAGE "$home/images/weir.tar"
   if [[ $selected = *feature_level* ]]; then
     export WEIR_IMAGE_LOWER_LEVEL=weir:lower-level
     "$root/e2e/lower-level.sh" "$home/images/weir.tar" $WEIR_IMAGE_LOWER_LEVEL "$home/images/lower-level.tar"

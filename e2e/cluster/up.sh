@@ -157,7 +157,7 @@ ask() { in_net "$net" curl -sfkg -H "Authorization: Bearer e2e" "$server$1"; }
 nodes_ready() { ask '/api/v1/nodes?pretty=true' | grep -c '"reason": "KubeletReady"' || true; }
 
 mkdir -p images commands root-pause && cp "$bin/pause" root-pause/pause
-[ -f images/pause.tar ] || "$here/../../image/archive.sh" root-pause weir/pause:1 images/pause.tar 65535:65535 /pause
+[ -f images/pause.tar ] || "$here/../../packaging/archive.sh" root-pause weir/pause:1 images/pause.tar 65535:65535 /pause
 run etcd "$net" etcd --data-dir etcd --unsafe-no-fsync=true --listen-client-urls http://127.0.0.1:2379 \
   --advertise-client-urls http://127.0.0.1:2379
 start_api

@@ -16,7 +16,7 @@ pack() { # LANGUAGE ENTRYPOINT
   find "$work/$1" -type f \( -name '*.so' -o -perm -u+x \) -print0 | { xargs -0 ldd 2> /dev/null || true; } |
     sed -n 's|.*[[:space:]]\(/[^ ]*\) (0x.*|\1|p' | sort -u | xargs -r cp --dereference --parents --target-directory "$work/$1"
   chmod -R a+rX "$work/$1"
-  "$here/../../image/archive.sh" "$work/$1" "weir-example-$1:$version" "$out/weir-example-$1.tar" 65532:65532 "$2"
+  "$here/../../packaging/archive.sh" "$work/$1" "weir-example-$1:$version" "$out/weir-example-$1.tar" 65532:65532 "$2"
 }
 
 cp -r "$here/go" "$work/source"

@@ -8,7 +8,7 @@ use syn::{Attribute, Fields, FnArg, ImplItem, Item, Signature, TraitItem, UseTre
 
 /// The folder of the client, and of the crate whose types it exports.
 const CRATES: [(&str, &str); 2] =
-    [("clients/rust/src/", "weir_client"), ("records/src/", "weir_records")];
+    [("clients/rust/src/", "weir_client"), ("lib/records/src/", "weir_records")];
 
 /// The items of each module, by its full path.
 struct Modules(BTreeMap<String, Vec<Item>>);

@@ -217,7 +217,10 @@ fn paths_are_found_within_braces() {
 fn modules_import_each_other_without_cycles() {
     for lib in files(&["/src/lib.rs"]) {
         let source = lib.trim_end_matches("lib.rs");
-        if ["broker/", "clients/", "operator/"].iter().any(|folder| source.starts_with(folder)) {
+        if ["broker/", "clients/", "lib/security/", "operator/"]
+            .iter()
+            .any(|folder| source.starts_with(folder))
+        {
             let graph = modules(source);
             let is_in_cycle =
                 |module: &&String| reachable(&graph, module).contains(module.as_str());
@@ -256,7 +259,8 @@ fn within_the_engine_only_the_requests_of_the_facade_depend_on_it() {
 fn listeners_use_only_the_facade() {
     let internal = ["Engine", "Driver", "BrokerView", "PartitionReader", "Remote"];
     for file in files(&[".rs"]) {
-        if file.starts_with("broker/listeners/") || file.starts_with("broker/rpc/") {
+        if ["broker/listeners/", "broker/push/", "broker/rpc/"].iter().any(|f| file.starts_with(f))
+        {
             let code = code(&file);
             assert_eq!(identifiers(&code).find(|name| internal.contains(name)), None, "{file}");
         }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Writes the files of a release into the folder OUT, from programs that are already built. Needs cargo-about and Helm.
-#   image/dist.sh OUT ARCH=BIN…
+#   packaging/dist.sh OUT ARCH=BIN…
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd) repository=$(dirname "$here")
 out=${1:?OUT} builds=("${2:?ARCH=BIN}" "${@:3}")

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Fills the new folder ROOT with the files of the image, and starts each program in it: the programs in BIN, their libraries and the
-# public certificate authorities from the packages of image/packages.sh, and the licences.
-#   image/root.sh ARCH BIN ROOT [PACKAGE.deb…]
-# WEIR_LICENSES is the folder of image/licenses.sh. Only an image for tests may lack it.
+# public certificate authorities from the packages of packaging/packages.sh, and the licences.
+#   packaging/root.sh ARCH BIN ROOT [PACKAGE.deb…]
+# WEIR_LICENSES is the folder of packaging/licenses.sh. Only an image for tests may lack it.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 arch=${1:?ARCH} bin=${2:?BIN} root=${3:?ROOT} packages=("${@:4}")

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Packs root file systems as an OCI archive (https://github.com/opencontainers/image-spec), without a container engine: an index with
 # an image of one layer for each architecture. All files belong to root, except the folder /data, which belongs to USER.
-#   image/archive.sh ROOTS NAME:TAG OUT.tar USER ENTRYPOINT
+#   packaging/archive.sh ROOTS NAME:TAG OUT.tar USER ENTRYPOINT
 # ROOTS is a folder for this machine's architecture, or a list such as amd64=FOLDER,arm64=FOLDER. LABELS is an object of JSON.
 set -euo pipefail
 roots=${1:?ROOTS} reference=${2:?NAME:TAG} out=${3:?OUT.tar} user=${4:?USER} entrypoint=${5:?ENTRYPOINT}

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Downloads the packages of this machine's Debian or Ubuntu that the image contains into the user's cache, and prints their files.
 # The names of the files have the versions, so an update of a package reaches the next image.
-#   image/packages.sh ARCH
+#   packaging/packages.sh ARCH
 set -euo pipefail
 arch=${1:?amd64 or arm64}
 cache=${WEIR_CACHE:-$HOME/.cache/weir}/image-packages/$arch

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Writes the licences of everything that is compiled into the three programs into the folder OUT. Needs cargo-about and jq.
-#   image/licenses.sh OUT
+#   packaging/licenses.sh OUT
 set -euo pipefail
 mkdir -p "${1:?OUT}"
 out=$(realpath "$1")
@@ -9,7 +9,7 @@ cp LICENSE NOTICE "$out"
 cp "$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html" "$out/rust-standard-library.html"
 metadata=$(cargo metadata --locked --format-version 1) # also downloads the crates
 about() { # FOLDER-OF-A-CRATE OUT
-  cargo about generate --frozen --fail --config image/about.toml --manifest-path "$1/Cargo.toml" --output-file "$out/$2" image/about.hbs
+  cargo about generate --frozen --fail --config packaging/about.toml --manifest-path "$1/Cargo.toml" --output-file "$out/$2" packaging/about.hbs
 }
 about cli crates-of-weir-and-weir-broker.txt
 about operator crates-of-weir-operator.txt

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Fuzzes each decoder, beginning with the kept corpus: RUNS_EACH inputs (50000), the same each time, or for SECONDS_EACH, other ones
-# each time. What breaks one is left in broker/fuzz/found. TARGETS="batch manifest" for some of them; MERGE=1 adds what reaches
+# each time. What breaks one is left in tests/fuzz/found. TARGETS="batch manifest" for some of them; MERGE=1 adds what reaches
 # new code to the corpus.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -17,20 +17,20 @@ cargo build --locked -p weir-fuzz --features libfuzzer --bins --target "$host" -
   --config 'profile.dev.package."*".opt-level=1' --config 'profile.dev.opt-level=1'
 fresh=$(mktemp -d)
 trap 'rm -rf "$fresh"' EXIT
-mkdir -p broker/fuzz/found
+mkdir -p tests/fuzz/found
 for target in $targets; do
   mkdir "$fresh/$target"
-  run=("$folder/$host/debug/$target" -max_len=16384 -rss_limit_mb=512 -timeout=10 -artifact_prefix="broker/fuzz/found/$target-")
+  run=("$folder/$host/debug/$target" -max_len=16384 -rss_limit_mb=512 -timeout=10 -artifact_prefix="tests/fuzz/found/$target-")
   # shellcheck disable=SC2086 # two words
-  "${run[@]}" $bound -print_final_stats=1 "$fresh/$target" "broker/fuzz/corpus/$target" 2> "$fresh/log" || {
+  "${run[@]}" $bound -print_final_stats=1 "$fresh/$target" "tests/fuzz/corpus/$target" 2> "$fresh/log" || {
     tail -40 "$fresh/log"
-    echo "fuzz: $target failed on the input that is now in broker/fuzz/found; put it into broker/fuzz/corpus/$target, where every test run reads it"
+    echo "fuzz: $target failed on the input that is now in tests/fuzz/found; put it into tests/fuzz/corpus/$target, where every test run reads it"
     exit 1
   }
   runs=$(sed -n 's/^stat::number_of_executed_units: *//p' "$fresh/log")
   memory=$(sed -n 's/^stat::peak_rss_mb: *//p' "$fresh/log")
   echo "fuzz: $target: $runs inputs, at most $memory MiB, none broke it"
   if [ -n "${MERGE:-}" ]; then
-    "${run[@]}" -merge=1 "broker/fuzz/corpus/$target" "$fresh/$target" 2> /dev/null
+    "${run[@]}" -merge=1 "tests/fuzz/corpus/$target" "$fresh/$target" 2> /dev/null
   fi
 done

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Tests the scripts of this folder with a small C++ program in the place of Weir's.
-#   image/test.sh [ARCH…]     by default, for this machine's architecture; another needs its cross compiler and qemu-user-static
+#   packaging/test.sh [ARCH…]     by default, for this machine's architecture; another needs its cross compiler and qemu-user-static
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd) native=$(dpkg --print-architecture)
 arches=("${@:-$native}")
 work=$(mktemp -d); trap 'rm -rf "$work"' EXIT
 chmod 755 "$work"
 cd "$work"
-fail() { echo "image/test.sh: $*" >&2; exit 1; }
+fail() { echo "packaging/test.sh: $*" >&2; exit 1; }
 expect() { [ "$2" = "$3" ] || fail "$1: expected '$3', found '$2'"; } # WHAT FOUND EXPECTED
 refuses() { # TEXT COMMAND…
   ! "${@:2}" > said 2>&1 || fail "${*:2} succeeded"

@@ -1,4 +1,5 @@
-# The image with all three programs: weir, weir-broker, weir-operator. `image/oci.sh` makes the same without an engine.
+# The image with all three programs: weir, weir-broker, weir-operator. `packaging/oci.sh` makes the same without an engine.
+# Build it from the root of the repository: docker build --file packaging/Dockerfile .
 # A release sets both base images by digest, such as --build-arg BASE=gcr.io/distroless/cc-debian12@sha256:...
 ARG BUILDER=rust:1.95-bookworm
 ARG BASE=gcr.io/distroless/cc-debian12:nonroot
@@ -11,7 +12,7 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/target --mount=type=cache,target=/root/.cache/weir \
     CARGO_TARGET_DIR=/target cargo auditable build --release --locked --workspace --bin weir --bin weir-broker --bin weir-operator && \
-    ./image/licenses.sh /out/licenses && \
+    ./packaging/licenses.sh /out/licenses && \
     mkdir -p /out/data && cp /target/release/weir /target/release/weir-broker /target/release/weir-operator /out/
 
 FROM $BASE

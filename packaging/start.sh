@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs a program of an image's root file system with the loader and the libraries of that root; one for another processor under
 # qemu-user. Started by root, the program sees only that folder, and has the image's user.
-#   image/start.sh ROOT PROGRAM ARGUMENT…
+#   packaging/start.sh ROOT PROGRAM ARGUMENT…
 set -euo pipefail
 root=$(realpath "${1:?ROOT}") name=${2:?PROGRAM}
 program=/usr/local/bin/$name
@@ -16,7 +16,7 @@ libraries=$root/usr/lib/$processor-linux-gnu
 loader=$(sed -n 's/.*program interpreter: \(.*\)]/\1/p' <<< "$headers")
 [ -L "$root$loader" ] || [ -f "$root$loader" ] || fail "its loader $loader is missing"
 while read -r library; do
-  [ -e "$libraries/$library" ] || fail "$library is missing; add its package to image/packages.sh"
+  [ -e "$libraries/$library" ] || fail "$library is missing; add its package to packaging/packages.sh"
 done < <(sed -n 's/.*(NEEDED).*\[\(.*\)]/\1/p' <<< "$headers")
 qemu=
 [ "$processor" = "$(uname -m)" ] || qemu=$(command -v "qemu-$processor-static") || fail "please install qemu-user-static"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the image as an OCI archive without a container engine. The Dockerfile builds the same programs into an image with an engine.
-#   image/oci.sh NAME:TAG OUT.tar [ARCH=BIN…]
+#   packaging/oci.sh NAME:TAG OUT.tar [ARCH=BIN…]
 # Each BIN is a folder of programs. The default is $WEIR_BIN_DIR, or target/release, for this machine's architecture.
 # With ROOTS=FOLDER, the root file systems are kept in FOLDER/ARCH.
 set -euo pipefail

@@ -174,7 +174,7 @@ mutate "a message is delivered at its expiry" $core/delivery/removal.rs '*at <= 
 mutate "a subscription expires although it was used" $core/machine/metadata/expiry.rs '*at_ms < due_ms' '*at_ms < due_ms / 2'
 mutate "a backlog quota ignores proposed batches" $core/replica/backlog.rs 'end: lead.next_offset' 'end: self.machine().next_offset()'
 mutate "failed deliveries are forgotten at a failover" $dispatcher/acks.rs 'update.failed.extend(self.delivery.take_failed());' 'self.delivery.take_failed();'
-mutate "a stream still publishes after its grant has ended" broker/engine/src/access/mod.rs 'last.generation != generation || last.topic != topic' 'last.topic != topic'
+mutate "a stream still publishes after its grant has ended" broker/engine/src/auth/access/mod.rs 'last.generation != generation || last.topic != topic' 'last.topic != topic'
 mutate "a consumer stays attached after its grant has ended" $dispatcher.rs 'self.check_grants(&meta, found)?;' ''
 cursor=$core/machine/partition/cursor.rs
 mutate "reach: losses are not written to the log" $dispatcher/acks.rs 'self.limits.take_losses().or(update.losses)' 'self.limits.take_losses().and(None)'
@@ -189,8 +189,8 @@ mutate "adoption: the offsets of an adopted group expire" $core/node/coordinator
 mutate "adoption: retention ignores a group that holds it" $core/node/maintenance.rs '|group| !group.holds_retention' '|_| true'
 mutate "adoption: every adopted group holds retention" $core/node/maintenance.rs '|group| !group.holds_retention' '|_| false'
 mutate "adoption: older brokers ignore the adopted group" $core/machine/metadata/levels.rs 'return LEVEL_ADOPTION;' 'return LEVEL_ADOPTION.min(LEVEL_KAFKA);'
-mutate "adoption: a cursor follows its group only forward" broker/engine/src/adoption.rs 'offset != position' 'offset > position'
-latest=broker/engine/src/latest.rs
+mutate "adoption: a cursor follows its group only forward" broker/engine/src/subscribe/adoption.rs 'offset != position' 'offset > position'
+latest=broker/engine/src/read/latest.rs
 mutate "lookup: a key is lost while it is compacted" $latest '|| weir_records::is_compacted(&batch.data)' ''
 mutate "lookup: a superseded record counts as a deleted key" $latest 'removed = found;' 'removed = found; if removed.is_some() { return Ok(None); }'
 mutate "lookup: records before the start of the log are found" $latest 'batch.base_offset.max(log.tail.start_offset())' 'batch.base_offset'

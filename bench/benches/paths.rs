@@ -41,7 +41,7 @@ fn authorization(criterion: &mut Criterion) {
     group.bench_function("warm-call", |bencher| bencher.iter(grants::decide_call(1)));
     group.bench_function("cold-call", |bencher| bencher.iter(grants::decide_call(10_000)));
     let policies = grants::policies(10_000);
-    let compile = || weir_engine::grants::compile(policies.iter());
+    let compile = || weir_engine::auth::grants::compile(policies.iter());
     group.bench_function("compile-10000-policies", |bencher| bencher.iter(compile));
     let (access, index) = (grants::access(), Arc::new(compile()));
     group.bench_function("swap", |bencher| bencher.iter(|| access.set_policies(index.clone())));

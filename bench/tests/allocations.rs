@@ -36,7 +36,7 @@ fn a_granted_call_or_batch_is_decided_without_an_allocation() {
 fn ten_thousand_policies_need_less_than_64_mib_while_their_index_is_replaced() {
     let counted = allocation_counter::measure(|| {
         let policies = grants::policies(10_000);
-        drop([(); 2].map(|()| weir_engine::grants::compile(policies.iter())));
+        drop([(); 2].map(|()| weir_engine::auth::grants::compile(policies.iter())));
     });
     println!("policies and two indexes: {} MiB", counted.bytes_max >> 20);
     assert!(counted.bytes_max < 64 << 20);

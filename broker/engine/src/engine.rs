@@ -1,17 +1,17 @@
 //! The parts of a broker that its tasks and requests share, and the checks that they use.
 
-use crate::access::Access;
-use crate::attendance::Attendance;
-use crate::budget::Budget;
-use crate::driver::Driver;
+use crate::auth::access::Access;
 use crate::error::{Error, ErrorKind};
-use crate::latest::KeyIndexes;
+use crate::memory::budget::Budget;
+use crate::memory::unpack::Unpacker;
 use crate::metrics::Metrics;
 use crate::quota::Quotas;
-use crate::readiness::why_not_ready;
-use crate::remote::Remote;
-use crate::unpack::Unpacker;
-use crate::view::{BrokerView, PartitionReader};
+use crate::read::latest::KeyIndexes;
+use crate::runtime::driver::Driver;
+use crate::runtime::readiness::why_not_ready;
+use crate::runtime::remote::Remote;
+use crate::runtime::view::{BrokerView, PartitionReader};
+use crate::subscribe::consumer_counts::Attendance;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,16 +3,16 @@
 mod simulated;
 
 use crate::Engine;
-use crate::clock::Clock;
-use crate::driver::{self, Applied, Driver, PeerSender};
 use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
 use crate::metrics::Metrics;
 use crate::quota::Demand;
-use crate::readiness::why_not_ready;
-use crate::remote::{Forwarded, Remote};
+use crate::runtime::clock::Clock;
+use crate::runtime::driver::{self, Applied, Driver, PeerSender};
+use crate::runtime::readiness::why_not_ready;
+use crate::runtime::remote::{Forwarded, Remote};
+use crate::runtime::view::BrokerView;
 use crate::subscribe::SubscriptionPartition;
-use crate::view::BrokerView;
 use futures::future::{BoxFuture, ready};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ impl Remote for Alone {
         &self,
         _: &Broker,
         _: Vec<String>,
-    ) -> BoxFuture<'_, Result<Vec<crate::remote::GroupPositions>, Error>> {
+    ) -> BoxFuture<'_, Result<Vec<crate::runtime::remote::GroupPositions>, Error>> {
         Box::pin(ready(unreachable()))
     }
 
@@ -87,14 +87,14 @@ impl PeerSender for Alone {
 /// Starts an engine that permits everything; returns it once it is ready.
 pub(crate) async fn start() -> Engine {
     let engine = start_with(open_settings()).await;
-    tokio::spawn(crate::grants::follow(engine.clone()));
+    tokio::spawn(crate::auth::grants::follow(engine.clone()));
     engine
 }
 
 /// Starts an engine that enforces grants and has none; returns it once it is ready.
 pub(crate) async fn start_enforcing() -> Engine {
     let engine = start_with(watch::channel(Arc::default()).1).await;
-    tokio::spawn(crate::grants::follow(engine.clone()));
+    tokio::spawn(crate::auth::grants::follow(engine.clone()));
     engine.policies_in_force().await;
     engine
 }
@@ -194,8 +194,8 @@ impl Engine {
     pub(crate) async fn publish_value(&self, value: &'static str) {
         let record = Record { value: Some(value.into()), ..Default::default() };
         let batch = records::encode(&[record], Compression::None, None).unwrap();
-        let limit = crate::forward::Limit::Topic;
-        crate::forward::append(self, "default/t", 0, batch, limit).await.unwrap();
+        let limit = crate::publish::forward::Limit::Topic;
+        crate::publish::forward::append(self, "default/t", 0, batch, limit).await.unwrap();
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use weir_engine::Broker;
 use weir_engine::error::Error;
-use weir_engine::fetch::Position;
+use weir_engine::facade::fetch::Position;
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::subscribe::seek::Target;
 use weir_proto::v1::publisher_client::PublisherClient;

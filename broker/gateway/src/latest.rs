@@ -9,8 +9,8 @@ use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::time::Duration;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::fetch::Position;
-use weir_engine::unpack::LogRecord;
+use weir_engine::facade::fetch::Position;
+use weir_engine::memory::unpack::LogRecord;
 use weir_proto::v1::{self, log_client::LogClient};
 use weir_security::{Action, Session};
 

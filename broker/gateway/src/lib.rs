@@ -33,4 +33,4 @@ pub use read::{ReadFrom, ReadPosition, Reader, Records};
 pub use receive::{Credit, Lease, ReceiveSpec, Receiver};
 pub use received::{Handover, Received, ReceivedMessage};
 pub use settle::{REASON_BYTES_MAX, Settlement};
-pub use weir_engine::unpack::LogRecord;
+pub use weir_engine::memory::unpack::LogRecord;

@@ -10,12 +10,12 @@ use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use weir_engine::budget::{Answers, Held};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::fetch::{Offsets, Position};
+use weir_engine::facade::fetch::{Offsets, Position};
+use weir_engine::memory::budget::{Answers, Held};
+use weir_engine::memory::unpack::{LogRecord, Unpacker};
 use weir_engine::model::LogBatch;
 use weir_engine::subscribe::dispatcher::owned;
-use weir_engine::unpack::{LogRecord, Unpacker};
 use weir_proto::v1::{self, log_client::LogClient};
 use weir_security::{Action, Session};
 

@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 use tower::ServiceExt as _;
 use weir_core::ids::BrokerId;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::view::BrokerView;
+use weir_engine::runtime::view::BrokerView;
 use weir_rpc::forwarded::{self, Connector, ForwardChannel};
 use weir_rpc::status::{self, OrStatus as _};
 use weir_tls::dial::Dialer;

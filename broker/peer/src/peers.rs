@@ -19,9 +19,9 @@ use weir_core::effects::{
 use weir_core::eraftpb::{Entry, EntryType, Message, MessageType};
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId};
 use weir_core::node::incarnation::{Incarnation, IncarnationAnswer, IncarnationQuery};
-use weir_engine::driver::PeerSender;
 use weir_engine::error::ErrorKind;
-use weir_engine::view::BrokerView;
+use weir_engine::runtime::driver::PeerSender;
+use weir_engine::runtime::view::BrokerView;
 use weir_proto::v1;
 use weir_proto::v1::peer_client::PeerClient;
 use weir_rpc::status;

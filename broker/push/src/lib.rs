@@ -39,8 +39,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use weir_engine::Broker;
-use weir_engine::budget::Answers;
 use weir_engine::error::Error;
+use weir_engine::memory::budget::Answers;
 use weir_engine::model::{OffsetRange, Push, Return};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::{Inlet, Sent};
@@ -445,7 +445,7 @@ pub fn to_request(
 mod tests {
     use super::*;
     use tokio::sync::mpsc;
-    use weir_engine::budget::Budget;
+    use weir_engine::memory::budget::Budget;
     use weir_engine::subscribe::outlet;
     use weir_engine::subscribe::response::Response;
     use weir_records::Record;

@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use weir_engine::Broker;
-use weir_engine::budget::Answers;
-use weir_engine::cluster::ClusterView;
+use weir_engine::facade::cluster::ClusterView;
+use weir_engine::memory::budget::Answers;
 use weir_engine::model::{Push, RaftGroupId, Subscription, Topic};
 use weir_security::Session;
 
@@ -55,7 +55,7 @@ pub async fn supervise(broker: Broker, requests_max: usize) {
             Ok(cluster) => supervisor.update(&cluster),
             Err(_) => supervisor.pushers.clear(), // the broker may not see any subscription
         }
-        weir_engine::clock::pause(CHECK_EVERY).await;
+        weir_engine::runtime::clock::pause(CHECK_EVERY).await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! Encoded answers that contain messages. tonic keeps the buffer of a stream's last answer until
 //! the next one, and passes an answer to HTTP/2 as a whole. Here an answer is encoded when the
 //! connection requests it and passed on in pieces as windows open. Its bytes belong to the
-//! [budget](weir_engine::budget) until the last piece is written. Answers that tonic encodes have
+//! [budget](weir_engine::memory::budget) until the last piece is written. Answers that tonic encodes have
 //! their memory reserved before they are built ([`Reserving`]).
 
 use bytes::{BufMut as _, Bytes};
@@ -18,7 +18,7 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
 use tonic::{Response, Status};
-use weir_engine::budget::{Answers, Budget, Connection, Held};
+use weir_engine::memory::budget::{Answers, Budget, Connection, Held};
 
 /// Size of the pieces that are passed to HTTP/2; an answer counts as handed out with its last one.
 const PIECE_BYTES: usize = 64 << 10;
@@ -235,7 +235,7 @@ mod tests {
     use super::*;
     use futures::FutureExt as _;
     use std::sync::atomic::AtomicUsize;
-    use weir_engine::budget::{ANSWER_BYTES_MAX, PART_BYTES_MAX};
+    use weir_engine::memory::budget::{ANSWER_BYTES_MAX, PART_BYTES_MAX};
     use weir_proto::v1;
 
     fn answer(bytes: usize, budget: &Budget, handed: &Arc<AtomicUsize>) -> EncodedAnswer {

@@ -3,8 +3,8 @@
 
 use crate::names::Names;
 use std::collections::HashSet;
-use weir_engine::budget::ANSWER_BYTES_MAX;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_proto::limits::{CONSUMER_CHARS_MAX, DELAY_MS_MAX, TOPICS_ASKED_MAX, WAIT_MS_MAX};
 use weir_proto::v1;
 use weir_proto::v1::lease_duration::Kind;

@@ -16,9 +16,9 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
 use tonic_types::StatusExt as _;
-use weir_engine::budget::{Connection, Requests};
-use weir_engine::calls::OpenCall;
+use weir_engine::memory::budget::{Connection, Requests};
 use weir_engine::metrics::Metrics;
+use weir_engine::runtime::calls::OpenCall;
 
 /// A service with this layer.
 #[derive(Clone)]
@@ -129,8 +129,8 @@ fn count(headers: &HeaderMap, metrics: &Metrics) {
 mod tests {
     use super::*;
     use crate::status;
-    use weir_engine::calls::Calls;
     use weir_engine::error::{Error, ErrorKind};
+    use weir_engine::runtime::calls::Calls;
 
     #[test]
     fn a_call_is_open_until_its_answer_ends() {

@@ -17,8 +17,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 use tonic::body::Body;
-use weir_engine::budget::{self, RequestMemory, Requests, Share};
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::memory::budget::{self, RequestMemory, Requests, Share};
 use weir_proto::MESSAGE_BYTES_MAX;
 use weir_security::{PrincipalKind, Session};
 
@@ -246,7 +246,7 @@ mod tests {
     use futures::{FutureExt as _, StreamExt as _};
     use http_body_util::{BodyExt as _, StreamBody};
     use tonic::Code;
-    use weir_engine::budget::REQUESTS_BYTES_MAX;
+    use weir_engine::memory::budget::REQUESTS_BYTES_MAX;
 
     // the methods with the largest requests
     const CALL: &str = "/weir.v1.Peer/Forward";

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use weir_core::node::Node;
-use weir_engine::driver::Driver;
+use weir_engine::runtime::driver::Driver;
 use weir_store::rocks::RocksStore;
 use weir_store::room;
 

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use weir_core::features::LEVEL_MAX;
-use weir_engine::clock;
+use weir_engine::runtime::clock;
 use weir_net::Deadlines;
 use weir_proto::limits::RACK_CHARS_MAX;
 use weir_proto::names::{self, host};

@@ -19,7 +19,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use weir_core::storage::StoreError;
 use weir_engine::metrics::Metrics;
-use weir_engine::vital;
+use weir_engine::runtime::exit;
 use weir_store::rocks::RocksStore;
 use weir_store::{room, synced, torn};
 
@@ -212,7 +212,7 @@ pub fn exit_after_removal(data: &Path, broker: u64, why: &str) -> ! {
     if let Err(error) = write_synced(&data.join(REMOVED), &format!("broker {broker} {why}")) {
         output::note(format_args!("weir-broker: {}: {error}", data.display()));
     }
-    vital::exit(EXIT_RESTART)
+    exit::exit(EXIT_RESTART)
 }
 
 /// Returns whether other brokers can replace everything in this broker's store.
@@ -238,7 +238,7 @@ pub async fn open(
         Ok(Some(_)) => {}
         Ok(None) => write_synced(&data.join(FORMAT_FILE), &FORMAT.to_string())
             .with_context(|| format!("cannot write to {}", data.display()))?,
-        Err(error @ FormatError::Newer { .. }) => vital::too_old(error),
+        Err(error @ FormatError::Newer { .. }) => exit::too_old(error),
         Err(error) => return Err(error.into()),
     }
     let path = database(data);
@@ -337,7 +337,7 @@ pub async fn watch(store: Weak<RocksStore>, metrics: Arc<Metrics>, can_replace: 
                     "weir-broker: the store is damaged ({what}); \
                      restarting to rebuild it from the other brokers"
                 ));
-                vital::exit(EXIT_RESTART);
+                exit::exit(EXIT_RESTART);
             }
         }
         drop(store);

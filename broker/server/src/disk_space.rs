@@ -10,8 +10,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use weir_core::effects::DiskSpace;
 use weir_core::node::Node;
-use weir_engine::driver::Driver;
 use weir_engine::metrics::Metrics;
+use weir_engine::runtime::driver::Driver;
 use weir_store::rocks::RocksStore;
 use weir_store::room::{DISK_BYTES_MIN, of, reserve_of};
 
@@ -135,7 +135,7 @@ impl DiskReserve {
             if filled_in < 2 * CHECK_EVERY {
                 tokio::time::sleep(filled_in.clamp(CHECK_EVERY_MIN, CHECK_EVERY)).await;
             } else {
-                weir_engine::clock::pause(CHECK_EVERY).await;
+                weir_engine::runtime::clock::pause(CHECK_EVERY).await;
             }
         }
     }

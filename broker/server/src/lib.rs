@@ -38,11 +38,11 @@ use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::{Broker, MetadataState};
 use weir_core::node::Node;
 use weir_core::storage::StoreError;
-use weir_engine::clock::Clock;
-use weir_engine::driver::{self, Driver};
 use weir_engine::metrics::Metrics;
-use weir_engine::view::BrokerView;
-use weir_engine::{Engine, catch_up, grants, vital, why_not_ready};
+use weir_engine::runtime::clock::Clock;
+use weir_engine::runtime::driver::{self, Driver};
+use weir_engine::runtime::view::BrokerView;
+use weir_engine::{Engine, auth::grants, runtime::catch_up, runtime::exit, why_not_ready};
 use weir_grpc::GrpcContext;
 use weir_peer::formation::Identity;
 use weir_peer::introductions::Introductions;
@@ -148,10 +148,10 @@ async fn open_and_serve(config: Config) -> anyhow::Result<Running> {
         ports.serve_clients(&config, &context).inspect_err(|_| drop(driver.stop()))?;
     spawn_monitors(&config.data, &engine, &weak_store, reserve, can_replace);
     let keys = issuer_keys::keep_current(engine.clone(), api.clone(), config.key_fetch_interval);
-    vital::spawn("the fetcher of keys", keys);
+    exit::spawn("the fetcher of keys", keys);
     spawn_tasks(&engine, api, shares);
     let me = Broker { id: broker.0, ..me };
-    vital::spawn("the address updater", keep_addresses(engine, me, ports.in_use.clone()));
+    exit::spawn("the address updater", keep_addresses(engine, me, ports.in_use.clone()));
     let [client, peer, admin, metrics_at] = ports.addresses;
     tracing::info!(%broker, %client, %admin, %peer, metrics = %metrics_at, "serving");
     Ok(Running {
@@ -268,15 +268,15 @@ fn start_core(
 
 /// Starts the tasks that act without a request.
 fn spawn_tasks(engine: &Engine, api: weir_engine::Broker, shares: files::Shares) {
-    vital::spawn("the monitor of sessions", api.authenticator.clone().supervise());
-    vital::spawn("the scheduler", api.schedules.clone().supervise());
-    vital::spawn("the limits of subscriptions", api.subscriptions.clone().supervise());
-    vital::spawn("push", weir_webhook::supervise(api, shares.push));
-    vital::spawn("compaction", engine.clone().compact_topics());
-    vital::spawn("the adoption of groups", engine.clone().follow_adopted_groups());
-    vital::spawn("the policy compiler", grants::follow(engine.clone()));
-    vital::spawn("the division of quotas", engine.clone().report_demand());
-    vital::spawn("the readiness monitor", catch_up::watch(engine.clone()));
+    exit::spawn("the monitor of sessions", api.authenticator.clone().supervise());
+    exit::spawn("the scheduler", api.schedules.clone().supervise());
+    exit::spawn("the limits of subscriptions", api.subscriptions.clone().supervise());
+    exit::spawn("push", weir_webhook::supervise(api, shares.push));
+    exit::spawn("compaction", engine.clone().compact_topics());
+    exit::spawn("the adoption of groups", engine.clone().follow_adopted_groups());
+    exit::spawn("the policy compiler", grants::follow(engine.clone()));
+    exit::spawn("the division of quotas", engine.clone().report_demand());
+    exit::spawn("the readiness monitor", catch_up::watch(engine.clone()));
 }
 
 /// Monitors the disk and the store.
@@ -289,13 +289,13 @@ fn spawn_monitors(
 ) {
     let (driver, metrics, store) = (|| driver.clone(), || metrics.clone(), || store.clone());
     let garbage = blob_gc::collect(driver(), store(), data.to_owned());
-    vital::spawn("blob garbage collection", garbage);
-    vital::spawn("the disk-space monitor", reserve.watch(driver(), store(), metrics()));
-    vital::spawn("the store monitor", data_dir::watch(store(), metrics(), can_replace));
+    exit::spawn("blob garbage collection", garbage);
+    exit::spawn("the disk-space monitor", reserve.watch(driver(), store(), metrics()));
+    exit::spawn("the store monitor", data_dir::watch(store(), metrics(), can_replace));
     let audited = metrics();
-    vital::spawn("the audit log", async move { audited.audit.write_counts().await });
+    exit::spawn("the audit log", async move { audited.audit.write_counts().await });
     let earlier = data_dir::watch_renamed(data.to_owned(), metrics());
-    vital::spawn("the monitor of earlier stores", earlier);
+    exit::spawn("the monitor of earlier stores", earlier);
 }
 
 /// Opens the core with the data of the store. A broker that has just formed a cluster starts with
@@ -310,7 +310,7 @@ fn open_core(
     let limits = Limits { feature_level_max, ..Default::default() };
     let (id, seed) = (identity.broker_id, uuid::Uuid::new_v4().as_u64_pair().0);
     let mut core = match Node::open(BrokerId(id), store, limits, seed, clock.now()) {
-        Err(StoreError::Unsupported(record)) => vital::too_old(record),
+        Err(StoreError::Unsupported(record)) => exit::too_old(record),
         Err(error) if error.is_damage() => {
             let data = config.data.display();
             return Err(error).with_context(|| {
@@ -355,7 +355,7 @@ async fn keep_addresses(engine: Engine, mut me: Broker, in_use: watch::Receiver<
         {
             tracing::debug!(%error, "cannot update the addresses in the metadata; retrying");
         }
-        weir_engine::clock::pause(Duration::from_millis(wait_ms)).await;
+        weir_engine::runtime::clock::pause(Duration::from_millis(wait_ms)).await;
     }
 }
 
@@ -421,7 +421,7 @@ mod tests {
     use tonic::transport::Channel;
     use tonic::{Request, Status};
     use tonic_types::StatusExt as _;
-    use weir_engine::budget::PART_BYTES_MAX;
+    use weir_engine::memory::budget::PART_BYTES_MAX;
     use weir_proto::v1;
     use weir_proto::v1::metadata_server::Metadata as _;
 

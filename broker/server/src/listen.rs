@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{SetOnce, watch};
 use weir_engine::metrics::Metrics;
-use weir_engine::{Broker, vital};
+use weir_engine::{Broker, runtime::exit};
 use weir_grpc::{ForwardedServices, GrpcContext, GrpcServer, Report};
 use weir_http::HttpServer;
 use weir_http::api::ApiServer;
@@ -90,7 +90,7 @@ impl Ports {
         warn_if_exposed(config, &settings.borrow());
         let addresses = [in_use.borrow().listeners[0].bound, peer, admin, metrics_at];
         let dialer = reloader.dialer.clone();
-        vital::spawn("the reloading of settings", async move {
+        exit::spawn("the reloading of settings", async move {
             let _keeps_its_ports = plain;
             reloader.run().await;
         });
@@ -168,7 +168,7 @@ fn opener(servers: Servers, limits: Arc<Limits>, of_scrapers: Arc<Limits>) -> Op
 
 fn serve<L: Listener>(socket: Socket, mut port: Port, server: &Later<L>) {
     let server = server.clone();
-    vital::spawn("a listener", async move {
+    exit::spawn("a listener", async move {
         let server = tokio::select! {
             server = server.wait() => server.clone(),
             _ = port.transport.wait_for(|_| false) => return,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
-use weir_engine::audit::{Event, Kind, Outcome};
+use weir_engine::auth::audit::{Event, Kind, Outcome};
 use weir_engine::metrics::Metrics;
 use weir_net::{Callers, Socket, Transport};
 use weir_proto::v1;
@@ -99,7 +99,7 @@ impl Reloader {
     /// Follows the files. Never returns.
     pub(crate) async fn run(mut self) {
         while self.config.settings.is_some() {
-            weir_engine::clock::pause(self.config.reload_every).await;
+            weir_engine::runtime::clock::pause(self.config.reload_every).await;
             if let Err(error) = self.reload().await {
                 if let Err(error) = self.reload_revocations().await {
                     tracing::debug!(error = format!("{error:#}"), "a revocation list is invalid");

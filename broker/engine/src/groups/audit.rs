@@ -3,7 +3,7 @@
 
 use super::requests::{GroupAnswer, GroupRequest};
 use super::{GroupFailure, GroupName, Groups};
-use crate::audit::Act;
+use crate::auth::audit::Act;
 use crate::error::Error;
 use weir_security::Session;
 

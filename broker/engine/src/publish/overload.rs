@@ -1,9 +1,9 @@
 //! Publishers that are faster than their partition.
 
 use super::Batch;
-use crate::budget::PUBLISHES_BYTES_MAX;
 use crate::error::Error;
-use crate::forward::{self, Limit};
+use crate::memory::budget::PUBLISHES_BYTES_MAX;
+use crate::publish::forward::{self, Limit};
 use crate::{Broker, Engine, testing};
 use futures::FutureExt as _;
 use futures::future::join_all;

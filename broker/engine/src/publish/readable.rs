@@ -3,8 +3,8 @@
 
 use super::Batch;
 use crate::error::{Error, ErrorKind};
-use crate::fetch::Position;
-use crate::log::OpenLog;
+use crate::facade::fetch::Position;
+use crate::facade::log::OpenLog;
 use crate::{Broker, testing};
 use bytes::Bytes;
 use weir_core::batch::{BatchHeader, max_timestamp_ms};

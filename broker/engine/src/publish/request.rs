@@ -8,14 +8,14 @@
 //! batch first, so if it repeats this one, no earlier batch is missing.
 
 use super::{Accepted, Batch, invalid_records};
-use crate::access::LastTopic;
-use crate::broker::Broker;
-use crate::driver::{AckTo, Append};
+use crate::auth::access::LastTopic;
+use crate::auth::login::lock;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
-use crate::login::lock;
+use crate::facade::broker::Broker;
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
+use crate::runtime::driver::{AckTo, Append};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;

@@ -3,6 +3,8 @@
 //! caller that gives up has therefore paid nothing. Connections and streams are counted for each
 //! broker, and refused at their limit.
 
+pub(crate) mod core_time;
+pub(crate) mod demand;
 mod division;
 mod gate;
 mod producer_ids;
@@ -14,10 +16,10 @@ pub use division::Demand;
 pub(crate) use gate::ReadGate;
 pub(crate) use rules::{Charge, Usage};
 
-use crate::budget::Connection;
 use crate::error::{Error, ErrorKind};
+use crate::memory::budget::Connection;
 use crate::metrics::Metrics;
-use crate::view::BrokerView;
+use crate::runtime::view::BrokerView;
 use division::{BURSTS_PER_SECOND, Division};
 use rules::{Claim, Claims};
 use std::collections::HashMap;

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::Broker;
-use crate::budget::PUBLISHES_BYTES_MAX;
-use crate::fetch::Position;
+use crate::facade::fetch::Position;
+use crate::memory::budget::PUBLISHES_BYTES_MAX;
 use crate::publish::Batch;
 use crate::subscribe::Receives;
 use crate::subscribe::dispatcher::{ToPublish, Update};

@@ -4,11 +4,11 @@
 
 use super::portion::{Batch, Portion, pack};
 use super::{BATCH_MAX, READ_BYTES, Scheduler, TAKEN_MAX};
-use crate::budget;
 use crate::engine::Found;
 use crate::error::{Error, ErrorKind};
-use crate::forward::{self, Limit};
-use crate::view::PartitionReader;
+use crate::memory::budget;
+use crate::publish::forward::{self, Limit};
+use crate::runtime::view::PartitionReader;
 use std::collections::VecDeque;
 use tokio::sync::OwnedSemaphorePermit;
 use weir_core::machine::partition::cursor::{OffsetRange, PublishIntent};

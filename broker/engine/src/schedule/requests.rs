@@ -3,7 +3,7 @@
 use super::{Cancel, OVERHEAD_BYTES, RETRY, Schedules, message};
 use crate::engine::{Appended, BATCH_BYTES_DEFAULT, Found, check_bytes, no_key, placements};
 use crate::error::{Error, ErrorKind};
-use crate::forward::{self, Limit};
+use crate::publish::forward::{self, Limit};
 use crate::quota::{Charge, Usage};
 use tokio::sync::oneshot;
 use tokio::time::sleep;

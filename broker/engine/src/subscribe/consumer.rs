@@ -6,9 +6,9 @@ use super::dispatcher::{
 };
 use super::outlet::{self, Inlet};
 use super::{Permitted, Resolved};
-use crate::budget::Answers;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
+use crate::memory::budget::Answers;
 use crate::quota::ReadGate;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

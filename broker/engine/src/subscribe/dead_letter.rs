@@ -4,7 +4,7 @@
 
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
-use crate::forward::{self, Limit, Origin, Published, Reason};
+use crate::publish::forward::{self, Limit, Origin, Published, Reason};
 use bytes::Bytes;
 use weir_core::delivery::Cause;
 use weir_core::ids::{RaftGroupId, SubscriptionId};

@@ -34,12 +34,12 @@ use super::rate_limit::{Throttle, Throttles};
 use super::response::PassedOver;
 use super::selection::Selection;
 use super::unreadable::{Reported, Unreadable};
-use crate::budget::Answers;
-use crate::driver::Promise;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
-use crate::tasks::Tasks;
-use crate::view::PartitionReader;
+use crate::memory::budget::Answers;
+use crate::runtime::driver::Promise;
+use crate::runtime::tasks::Tasks;
+use crate::runtime::view::PartitionReader;
 use acks::{Confirm, ResultPublished};
 use bytes::Bytes;
 use consumers::Consumer;
@@ -467,7 +467,7 @@ impl Dispatcher {
 mod tests {
     use super::consumers::CONSUMERS_MAX;
     use super::*;
-    use crate::budget::PUBLISHES_BYTES_MAX;
+    use crate::memory::budget::PUBLISHES_BYTES_MAX;
     use crate::subscribe::Permitted;
     use crate::testing;
     use weir_core::machine::metadata::state::Start;

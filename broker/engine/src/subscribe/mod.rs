@@ -1,11 +1,14 @@
 //! Subscriptions: each has a dispatcher in every partition led here, which consumers reach by the
 //! name of the subscription.
 
+pub(crate) mod adoption;
 mod consumer;
+pub(crate) mod consumer_counts;
 pub mod dead_letter;
 pub mod dispatcher;
 pub mod filter;
 pub mod outlet;
+pub(crate) mod positions;
 pub mod rate_limit;
 pub mod response;
 pub mod seek;
@@ -14,7 +17,7 @@ pub mod selector;
 mod supervisor;
 mod unreadable;
 
-use crate::access::{Caller, Needs};
+use crate::auth::access::{Caller, Needs};
 use crate::engine::{Engine, Found, check_id};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;

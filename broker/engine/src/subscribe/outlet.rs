@@ -3,8 +3,8 @@
 //! uncounted, and until then their leases are extended.
 
 use super::response::Response;
-use crate::budget::{Answers, Held};
 use crate::error::Error;
+use crate::memory::budget::{Answers, Held};
 use crate::quota::ReadGate;
 use futures::Stream;
 use std::collections::VecDeque;
@@ -290,7 +290,7 @@ impl Outlet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::Budget;
+    use crate::memory::budget::Budget;
     use crate::subscribe::response::{Content, Message};
     use weir_records::Record;
 

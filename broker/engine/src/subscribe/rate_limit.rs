@@ -1,7 +1,7 @@
 //! Rate limits of subscriptions. All partitions of a subscription that this broker leads share one
 //! allowance. The declared rate is divided among brokers by the number of partitions they lead.
 
-use crate::view::BrokerView;
+use crate::runtime::view::BrokerView;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tokio::time::Instant;

@@ -2,7 +2,7 @@
 
 use super::dispatcher::{ConsumerCommand, SeekTo, Subscriptions};
 use super::{Permitted, Resolved, SubscriptionPartition};
-use crate::access::Caller;
+use crate::auth::access::Caller;
 use crate::engine::check_range;
 use crate::error::{Error, ErrorKind};
 use weir_core::ids::SubscriptionId;

@@ -2,7 +2,7 @@
 //! of subscriptions that are not used, and the review of stored filters.
 
 use super::dispatcher::{Subscriptions, has_limits};
-use crate::access::Needs;
+use crate::auth::access::Needs;
 use crate::engine::Engine;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,14 +44,14 @@ impl Subscriptions {
             let texts = meta.subscriptions.values().map(|s| s.spec.filter.as_str());
             let texts = texts.filter(|text| !text.is_empty()).collect();
             self.filters.review(texts).await;
-            crate::clock::pause(REVIEW_INTERVAL).await;
+            crate::runtime::clock::pause(REVIEW_INTERVAL).await;
         }
     }
 
     async fn keep_dispatchers(&self) {
         let Engine { view, access, .. } = &self.engine;
         loop {
-            crate::clock::pause(INTERVAL).await;
+            crate::runtime::clock::pause(INTERVAL).await;
             let Ok(meta) = view.recent_metadata() else { continue };
             let mut starts = Vec::new();
             for found in meta.subscriptions.values().filter(|s| has_limits(&s.spec)) {
@@ -94,7 +94,7 @@ struct Expiry {
 impl Expiry {
     async fn run(mut self) {
         loop {
-            crate::clock::pause(INTERVAL).await;
+            crate::runtime::clock::pause(INTERVAL).await;
             let Ok(meta) = self.engine.view.recent_metadata() else { continue };
             self.count_losses(&meta);
             self.record_uses(&meta, self.engine.view.stamp_ms()).await;

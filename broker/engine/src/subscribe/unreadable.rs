@@ -5,10 +5,10 @@
 //! batches that were not moved yet.
 
 use super::dead_letter::{self, Source};
-use crate::budget::Budget;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
-use crate::view::PartitionReader;
+use crate::memory::budget::Budget;
+use crate::runtime::view::PartitionReader;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
@@ -228,7 +228,7 @@ async fn move_batch(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::PUBLISHES_BYTES_MAX;
+    use crate::memory::budget::PUBLISHES_BYTES_MAX;
 
     #[test]
     fn reports_are_bounded_however_many_come_before_they_are_examined() {

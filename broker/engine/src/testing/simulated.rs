@@ -3,11 +3,11 @@
 
 use super::{Alone, open, when_ready};
 use crate::Engine;
-use crate::blocking::SIMULATED;
-use crate::clock::Clock;
-use crate::driver::{Driver, Unthreaded};
+use crate::memory::unpack::Unpacker;
 use crate::metrics::Metrics;
-use crate::unpack::Unpacker;
+use crate::runtime::blocking::SIMULATED;
+use crate::runtime::clock::Clock;
+use crate::runtime::driver::{Driver, Unthreaded};
 use std::sync::Arc;
 use std::time::Duration;
 use weir_core::hash::mix;

@@ -24,8 +24,8 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use weir_client::follow::{self, BACKOFF_MAX};
-use weir_engine::budget::Answers;
 use weir_engine::error::Error;
+use weir_engine::memory::budget::Answers;
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_security::{Action, Session};
 

@@ -3,10 +3,10 @@
 use crate::GrpcContext;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
-use weir_engine::access::{Denial, Object};
-use weir_engine::budget::ANSWER_BYTES_MAX;
+use weir_engine::auth::access::{Denial, Object};
+use weir_engine::auth::grants::Checked;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::grants::Checked;
+use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_proto::v1;
 use weir_proto::v1::access_server::Access;
 use weir_rpc::answer::{self, EncodedAnswer, PREFIX_BYTES};

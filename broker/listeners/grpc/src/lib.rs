@@ -29,7 +29,7 @@ pub use server::GrpcServer;
 use std::ops::Deref;
 use std::sync::Arc;
 use weir_engine::Broker;
-use weir_engine::budget::{Answers, Connection};
+use weir_engine::memory::budget::{Answers, Connection};
 use weir_gateway::Gateway;
 use weir_security::{Channel, Origin, Session};
 

@@ -2,8 +2,8 @@
 
 use crate::{GrpcContext, leases};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::forward::Published;
 use weir_engine::model::{OffsetRange, Return};
+use weir_engine::publish::forward::Published;
 use weir_engine::subscribe::dispatcher::{AckOutcome, Extension, Nack, ToPublish};
 use weir_engine::subscribe::seek::Target;
 use weir_engine::subscribe::{Permitted, SubscriptionPartition};

@@ -3,8 +3,8 @@
 
 use prost::Message;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
-use weir_engine::budget::ANSWER_BYTES_MAX;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_proto::limits::PAGE_TOKEN_BYTES_MAX;
 use weir_proto::v1;
 use weir_rpc::answer::PREFIX_BYTES;

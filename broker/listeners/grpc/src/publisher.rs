@@ -5,7 +5,7 @@ use futures::Stream;
 use std::pin::Pin;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::fetch::Position;
+use weir_engine::facade::fetch::Position;
 use weir_engine::publish::{Batch, Outcomes, Producer};
 use weir_gateway::{Outgoing, Publish, Published};
 use weir_proto::v1;

@@ -10,8 +10,8 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
-use weir_engine::budget::Answers;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::memory::budget::Answers;
 use weir_gateway::{
     AckId, Credit, Handover, REASON_BYTES_MAX, ReceiveSpec, Received, ReceivedMessage, Receiver,
     Settlement,

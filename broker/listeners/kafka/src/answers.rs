@@ -11,7 +11,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 use weir_engine::Broker;
-use weir_engine::calls::OpenCall;
+use weir_engine::runtime::calls::OpenCall;
 
 /// Limit of the parts in one write.
 const PARTS_MAX: usize = 256;

@@ -2,8 +2,8 @@
 
 use crate::codec::{Code, Text};
 use crate::context::RequestContext;
-use weir_engine::cluster::ClusterView;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::facade::cluster::ClusterView;
 
 /// Returns the code of an error about a topic or a partition. A handler replaces those that its
 /// API names differently, such as a denial for a group.

@@ -11,8 +11,8 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
-use weir_engine::budget::Held;
-use weir_engine::log::OpenLog;
+use weir_engine::facade::log::OpenLog;
+use weir_engine::memory::budget::Held;
 use weir_engine::model::LogBatch;
 
 /// First version that names topics by their ids.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 use weir_engine::Broker;
-use weir_engine::budget::{Held, RequestMemory, STALLED_AFTER, Share};
+use weir_engine::memory::budget::{Held, RequestMemory, STALLED_AFTER, Share};
 
 /// A frame and its decoded arrays may each have this size without a reservation, in bytes, unless
 /// several requests of the connection are in flight.

@@ -5,7 +5,7 @@ use crate::context::{Reply, RequestContext};
 use crate::partition::{self, code, epoch, is_excessive, throttle_time};
 use futures::future::join_all;
 use std::collections::HashSet;
-use weir_engine::log::OpenLog;
+use weir_engine::facade::log::OpenLog;
 
 const READ_COMMITTED: i8 = 1;
 const LATEST: i64 = -1;

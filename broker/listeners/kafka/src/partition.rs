@@ -6,8 +6,8 @@ use crate::context::{NAME_BYTES_MAX, RequestContext};
 use crate::errors;
 use std::cmp::Ordering;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::fetch::Position;
-use weir_engine::log::OpenLog;
+use weir_engine::facade::fetch::Position;
+use weir_engine::facade::log::OpenLog;
 use weir_security::{Action, Resource};
 
 /// Limit of the partitions in one request, and in one fetch session.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use weir_engine::error::{Error, ErrorKind, Retry};
-use weir_engine::fetch::Position;
+use weir_engine::facade::fetch::Position;
 use weir_engine::model::{BatchError, BatchHeader};
 use weir_engine::publish::{Appender, Batch, Stored};
 

@@ -7,7 +7,7 @@ use crate::errors::{self, Refusal, outcome, visible_cluster};
 use crate::partition::is_excessive;
 use crate::topics::is_too_long;
 use std::collections::{BTreeMap, BTreeSet};
-use weir_engine::cluster::ClusterView;
+use weir_engine::facade::cluster::ClusterView;
 use weir_engine::model::{Assignment, RaftGroupId, ReplicaRecord, Topic};
 use weir_security::Action;
 

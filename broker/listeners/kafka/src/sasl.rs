@@ -9,9 +9,9 @@ use crate::codec::{
 use crate::context::{Reply, RequestContext};
 use std::sync::Arc;
 use std::task::Poll;
-use weir_engine::authenticate::{Credential, SaslExchange};
+use weir_engine::auth::authenticate::{Credential, SaslExchange};
+use weir_engine::auth::login::Login;
 use weir_engine::error::{Error, ErrorKind, Retry};
-use weir_engine::login::Login;
 use weir_security::Channel;
 use weir_security::settings::Mechanism;
 

@@ -18,7 +18,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
-use weir_engine::budget::Connection;
+use weir_engine::memory::budget::Connection;
 use weir_tls::dial::Stream;
 
 /// How long the connections of a protocol stay open.
@@ -209,7 +209,7 @@ mod tests {
     use crate::limits::Deadlines;
     use futures::FutureExt as _;
     use tokio::io::AsyncReadExt as _;
-    use weir_engine::budget::{ANSWER_BYTES_MAX, Budget};
+    use weir_engine::memory::budget::{ANSWER_BYTES_MAX, Budget};
 
     #[tokio::test]
     async fn a_connection_that_reads_no_answers_is_closed_once_others_need_the_memory() {

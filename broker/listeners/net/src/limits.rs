@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use weir_engine::budget;
-use weir_engine::calls::Calls;
+use weir_engine::memory::budget;
 use weir_engine::metrics::Metrics;
+use weir_engine::runtime::calls::Calls;
 use weir_security::settings::AddressLimits;
 
 /// Longest wait for a connection that is closed for another one.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::MetadataMap;
 use weir_engine::Broker;
-use weir_engine::budget::{Answers, Connection};
+use weir_engine::memory::budget::{Answers, Connection};
 use weir_gateway::Gateway;
 use weir_rpc::names::Names;
 use weir_security::Session;

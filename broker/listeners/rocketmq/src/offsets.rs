@@ -7,11 +7,11 @@ use crate::v2::{self, Code, PullMessageResponse as Part, QueryOffsetPolicy};
 use crate::{filter, message, time};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
-use weir_engine::fetch::Position;
+use weir_engine::facade::fetch::Position;
+use weir_engine::memory::unpack::Unpacker;
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::subscribe::seek::Target;
 use weir_engine::subscribe::selector::Selector;
-use weir_engine::unpack::Unpacker;
 use weir_gateway::{LogRecord, Records};
 use weir_rpc::answer::EncodedAnswer;
 

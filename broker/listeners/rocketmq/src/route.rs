@@ -5,8 +5,8 @@ use crate::refusal::{Refusal, ok};
 use crate::v2::{self, AddressScheme, Code, MessageType};
 use std::net::IpAddr;
 use std::ops::Bound;
-use weir_engine::cluster::ClusterView;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::facade::cluster::ClusterView;
 use weir_engine::model::{RaftGroupId, Topic};
 use weir_security::Action;
 

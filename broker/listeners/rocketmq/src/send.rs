@@ -6,7 +6,7 @@ use crate::message;
 use crate::refusal::{Refusal, ok, summary};
 use crate::v2::{self, Code};
 use weir_engine::error::Error;
-use weir_engine::fetch::Position;
+use weir_engine::facade::fetch::Position;
 use weir_gateway::{Outgoing, Publish, Published};
 
 fn parse_handle(topic: String, handle: &str) -> Option<(Position, &str)> {

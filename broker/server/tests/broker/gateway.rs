@@ -11,9 +11,9 @@ use tokio::task::unconstrained;
 use tokio::time::timeout;
 use tonic::Code::Unavailable;
 use weir_checker::{Event, History, Log, RecordPosition};
-use weir_engine::budget::Answers;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::fetch::Position;
+use weir_engine::facade::fetch::Position;
+use weir_engine::memory::budget::Answers;
 use weir_engine::model::RaftGroupId;
 use weir_engine::subscribe::seek::Target;
 use weir_gateway::{

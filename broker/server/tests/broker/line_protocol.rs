@@ -10,10 +10,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use weir_engine::Broker;
-use weir_engine::authenticate::Credential;
-use weir_engine::budget::Connection;
+use weir_engine::auth::authenticate::Credential;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::fetch::Position;
+use weir_engine::facade::fetch::Position;
+use weir_engine::memory::budget::Connection;
 use weir_engine::publish::Batch;
 use weir_net::{Accepted, Callers, Lifetime, Limits, Listener, Port, Socket, Transport};
 use weir_proto::v1;

@@ -2,11 +2,11 @@
 
 use super::consumers::CONSUMERS_MAX;
 use super::{AckOutcome, Dispatcher, Extension, Nack, SeekTo, ToPublish};
-use crate::driver::{Leadership, Promise};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
-use crate::forward::{self, Limit, Origin, Published, Reason};
+use crate::publish::forward::{self, Limit, Origin, Published, Reason};
 use crate::quota::{Charge, Usage};
+use crate::runtime::driver::{Leadership, Promise};
 use crate::subscribe::dead_letter;
 use crate::subscribe::outlet::Outlet;
 use tokio::sync::oneshot;

@@ -1,10 +1,10 @@
 //! Commands of consumers to the dispatcher of their subscription and partition.
 
 use super::{Probe, Settle};
-use crate::access::Caller;
-use crate::budget::{Answers, Budget, Held};
+use crate::auth::access::Caller;
 use crate::error::Error;
-use crate::forward::Published;
+use crate::memory::budget::{Answers, Budget, Held};
+use crate::publish::forward::Published;
 use crate::subscribe::outlet::Outlet;
 use crate::subscribe::response::Message;
 use std::time::Duration;
@@ -254,7 +254,7 @@ pub(crate) enum SeekTo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::{PART_BYTES_MAX, PUBLISHES_BYTES_MAX};
+    use crate::memory::budget::{PART_BYTES_MAX, PUBLISHES_BYTES_MAX};
     use futures::FutureExt as _;
 
     #[tokio::test]

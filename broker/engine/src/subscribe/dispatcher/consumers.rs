@@ -1,9 +1,9 @@
 //! Consumers of a dispatcher: streams and pull calls.
 
 use super::{Dispatcher, Extension, PullLease, Pulled};
-use crate::access::{Caller, Needs};
-use crate::budget::Answers;
+use crate::auth::access::{Caller, Needs};
 use crate::error::{Error, ErrorKind};
+use crate::memory::budget::Answers;
 use crate::subscribe::outlet::Outlet;
 use std::time::Duration;
 use tokio::sync::oneshot;

@@ -4,8 +4,8 @@
 
 use super::{Dispatcher, owned};
 use crate::error::Error;
+use crate::runtime::view::PartitionReader;
 use crate::subscribe::dead_letter::{self, DeadLetter, Source};
-use crate::view::PartitionReader;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::task::JoinSet;

@@ -3,11 +3,11 @@
 use super::consumers::{Consumer, Out};
 use super::read_ahead::Ahead;
 use super::{Dispatcher, KEPT_BYTES_MAX, READ_BYTES, Release, TURN_MESSAGES};
-use crate::budget::ANSWER_BYTES_MAX;
 use crate::error::Error;
+use crate::memory::budget::ANSWER_BYTES_MAX;
+use crate::runtime::view::PartitionReader;
 use crate::subscribe::outlet::Unsent;
 use crate::subscribe::response::{BatchResponses, Content, Message, PassedOver, Response, split};
-use crate::view::PartitionReader;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;

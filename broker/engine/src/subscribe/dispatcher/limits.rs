@@ -3,8 +3,8 @@
 
 use super::{Dispatcher, TICK, ticks};
 use crate::error::Error;
+use crate::runtime::view::PartitionReader;
 use crate::subscribe::dead_letter::{self, EXPIRES};
-use crate::view::PartitionReader;
 use std::time::Duration;
 use tokio::time::Interval;
 use weir_core::delivery::{Bound, Cause, NEVER, SCANNED_MAX, Stall};

@@ -3,7 +3,7 @@
 
 use super::Dispatcher;
 use super::consumers::Out;
-use crate::access::Caller;
+use crate::auth::access::Caller;
 use crate::error::{Error, ErrorKind};
 use tokio::sync::oneshot;
 use tokio::time::Instant;

@@ -3,11 +3,11 @@
 use super::{
     ANNOUNCED_MAX, Dispatcher, KEPT_BYTES_MAX, READ_BYTES, TURN, TURN_MESSAGES, has_limits,
 };
-use crate::budget::Held;
 use crate::error::Error;
+use crate::memory::budget::Held;
+use crate::memory::unpack::{Need, Unpacked, Unpacker};
+use crate::runtime::view::PartitionReader;
 use crate::subscribe::selection::{self, Stopped};
-use crate::unpack::{Need, Unpacked, Unpacker};
-use crate::view::PartitionReader;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;

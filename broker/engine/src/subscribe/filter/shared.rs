@@ -2,8 +2,8 @@
 //! thread, because an accepted filter can take 0.2 s to compile.
 
 use super::Filter;
-use crate::blocking::run_blocking;
 use crate::error::Error;
+use crate::runtime::blocking::run_blocking;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 

@@ -12,7 +12,7 @@ use super::dispatcher::{Subscriptions, ToPublish, Update};
 use super::seek::Target;
 use super::{Receives, SubscriptionSpec};
 use crate::error::ErrorKind;
-use crate::forward::{self, Limit};
+use crate::publish::forward::{self, Limit};
 use crate::testing::{self, Dice};
 use std::sync::Arc;
 use std::time::Duration;

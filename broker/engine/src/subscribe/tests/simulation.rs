@@ -6,7 +6,7 @@
 mod broker;
 mod oracle;
 
-use crate::forward::{self, Limit};
+use crate::publish::forward::{self, Limit};
 use crate::subscribe::dispatcher::{AckOutcome, Subscriptions, ToPublish, Update, priority};
 use crate::subscribe::outlet::Inlet;
 use crate::subscribe::seek::Target;

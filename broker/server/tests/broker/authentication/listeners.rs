@@ -3,8 +3,8 @@
 use super::*;
 use std::sync::Arc;
 use tonic::codegen::Service as _;
-use weir_engine::authenticate::Credential;
-use weir_engine::budget::Connection;
+use weir_engine::auth::authenticate::Credential;
+use weir_engine::memory::budget::Connection;
 use weir_security::settings::CertificateMapping;
 use weir_security::{Channel, Origin};
 

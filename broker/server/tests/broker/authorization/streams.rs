@@ -138,7 +138,7 @@ async fn a_dead_letter_arrives_once_although_a_client_has_tried_its_producer_id(
     tenants.grant("a", &[(X, Publish, "#"), (X, Read, "#"), (X, Consume, "s")]).await;
     let seen = x.metadata().await;
     let place = mix(seen.topics[1].partitions[0].group ^ mix(mix(1))); // offset 0, one seek
-    let forged = weir_engine::forward::own_producer(seen.subscriptions[0].id ^ place);
+    let forged = weir_engine::publish::forward::own_producer(seen.subscriptions[0].id ^ place);
     assert_eq!(producer(x).await("dead", forged, 0).await, Err("PRODUCER".into()));
 
     x.send("t", message!(Message { value: Some("real".into()) }), None).await.unwrap();

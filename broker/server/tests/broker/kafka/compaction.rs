@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use weir_client::consumer::{From, read_partition};
 use weir_client::subscriber::Subscriber;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::fetch::Position;
+use weir_engine::facade::fetch::Position;
 use weir_engine::publish::Batch;
 use weir_gateway::{PullSpec, Settlement};
 use weir_proto::v1::admin_client::AdminClient;

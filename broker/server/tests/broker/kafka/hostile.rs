@@ -5,7 +5,7 @@ use super::logs::{batch, producing, with_topic};
 use super::{Client, single};
 use crate::secured::{Secured, until};
 use tokio::sync::OwnedSemaphorePermit;
-use weir_engine::budget::{Held, PART_BYTES_MAX};
+use weir_engine::memory::budget::{Held, PART_BYTES_MAX};
 use weir_kafka::codec::*;
 
 /// Takes the memory of requests, until less than `left_bytes` are free.

@@ -1,0 +1,134 @@
+//! Limits for callers that may be guessing. They apply before a password is verified, and outlast
+//! the call. So a guesser gains nothing by opening connections or by not waiting for refusals.
+
+use super::recent::Digest;
+use crate::auth::login::lock;
+use crate::error::{Error, ErrorKind};
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::OwnedMutexGuard;
+
+/// Time for which a wrong password blocks the next one for its user from its address.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Limit of waiting calls, beyond one for each address.
+const WAITING_MAX: usize = 2_048;
+/// One address may have 1/16 of the free places.
+const ADDRESS_SHARE: usize = 16;
+
+/// The calls that wait for a verification or for their refusal.
+#[derive(Clone, Default)]
+pub(super) struct Guesses(Arc<Mutex<Waiting>>);
+
+#[derive(Default)]
+struct Waiting {
+    total: usize,
+    by_address: HashMap<Option<IpAddr>, Address>,
+}
+
+#[derive(Default)]
+struct Address {
+    places: usize,
+    /// each waiting call holds a clone, and the first one the lock
+    by_user: HashMap<Digest, Arc<tokio::sync::Mutex<()>>>,
+}
+
+/// Counts a waiting call until it is dropped.
+pub(super) struct Place(Guesses, Option<IpAddr>);
+
+/// The turn to verify a password. Unless it is [released](Self::release), it ends after a pause.
+pub(super) struct Guess(Option<(OwnedMutexGuard<()>, Place)>);
+
+pub(super) fn overloaded() -> Error {
+    Error::new(ErrorKind::Overloaded, "too many password checks are queued; retry")
+}
+
+impl Guesses {
+    /// Returns a place to wait in, unless the address has its share of them.
+    pub(super) fn place(&self, from: Option<IpAddr>) -> Option<Place> {
+        let Waiting { total, by_address } = &mut *lock(&self.0);
+        let address = by_address.entry(from).or_default();
+        if address.places > WAITING_MAX.saturating_sub(*total) / ADDRESS_SHARE {
+            return None;
+        }
+        address.places += 1;
+        *total += 1;
+        Some(Place(self.clone(), from))
+    }
+
+    /// Waits for the turn of a user at an address. Fails with [`ErrorKind::Overloaded`].
+    pub(super) async fn begin(&self, from: Option<IpAddr>, user: Digest) -> Result<Guess, Error> {
+        let place = self.place(from).ok_or_else(overloaded)?;
+        let queue = {
+            let mut waiting = lock(&self.0);
+            let queues = &mut waiting.by_address.entry(from).or_default().by_user;
+            queues.retain(|_, queue| Arc::strong_count(queue) > 1);
+            queues.entry(user).or_default().clone()
+        };
+        Ok(Guess(Some((queue.lock_owned().await, place))))
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let Self(Guesses(waiting), from) = self;
+        let Waiting { total, by_address } = &mut *lock(waiting);
+        let address = by_address.get_mut(from).expect("this place is counted");
+        address.places -= 1;
+        *total -= 1;
+        if address.places == 0 {
+            by_address.remove(from);
+        }
+    }
+}
+
+impl Guess {
+    /// Ends the turn at once, because the password was right or was refused before.
+    pub(super) fn release(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Guess {
+    fn drop(&mut self) {
+        if let Some((held, runtime)) = self.0.take().zip(tokio::runtime::Handle::try_current().ok())
+        {
+            runtime.spawn(async move {
+                tokio::time::sleep(PAUSE).await;
+                drop(held);
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(number: u32) -> Option<IpAddr> {
+        Some(number.to_be_bytes().into())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wrong_password_delays_only_the_next_one_for_its_user_from_its_address() {
+        let (guesses, begun) = (Guesses::default(), tokio::time::Instant::now());
+        for wrong in 0..20 {
+            drop(guesses.begin(address(1), [1; 32]).await.unwrap());
+            for (from, user) in [(1, 2), (1, 2), (2, 1)] {
+                guesses.begin(address(from), [user; 32]).await.unwrap().release();
+            }
+            assert_eq!(begun.elapsed(), wrong * PAUSE);
+        }
+    }
+
+    #[test]
+    fn waiting_calls_are_bounded_and_every_address_has_a_place() {
+        let guesses = Guesses::default();
+        let fill = |from| Vec::from_iter(std::iter::from_fn(|| guesses.place(address(from))));
+        let all: Vec<_> = (0..500).map(fill).collect();
+        assert_eq!((all[0].len(), all[499].len()), (121, 1));
+        assert!(all.into_iter().flatten().count() <= WAITING_MAX + 500);
+        assert!(lock(&guesses.0).by_address.is_empty());
+    }
+}

@@ -1,0 +1,136 @@
+//! The facade: everything that a listener may ask of a broker. A request that reads or changes
+//! messages or metadata names its session, and is refused if the session may not make it. The
+//! requests are in `publish.rs`, `fetch.rs`, `cluster.rs` and `admin.rs`, and in the public fields.
+
+use crate::auth::authenticate::Authenticator;
+use crate::engine::Engine;
+use crate::groups::Groups;
+use crate::inbox::Inboxes;
+use crate::memory::budget::Budget;
+use crate::metrics::Metrics;
+use crate::quota::Quotas;
+use crate::runtime::readiness::{what_is_lacking, why_not_ready};
+use crate::schedule::Schedules;
+use crate::subscribe::Subscriptions;
+use std::sync::Arc;
+use tokio::sync::watch;
+use weir_security::settings::Settings;
+
+/// A running broker, for listeners. It gives no access to its [`Engine`], which acts without a
+/// session. Clones share all state.
+#[derive(Clone)]
+pub struct Broker {
+    pub(crate) engine: Engine,
+    /// Held while a client creates an object within `quotas.declared`.
+    pub(crate) declaring: Arc<tokio::sync::Mutex<()>>,
+    /// Turns credentials into sessions.
+    pub authenticator: Arc<Authenticator>,
+    /// Subscriptions in the partitions led here.
+    pub subscriptions: Subscriptions,
+    /// Scheduled messages in the partitions led here.
+    pub schedules: Schedules,
+    /// Consumer groups, and their coordinators that are led here.
+    pub groups: Groups,
+    /// Inboxes of the requesters that are connected here.
+    pub inboxes: Arc<Inboxes>,
+}
+
+impl Broker {
+    /// Adds subscriptions, schedules and inboxes to a running engine.
+    pub fn new(engine: Engine) -> Self {
+        Self {
+            declaring: Arc::default(),
+            authenticator: Arc::new(Authenticator::new(engine.clone())),
+            subscriptions: Subscriptions::new(engine.clone()),
+            schedules: Schedules::new(engine.clone()),
+            groups: Groups::new(engine.clone()),
+            inboxes: Arc::new(Inboxes::new(engine.clone())),
+            engine,
+        }
+    }
+
+    /// Memory budget in which listeners hold requests and answers.
+    pub fn budget(&self) -> &Budget {
+        &self.engine.budget
+    }
+
+    /// Memory budget in which stored batches are decoded.
+    pub fn unpacker(&self) -> &crate::memory::unpack::Unpacker {
+        &self.engine.unpacker
+    }
+
+    /// Quotas, in which listeners count connections and streams.
+    pub fn quotas(&self) -> &Arc<Quotas> {
+        &self.engine.quotas
+    }
+
+    /// Metrics in which listeners count connections and refusals.
+    pub fn metrics(&self) -> &Arc<Metrics> {
+        &self.engine.metrics
+    }
+
+    /// Settings in use. The receiver reports their changes.
+    pub fn settings(&self) -> &watch::Receiver<Arc<Settings>> {
+        &self.engine.settings
+    }
+
+    /// Returns why a readiness probe fails. The text names no topic or subscription.
+    pub fn why_not_ready(&self) -> Option<String> {
+        let loading = || {
+            self.engine.access.awaits_policies().then(|| "loading the access policies".to_owned())
+        };
+        why_not_ready(&self.engine.view)
+            .or_else(|| what_is_lacking(&self.engine.view))
+            .or_else(loading)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::ErrorKind;
+    use crate::facade::fetch::Position;
+    use crate::facade::messages::Messages;
+    use crate::publish::Batch;
+    use crate::subscribe::SubscriptionPartition;
+    use crate::testing;
+    use std::time::Duration;
+    use weir_security::Session;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn every_request_of_a_client_is_decided_before_anything_is_looked_up() {
+        let engine = testing::start_enforcing().await;
+        engine.create_topic(1).await;
+        let (client, topic_id, partition) = (&testing::client(), 0, 0);
+        let answers = engine.budget.answers(Default::default());
+        let broker = Broker::new(engine);
+        let Broker { schedules, subscriptions, .. } = &broker;
+        for name in ["default/t", "default/unknown"] {
+            let topic = name.to_owned();
+            let at = Position { topic: topic.clone(), topic_id, partition, offset: 0 };
+            let batch = Batch { topic, topic_id, partition, data: Default::default() };
+            let limits = (1 << 20, Duration::ZERO);
+            let place = SubscriptionPartition { subscription: name.into(), ..Default::default() };
+            let later = Messages { topic: name.into(), due_ms: vec![1], ..Default::default() };
+            let refusals = [
+                broker.publish(client, batch).await.err(),
+                broker.topic_route(client, weir_security::Action::Publish, name).err(),
+                broker.fetch(client, &at, limits, &answers).await.err(),
+                broker.check_position(client, &at).await.err(),
+                broker.offsets(client, &at, None).await.err(),
+                broker.open_log(client, &at).await.err(),
+                broker.latest(client, &at, b"key").await.err(),
+                broker.delete_records(client, &at, None).await.err(),
+                broker.next_producer_id(client).await.err(),
+                broker.publish_messages(client, later).await.err(),
+                schedules.cancel(client, name, topic_id, partition, 0).await.err(),
+                subscriptions.permit(client, place).err(),
+            ];
+            for refusal in refusals {
+                assert_eq!(refusal.map(|error| error.kind), Some(ErrorKind::Denied), "{name}");
+            }
+        }
+        let at = Position { topic: "default/t".into(), topic_id, partition, offset: 0 };
+        assert!(broker.check_position(&Session::broker(), &at).await.is_ok());
+    }
+}

@@ -1,0 +1,253 @@
+//! Reading by offset and by key.
+
+use crate::engine::{Found, check_range};
+use crate::error::{Error, ErrorKind};
+use crate::facade::broker::Broker;
+use crate::memory::budget::{Answers, Held};
+use crate::memory::unpack::LogRecord;
+use crate::quota::{Charge, Usage};
+use crate::runtime::view::PartitionReader;
+use crate::subscribe::dispatcher::owned;
+use crate::subscribe::response::batch_bytes_max;
+use futures::future::BoxFuture;
+use std::time::Duration;
+use weir_core::replica::tail::LogBatch;
+use weir_security::{Action, Resource, Session};
+
+/// Bytes of an answer beside its batches.
+const ENVELOPE_BYTES: usize = 64;
+
+/// Position in a partition.
+#[derive(Clone, Debug)]
+pub struct Position {
+    /// Full name of the topic.
+    pub topic: String,
+    /// Expected id of the topic; 0 for any.
+    pub topic_id: u64,
+    /// Partition of the topic.
+    pub partition: u32,
+    /// Offset of a record, or the end of the partition.
+    pub offset: u64,
+}
+
+/// Batches of one partition.
+#[derive(Clone, Debug)]
+pub struct Fetched {
+    /// Id of the topic.
+    pub topic_id: u64,
+    /// Offset of the first record that is kept.
+    pub start_offset: u64,
+    /// Offset after the last committed record.
+    pub high_watermark: u64,
+    /// Batches in order; the first one may begin before the requested offset.
+    pub batches: Vec<LogBatch>,
+}
+
+/// Offsets of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Offsets {
+    /// Id of the topic.
+    pub topic_id: u64,
+    /// Offset of the first record that is kept.
+    pub start: u64,
+    /// Offset after the last committed record.
+    pub high_watermark: u64,
+    /// The requested offset.
+    pub found: u64,
+}
+
+impl Fetched {
+    /// Largest encoded size, in bytes.
+    pub fn bytes_max(&self) -> usize {
+        ENVELOPE_BYTES + self.batches.iter().map(batch_bytes_max).sum::<usize>()
+    }
+}
+
+impl Broker {
+    pub(crate) async fn open(
+        &self,
+        session: &Session,
+        at: &Position,
+    ) -> Result<(Found, PartitionReader), Error> {
+        let found =
+            self.engine.resolve_partition(session, Action::Read, &at.topic, at.partition)?;
+        let found = found.of_topic(at.topic_id)?;
+        let partition = self.engine.led_partition(found.group).await?;
+        Ok((found, partition))
+    }
+
+    /// Checks that a position can be read here. Returns the id of the topic.
+    pub async fn check_position(&self, session: &Session, at: &Position) -> Result<u64, Error> {
+        let (found, mut partition) = self.open(session, at).await?;
+        check_range(&self.engine, &mut partition, at.offset).await?;
+        Ok(found.topic_id)
+    }
+
+    /// Reads batches of at most `bytes_max`, or one that is larger. Waits up to `wait` for the
+    /// first record, then for memory, and up to 5 s for quotas.
+    /// It fails at once if the grant ends meanwhile.
+    pub async fn fetch(
+        &self,
+        session: &Session,
+        from: &Position,
+        limits: (usize, Duration),
+        answers: &Answers,
+    ) -> Result<(Fetched, Held), Error> {
+        self.fetch_for(session, from, limits, answers, true).await
+    }
+
+    /// As [`Self::fetch`], for the next answer of a stream. It does not count as a request, and
+    /// waits for quotas as long as necessary.
+    pub async fn fetch_next(
+        &self,
+        session: &Session,
+        from: &Position,
+        limits: (usize, Duration),
+        answers: &Answers,
+    ) -> Result<(Fetched, Held), Error> {
+        self.fetch_for(session, from, limits, answers, false).await
+    }
+
+    async fn fetch_for(
+        &self,
+        session: &Session,
+        from: &Position,
+        limits: (usize, Duration),
+        answers: &Answers,
+        is_call: bool,
+    ) -> Result<(Fetched, Held), Error> {
+        let (access, request) = (&self.engine.access, (Action::Read, Resource::Topic(&from.topic)));
+        let generation = access.generation();
+        tokio::select! {
+            biased;
+            fetched = self.wait_and_read(session, from, limits, answers, is_call) => {
+                // both branches may have become ready since the last poll
+                if generation != access.generation() {
+                    access.check(session, request.0, request.1)?;
+                }
+                fetched
+            }
+            error = access.revocation(generation, session, request) => Err(error),
+        }
+    }
+
+    async fn wait_and_read(
+        &self,
+        session: &Session,
+        from: &Position,
+        (bytes_max, wait): (usize, Duration),
+        answers: &Answers,
+        is_call: bool,
+    ) -> Result<(Fetched, Held), Error> {
+        let (found, mut partition) = self.open(session, from).await?;
+        check_range(&self.engine, &mut partition, from.offset).await?;
+        let is_over =
+            partition.progress.wait_for(|p| p.high_watermark > from.offset || p.serving.is_none());
+        let _ = tokio::time::timeout(wait, is_over).await;
+        let (quotas, principal) = (&self.engine.quotas, &session.principal);
+        let bytes_max = bytes_max.min(quotas.answer_bytes_max(principal));
+        let charge = |usage| {
+            if is_call { Charge::call(session, usage) } else { Charge::bytes(principal, usage) }
+        };
+        let mut prepaid = None;
+        let mut held = answers.take(bytes_max.min(answers.answer_bytes_max())).await;
+        loop {
+            let fetched =
+                read(&partition, &found, from.offset, held.bytes().min(bytes_max)).await?;
+            let bytes = fetched.bytes_max();
+            let read_bytes = fetched.batches.iter().map(|batch| batch.data.len()).sum();
+            let charge = charge(Usage::Read(read_bytes));
+            if bytes <= held.bytes() && (prepaid.is_some() || quotas.try_admit(charge)) {
+                if let Some(prepaid) = prepaid {
+                    quotas.settle(principal, read_bytes, prepaid);
+                }
+                let records = fetched.batches.iter().map(|batch| u64::from(batch.count)).sum();
+                self.engine.metrics.delivered(&found.topic, records, read_bytes as u64);
+                return Ok((fetched, held));
+            }
+            drop((fetched, held)); // no memory is held while waiting
+            if prepaid.is_none() {
+                quotas.admit(charge).await?;
+                prepaid = Some(read_bytes);
+            }
+            held = answers.take(bytes).await;
+        }
+    }
+
+    /// Returns the last record with a key in a partition led here, which may be a tombstone. The
+    /// offset of the position is not used. Fails unless the topic is compacted.
+    pub fn latest<'a>(
+        &'a self,
+        session: &'a Session,
+        of: &'a Position,
+        key: &'a [u8],
+    ) -> BoxFuture<'a, Result<Option<LogRecord>, Error>> {
+        Box::pin(async move {
+            let (engine, generation) = (&self.engine, self.engine.access.generation());
+            let (found, log) = self.open(session, of).await?;
+            if !found.needs_keys {
+                let text = format!("topic {} is not compacted; set its cleanup policy", of.topic);
+                return Err(Error::new(ErrorKind::NotCompacted, text));
+            }
+            engine.quotas.admit(Charge::call(session, Usage::Read(0))).await?;
+            let (term, charge) =
+                (log.serving(), |bytes| engine.quotas.settle(&session.principal, bytes, 0));
+            let latest = engine.key_indexes.latest(&log, &engine.unpacker, key, &charge).await;
+            // The replica of a former leader may have been replaced while it was read.
+            if term.is_none() || log.serving() != term {
+                return Err(engine.view.not_leader(log.group));
+            }
+            if generation != engine.access.generation() {
+                engine.authorize(session, Action::Read, Resource::Topic(&of.topic))?;
+            }
+            let latest = latest?.map(|found| LogRecord { record: owned(found.record), ..found });
+            if let Some(LogRecord { record, .. }) = &latest {
+                let bytes = weir_records::encoded_bytes_max(record);
+                charge(bytes);
+                engine.metrics.delivered(&found.topic, 1, bytes as u64);
+            }
+            Ok(latest)
+        })
+    }
+
+    /// Returns the first offset at or after `time_ms`, or the end without a time. The offset of the
+    /// position is not used.
+    pub async fn offsets(
+        &self,
+        session: &Session,
+        of: &Position,
+        time_ms: Option<u64>,
+    ) -> Result<Offsets, Error> {
+        let (Found { topic_id, .. }, partition) = self.open(session, of).await?;
+        let high_watermark = partition.tail.high_watermark();
+        let found = match time_ms {
+            None => high_watermark,
+            Some(time) => partition.offset_at(time)?,
+        };
+        Ok(Offsets { topic_id, start: partition.tail.start_offset(), high_watermark, found })
+    }
+}
+
+/// Reads batches that fit into `bytes_max`, at least one.
+async fn read(
+    partition: &PartitionReader,
+    found: &Found,
+    offset: u64,
+    bytes_max: usize,
+) -> Result<Fetched, Error> {
+    let most = bytes_max.saturating_sub(ENVELOPE_BYTES);
+    let (mut bytes, mut batches) = (0, Vec::new());
+    for batch in partition.read_records(offset, most).await? {
+        bytes += batch_bytes_max(&batch);
+        if !batches.is_empty() && bytes > most {
+            break;
+        }
+        batches.push(batch);
+    }
+    Ok(Fetched {
+        topic_id: found.topic_id,
+        start_offset: partition.tail.start_offset(),
+        high_watermark: partition.tail.high_watermark(),
+        batches,
+    })
+}

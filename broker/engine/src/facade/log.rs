@@ -1,0 +1,189 @@
+//! The logs of partitions led here, for readers of many partitions at once. Such a reader decides
+//! itself how long it waits and how it divides an answer.
+
+use crate::engine::{Engine, check_range};
+use crate::error::{Error, ErrorKind};
+use crate::facade::broker::Broker;
+use crate::facade::fetch::Position;
+use crate::names::check_not_internal;
+use crate::quota::{Charge, Usage};
+use crate::read::search;
+use crate::runtime::view::PartitionReader;
+use weir_core::replica::tail::LogBatch;
+use weir_records::{Framing, READ_BYTES_MAX, framing, repacked_bytes_max};
+use weir_security::{Action, Resource, Session};
+
+pub use crate::read::search::Timed;
+
+/// The log of a partition that this broker leads. It is authorized for one request, and must be
+/// opened again for the next.
+pub struct OpenLog<'a> {
+    /// Term of this leader, which is Kafka's leader epoch.
+    pub term: u64,
+    engine: &'a Engine,
+    session: &'a Session,
+    topic: String,
+    /// generation of the grants that allowed it
+    generation: u64,
+    partition: PartitionReader,
+}
+
+impl Broker {
+    /// Opens a partition for reading; the offset of the position is not used. Waits briefly for a
+    /// new leader to apply the entries of earlier terms.
+    pub async fn open_log<'a>(
+        &'a self,
+        session: &'a Session,
+        at: &Position,
+    ) -> Result<OpenLog<'a>, Error> {
+        let (engine, generation) = (&self.engine, self.engine.access.generation());
+        let (found, mut partition) = self.open(session, at).await?;
+        let serving = partition.progress.borrow_and_update().serving;
+        let term = serving.ok_or_else(|| engine.view.not_leader(found.group))?;
+        Ok(OpenLog { term, engine, session, topic: found.topic, generation, partition })
+    }
+
+    /// Counts a request that reads logs, and waits until earlier reads are within the quotas.
+    /// Returns the limit of its answer in bytes.
+    pub async fn admit_reads(&self, session: &Session) -> usize {
+        let (quotas, principal) = (&self.engine.quotas, &session.principal);
+        let _ = quotas.admit(Charge::request(principal, Usage::Read(0))).await;
+        quotas.answer_bytes_max(principal)
+    }
+
+    /// Returns the time for which a reader should pause in order to stay within its quotas, in ms.
+    pub fn read_pause_ms(&self, session: &Session) -> u64 {
+        self.engine.quotas.pause_ms(Charge::request(&session.principal, Usage::Read(0)))
+    }
+
+    /// Deletes the records of a partition before an offset, or all of them. Returns the new start
+    /// of the log. Fails with a conflict if a subscription has not acknowledged them, or if the
+    /// topic is only compacted.
+    pub async fn delete_records(
+        &self,
+        session: &Session,
+        of: &Position,
+        before: Option<u64>,
+    ) -> Result<u64, Error> {
+        check_not_internal(&of.topic)?;
+        let found =
+            self.engine.resolve_partition(session, Action::Manage, &of.topic, of.partition)?;
+        let group = found.of_topic(of.topic_id)?.group;
+        if self.engine.view.metadata().topic_of(group).is_some_and(|t| !t.spec.has_retention()) {
+            let text = "a topic with the cleanup policy compact keeps the last record of each key";
+            return Err(Error::new(ErrorKind::Conflict, text));
+        }
+        let mut partition = self.engine.led_partition(group).await?;
+        let offset = before.unwrap_or_else(|| partition.tail.high_watermark());
+        if offset > partition.tail.start_offset() {
+            check_range(&self.engine, &mut partition, offset).await?;
+            let resource = format!("{} partition {} before {offset}", of.topic, of.partition);
+            let act = self.engine.metrics.audit.act(session, "DeleteRecords", &resource);
+            act.end(self.engine.driver.delete_records(group, offset).await)?;
+        }
+        Ok(partition.tail.start_offset())
+    }
+}
+
+impl OpenLog<'_> {
+    /// Offset of the first record that is kept.
+    pub fn start_offset(&self) -> u64 {
+        self.partition.tail.start_offset()
+    }
+
+    /// Offset after the last committed record.
+    pub fn high_watermark(&self) -> u64 {
+        self.partition.tail.high_watermark()
+    }
+
+    /// Offset before which records can be read: Kafka's last stable offset.
+    pub fn stable_offset(&self) -> u64 {
+        self.partition.tail.stable_offset()
+    }
+
+    /// Refuses an offset outside of the log. For one beyond the end it waits briefly, because a
+    /// newer leader may have committed it.
+    pub async fn check_offset(&self, offset: u64) -> Result<(), Error> {
+        if (self.start_offset()..=self.high_watermark()).contains(&offset) {
+            return Ok(());
+        }
+        check_range(self.engine, &mut self.partition.clone(), offset).await
+    }
+
+    /// Completes once the high watermark or the leader has changed since the log was opened.
+    pub fn changed(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut progress = self.partition.progress.clone();
+        async move { drop(progress.changed().await) }
+    }
+
+    /// Returns the bytes of committed batches from `offset` on, but not more than `bytes_max`. Once
+    /// they have left memory, they count as `bytes_max`.
+    pub fn bytes_from(&self, offset: u64, bytes_max: usize) -> usize {
+        self.partition.tail.bytes_from(offset, bytes_max)
+    }
+
+    /// Reads batches of at most `bytes_max`, or one that is larger. The first one may begin before
+    /// `offset`. Batches that are compressed again may exceed the limit together. Call
+    /// [`Self::count_delivered`] for those that are sent.
+    pub async fn read(&self, offset: u64, bytes_max: usize) -> Result<Vec<LogBatch>, Error> {
+        if self.generation != self.engine.access.generation() {
+            self.engine.authorize(self.session, Action::Read, Resource::Topic(&self.topic))?;
+        }
+        let batches = self.partition.read_records(offset, bytes_max).await;
+        // A reader must learn that retention has removed its records meanwhile.
+        self.check_offset(offset).await?;
+        let batches = batches?;
+        if batches.iter().all(|batch| framing(&batch.data) == Framing::Common) {
+            return Ok(batches);
+        }
+        Ok(Box::pin(self.repack(batches)).await)
+    }
+
+    /// Gives stored batches the framing that all consumers read, unless they cannot be
+    /// decompressed. Beyond a bounded amount of that work, further batches are left out. Two always
+    /// remain, because the first may have no record from the reader's offset on.
+    async fn repack(&self, stored: Vec<LogBatch>) -> Vec<LogBatch> {
+        let mut served = Vec::new();
+        let mut decompressed = 0;
+        for mut batch in stored {
+            if framing(&batch.data) != Framing::Common {
+                decompressed += repacked_bytes_max(&batch.data);
+                if decompressed > READ_BYTES_MAX && served.len() >= 2 {
+                    break;
+                }
+                if let Ok(common) = self.engine.unpacker.repack(&batch.data).await {
+                    batch.data = common;
+                }
+            }
+            served.push(batch);
+        }
+        served
+    }
+
+    /// Charges batches to the quotas of the reader, and counts them in the metrics.
+    pub fn count_delivered(&self, batches: &[LogBatch]) {
+        let bytes = batches.iter().map(|batch| batch.data.len()).sum();
+        let records = batches.iter().map(|batch| u64::from(batch.count)).sum();
+        self.engine.quotas.settle(&self.session.principal, bytes, 0);
+        self.engine.metrics.delivered(&self.topic, records, bytes as u64);
+    }
+
+    /// Returns the term of the record at `offset`, or the current term at the end of the log.
+    pub async fn term_at(&self, offset: u64) -> Result<u64, Error> {
+        Ok(search::batch_at(&self.partition, offset).await?.map_or(self.term, |batch| batch.term))
+    }
+
+    /// Returns the offset after the records of all terms up to and including `term`.
+    pub async fn end_of_term(&self, term: u64) -> Result<u64, Error> {
+        if term >= self.term {
+            return Ok(self.high_watermark());
+        }
+        Ok(search::end_of_term(&self.partition, term).await?)
+    }
+
+    /// Finds the first record whose own timestamp is at least `timestamp_ms`. Without a timestamp,
+    /// it finds the first record with the largest one.
+    pub async fn find_timestamp(&self, timestamp_ms: Option<i64>) -> Result<Option<Timed>, Error> {
+        Ok(search::timestamp(&self.partition, &self.engine.unpacker, timestamp_ms).await?)
+    }
+}

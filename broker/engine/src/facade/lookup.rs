@@ -1,0 +1,78 @@
+//! Single topics and subscriptions, for protocols in which an object that the caller may not
+//! describe does not exist.
+
+use crate::error::{Error, ErrorKind};
+use crate::facade::broker::Broker;
+use crate::model::{Subscription, Topic};
+use crate::runtime::readiness::why_outdated;
+use weir_security::{Action, Resource, Session};
+
+impl Broker {
+    /// Fails with [`ErrorKind::NotFound`] unless the session may describe an object, which need not
+    /// exist. That is audited as a denial of `intent`. Success does not authorize `intent`.
+    pub fn check_visible(
+        &self,
+        session: &Session,
+        intent: Action,
+        on: Resource<'_>,
+    ) -> Result<(), Error> {
+        if intent != Action::Describe && self.engine.access.shows(session, Action::Describe, on) {
+            return Ok(());
+        }
+        self.engine.authorize(session, intent, on).map_err(|error| match error.kind {
+            ErrorKind::Denied => Error { kind: ErrorKind::NotFound, ..error },
+            _ => error,
+        })
+    }
+
+    /// Returns a subscription if it exists and the session may describe it. Nothing is audited.
+    pub fn subscription_if_visible(&self, session: &Session, name: &str) -> Option<Subscription> {
+        let on = Resource::Subscription(name);
+        let is_visible = |_: &_| self.engine.access.shows(session, Action::Describe, on);
+        self.engine.view.metadata().subscriptions.get(name).filter(is_visible).cloned()
+    }
+
+    /// Returns a topic after [`Self::check_visible`], or [`ErrorKind::UnknownTopic`].
+    pub fn visible_topic(
+        &self,
+        session: &Session,
+        intent: Action,
+        name: &str,
+    ) -> Result<Topic, Error> {
+        self.check_visible(session, intent, Resource::Topic(name))?;
+        self.engine.view.metadata().topics.get(name).cloned().ok_or_else(|| {
+            self.engine.not_found(ErrorKind::UnknownTopic, format!("topic {name} does not exist"))
+        })
+    }
+
+    /// As [`Self::visible_topic`], but reports a missing topic also while a partition has no
+    /// leader. Kafka's applications create their topics only after that answer.
+    pub fn listed_topic(
+        &self,
+        session: &Session,
+        intent: Action,
+        name: &str,
+    ) -> Result<Topic, Error> {
+        self.check_visible(session, intent, Resource::Topic(name))?;
+        let view = &self.engine.view;
+        view.metadata().topics.get(name).cloned().ok_or_else(|| match why_outdated(view) {
+            Some(why) => Error::new(ErrorKind::NotReady, format!("broker not ready: {why}")),
+            None => Error::new(ErrorKind::UnknownTopic, format!("topic {name} does not exist")),
+        })
+    }
+
+    /// Returns a subscription after [`Self::check_visible`], or [`ErrorKind::UnknownSubscription`].
+    /// Its push configuration has secrets.
+    pub fn visible_subscription(
+        &self,
+        session: &Session,
+        intent: Action,
+        name: &str,
+    ) -> Result<Subscription, Error> {
+        self.check_visible(session, intent, Resource::Subscription(name))?;
+        self.engine.view.metadata().subscriptions.get(name).cloned().ok_or_else(|| {
+            let text = format!("subscription {name} does not exist");
+            self.engine.not_found(ErrorKind::UnknownSubscription, text)
+        })
+    }
+}

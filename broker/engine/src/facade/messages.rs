@@ -1,0 +1,131 @@
+//! Publishing of single messages, which the broker encodes as one batch.
+
+use crate::engine::Appended;
+use crate::error::{Error, ErrorKind};
+use crate::facade::broker::Broker;
+use crate::names::check_not_internal;
+use crate::publish::Batch;
+use futures::future::BoxFuture;
+use ring::digest::{Context, SHA256};
+use weir_core::batch::ProducerStamp;
+use weir_core::effects::Refusal;
+use weir_core::features::LEVEL_REACH;
+use weir_records::{self as records, Compression, Record, Stamp};
+use weir_security::{Action, Principal, Resource, Session};
+
+/// Longest message id, in bytes.
+pub const MESSAGE_ID_BYTES_MAX: usize = 1_024;
+
+/// How a partition recognizes repeated messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Identity {
+    /// A repetition is stored again.
+    #[default]
+    None,
+    /// By the id and the sequence of a producer.
+    Producer(Stamp),
+    /// By an id that the caller chose. Ids of different principals never match.
+    MessageId(String),
+}
+
+/// Messages for one partition, which stores all of them or none.
+#[derive(Clone, Debug, Default)]
+pub struct Messages {
+    /// Full name of the topic.
+    pub topic: String,
+    /// Expected id of the topic; 0 for any.
+    pub topic_id: u64,
+    /// Partition of the topic.
+    pub partition: u32,
+    /// At least one record.
+    pub records: Vec<Record>,
+    /// Delivery time of each record in ms since the epoch; empty to publish them now.
+    pub due_ms: Vec<u64>,
+    /// How a repetition is recognized.
+    pub identity: Identity,
+}
+
+impl Broker {
+    /// Publishes messages to a partition led here, or schedules them for any partition. Returns
+    /// once they are committed. A message id fails with `FeatureNotEnabled` below feature level 4,
+    /// and with `Conflict` if it was used for another number of messages.
+    pub fn publish_messages<'a>(
+        &'a self,
+        session: &'a Session,
+        messages: Messages,
+    ) -> BoxFuture<'a, Result<Appended, Error>> {
+        Box::pin(async move {
+            let Messages { topic, topic_id, partition, records, due_ms, identity } = messages;
+            check_not_internal(&topic)?;
+            self.engine.authorize(session, Action::Publish, Resource::Topic(&topic))?;
+            if let Some(name) = ineffective_header(&records) {
+                self.engine.warn_of_header(&topic, name);
+            }
+            let stamp = match identity {
+                Identity::None => None,
+                Identity::Producer(stamp) => {
+                    self.engine.check_producer(session, &topic, stamp.id as u64).await?;
+                    Some(stamp)
+                }
+                Identity::MessageId(id) => {
+                    // also here, because the leader of a schedule may run an older version
+                    let level = self.engine.view.metadata().feature_level();
+                    if level < LEVEL_REACH {
+                        let text = Refusal::FeatureNotEnabled { level: level.number() }.to_string();
+                        return Err(self.engine.not_found(ErrorKind::FeatureNotEnabled, text));
+                    }
+                    Some(stamp_of(&session.principal, &id)?)
+                }
+            };
+            if due_ms.is_empty() {
+                let data = records::encode(&records, Compression::None, stamp);
+                let data = data.map_err(|e| Error::new(ErrorKind::InvalidRecords, e))?;
+                drop(records); // the call may wait below
+                return self
+                    .publish_authorized(session, Batch { topic, topic_id, partition, data })
+                    .await;
+            }
+            if due_ms.len() != records.len() {
+                let text = "a delivery time must be set for all messages of a call or for none";
+                return Err(Error::new(ErrorKind::InvalidDeliverAt, text));
+            }
+            let list = records.into_iter().zip(due_ms).collect();
+            Box::pin(self.schedules.add(session, &topic, topic_id, partition, list, stamp)).await
+        })
+    }
+}
+
+fn ineffective_header(records: &[Record]) -> Option<&String> {
+    let mut names = records.iter().flat_map(|record| &record.headers).map(|(name, _)| name);
+    names.find(|name| records::is_ineffective_header(name.as_bytes()))
+}
+
+fn stamp_of(principal: &Principal, id: &str) -> Result<Stamp, Error> {
+    if !(1..=MESSAGE_ID_BYTES_MAX).contains(&id.len()) {
+        let text =
+            format!("the message id has {} bytes; use 1 to {MESSAGE_ID_BYTES_MAX}", id.len());
+        return Err(Error::new(ErrorKind::InvalidMessages, text));
+    }
+    let mut digest = Context::new(&SHA256);
+    digest.update(&(id.len() as u64).to_be_bytes());
+    digest.update(id.as_bytes());
+    digest.update(principal.name.as_bytes());
+    let digest = *digest.finish().as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+    let stamp = ProducerStamp::of_message_id(u128::from_be_bytes(digest));
+    Ok(Stamp { id: stamp.id as i64, epoch: stamp.epoch as i16, sequence: stamp.sequence })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With another stamp, an upgrade would forget all ids.
+    #[test]
+    fn the_stamp_of_a_message_id_is_stable() {
+        let stamp = stamp_of(&Principal::user("shop", "erp"), "order-1").unwrap();
+        assert_eq!(
+            (stamp.id, stamp.epoch, stamp.sequence),
+            (8_325_528_642_576_237_217, i16::MAX, 1_377_811_985)
+        );
+    }
+}

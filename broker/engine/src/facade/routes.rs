@@ -1,0 +1,163 @@
+//! Routes for the gateway: the partitions of topics, and their leaders.
+
+use crate::engine::{BATCH_BYTES_DEFAULT, Engine, check_topic_id, no_key, no_partition};
+use crate::error::{Error, ErrorKind};
+use crate::facade::broker::Broker;
+use std::time::Duration;
+use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
+use weir_records::Record;
+use weir_security::{Action, Resource, Session};
+
+/// Interval of checking whether the metadata has caught up.
+const CHECK: Duration = Duration::from_millis(10);
+
+/// The properties of a topic by which messages are divided into batches.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicRoute {
+    /// Id of the topic.
+    pub id: u64,
+    /// Number of its partitions.
+    pub partitions: u32,
+    /// Largest accepted batch, in bytes.
+    pub batch_bytes_max: usize,
+    needs_keys: bool,
+}
+
+impl TopicRoute {
+    /// Refuses records without a key if the topic is compacted, as its leaders do.
+    pub fn check_keys(&self, topic: &str, records: &[Record]) -> Result<(), Error> {
+        let keyless = records.iter().position(|record| self.needs_keys && record.key.is_none());
+        keyless.map_or(Ok(()), |at| Err(no_key(topic, at)))
+    }
+
+    /// Checks the id that a request expects, unless it is 0, and the partition that it names.
+    pub fn check(&self, topic: &str, id: u64, partition: Option<u32>) -> Result<(), Error> {
+        check_topic_id(topic, self.id, id)?;
+        let missing = partition.filter(|partition| *partition >= self.partitions);
+        missing
+            .map_or(Ok(()), |missing| Err(no_partition(topic, self.partitions as usize, missing)))
+    }
+}
+
+/// The way to a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct PartitionRoute {
+    /// Id of the topic.
+    pub topic_id: u64,
+    /// The leader and its term, if it is known.
+    pub leader: Option<(BrokerId, u64)>,
+}
+
+impl Broker {
+    /// Id of this broker.
+    pub fn id(&self) -> BrokerId {
+        self.engine.view.broker
+    }
+
+    /// Id of the cluster; empty until this broker has metadata.
+    pub fn cluster_id(&self) -> String {
+        self.engine.view.metadata.borrow().cluster_id.clone()
+    }
+
+    /// Returns the cluster's feature level once the metadata has caught up, or after `wait_max`.
+    pub async fn feature_level_within(&self, wait_max: Duration) -> u32 {
+        let deadline = tokio::time::Instant::now() + wait_max;
+        while !self.engine.view.is_metadata_current() && tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(CHECK).await;
+        }
+        self.engine.view.metadata.borrow().feature_level().number()
+    }
+
+    /// Returns the full name of the topic with an id. It is not authorized.
+    pub fn topic_name(&self, id: u64) -> Option<String> {
+        Some(self.engine.view.metadata.borrow().topic(TopicId(id))?.name.clone())
+    }
+
+    /// Returns the address of a broker at one of its further listeners, and its rack. It is not
+    /// authorized.
+    pub fn address(&self, broker: BrokerId, listener: &str) -> Option<(String, String)> {
+        let meta = self.engine.view.metadata.borrow();
+        let broker = meta.broker(broker)?;
+        Some((broker.listeners.get(listener)?.clone(), broker.rack.clone()))
+    }
+
+    /// Finds a topic on which the session may take an action.
+    pub fn topic_route(
+        &self,
+        session: &Session,
+        action: Action,
+        topic: &str,
+    ) -> Result<TopicRoute, Error> {
+        self.engine.authorize_ahead(session, action, Resource::Topic(topic))?;
+        let route = self.engine.view.metadata.borrow().topics.get(topic).map(|found| {
+            let limit = found.spec.message_bytes_max;
+            let batch_bytes_max = if limit == 0 { BATCH_BYTES_DEFAULT } else { limit } as usize;
+            let (id, partitions) = (found.id, found.groups.len() as u32);
+            let needs_keys = found.spec.compaction().is_some();
+            TopicRoute { id, partitions, batch_bytes_max, needs_keys }
+        });
+        let text = || format!("topic {topic} does not exist");
+        route.ok_or_else(|| self.engine.not_found(ErrorKind::UnknownTopic, text()))
+    }
+
+    /// Returns the way to a partition that exists. It is not authorized, and must not be shown to
+    /// a client.
+    pub fn partition_route(&self, topic: &str, partition: u32) -> Option<PartitionRoute> {
+        let meta = self.engine.view.metadata();
+        let found = meta.topics.get(topic)?;
+        let group = RaftGroupId(*found.groups.get(partition as usize)?);
+        Some(PartitionRoute {
+            topic_id: found.id,
+            leader: self.engine.view.leader_with_epoch(group),
+        })
+    }
+
+    /// Returns the address of a partition's leader at the caller's listener, unless this broker
+    /// leads it. The caller must be authorized for the topic.
+    pub fn other_leader(&self, session: &Session, topic: &str, partition: u32) -> Option<String> {
+        let (leader, _) =
+            self.partition_route(topic, partition)?.leader.filter(|(id, _)| *id != self.id())?;
+        Some(
+            self.engine
+                .view
+                .metadata()
+                .broker(leader)?
+                .address_of(&session.origin.listener)
+                .to_owned(),
+        )
+    }
+
+    /// Returns true if a topic exists and all its leaders are known. It is not authorized.
+    pub fn has_leaders(&self, topic: &str) -> bool {
+        let view = &self.engine.view;
+        let has_leader = |group: &u64| view.leader(RaftGroupId(*group)).is_some();
+        view.metadata().topics.get(topic).is_some_and(|topic| topic.groups.iter().all(has_leader))
+    }
+
+    /// Chooses a partition for messages without a key: one that is led here, or else one that has
+    /// a leader.
+    pub fn nearest_partition(&self, topic: &str) -> u32 {
+        let (view, meta) = (&self.engine.view, self.engine.view.metadata());
+        let groups = meta.topics.get(topic).map_or(&[][..], |topic| &topic.groups);
+        let leaders = || groups.iter().map(|group| view.leader(RaftGroupId(*group)));
+        let here = leaders().position(|leader| leader == Some(view.broker));
+        here.or_else(|| leaders().position(|leader| leader.is_some())).unwrap_or(0) as u32
+    }
+
+    /// Changes whenever the partitions that a session may consume can have changed.
+    pub fn routes_version(&self) -> (u64, u64) {
+        (self.engine.view.metadata.borrow().version, self.engine.access.generation())
+    }
+}
+
+impl Engine {
+    /// Authorizes a request that its leader authorizes again. Only a refusal is recorded here.
+    pub(crate) fn authorize_ahead(
+        &self,
+        session: &Session,
+        action: Action,
+        on: Resource<'_>,
+    ) -> Result<(), Error> {
+        self.access.check(session, action, on).or_else(|_| self.authorize(session, action, on))
+    }
+}

@@ -1,0 +1,384 @@
+//! Consumer groups: finds the coordinator of a group, and passes authorized requests to one that
+//! this broker leads. The core decides them.
+//!
+//! Grants name a group like a subscription: joining and committing need `Consume`, deleting and
+//! resetting need `Seek`. Committing an offset also needs `Read` on its topic. A member belongs to
+//! its principal; removing that of another one needs `Seek`.
+
+mod audit;
+mod consumers;
+pub(crate) mod positions;
+mod visible;
+
+use crate::engine::{Engine, no_partition};
+use crate::error::{Error, ErrorKind};
+use crate::quota::core_time::CoreTime;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use weir_core::features::LEVEL_KAFKA;
+use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
+use weir_core::machine::metadata::command::CommandKind;
+use weir_core::machine::metadata::coordinators::COORDINATORS_COUNT;
+use weir_core::node::Node;
+use weir_core::pattern::name;
+use weir_security::settings::AuthorizationMode;
+use weir_security::{Action, Principal, Resource, Session};
+
+pub use weir_core::machine::coordinator::leader::GroupSummary;
+pub use weir_core::machine::coordinator::{consumer_protocol, records, requests};
+
+use records::{Group, Membership, Offset};
+use requests::{Caller, GroupAnswer, GroupError, GroupRequest};
+
+/// Number of times that a coordinator without a leader is checked again, and the pause before each.
+/// Some clients back off for a second after a refusal, which is longer than an election.
+const ELECTION_CHECKS_MAX: u32 = 25;
+const ELECTION_PAUSE: Duration = Duration::from_millis(20);
+
+/// Reason for which a request about a group fails.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum GroupFailure {
+    /// The request did not reach the group, or its outcome is unknown.
+    #[error("{}", .0.message)]
+    Broker(#[from] Error),
+    /// The coordinator has refused it.
+    #[error("{0}")]
+    Group(#[from] GroupError),
+}
+
+impl From<GroupFailure> for Error {
+    fn from(failure: GroupFailure) -> Self {
+        let refusal = match failure {
+            GroupFailure::Broker(error) => return error,
+            GroupFailure::Group(refusal) => refusal,
+        };
+        let kind = match refusal {
+            GroupError::Starting => ErrorKind::Starting,
+            GroupError::UnknownGroup => ErrorKind::NotFound,
+            GroupError::NotEmpty | GroupError::Subscribed => ErrorKind::Conflict,
+            GroupError::OtherPrincipal => ErrorKind::Denied,
+            _ => ErrorKind::Invalid,
+        };
+        Self::new(kind, refusal.to_string())
+    }
+}
+
+/// The full name of a consumer group. Its id may be any text, with escapes as for topics.
+#[derive(Clone, Debug)]
+pub struct GroupName(String);
+
+impl GroupName {
+    /// Returns the name of the group with an id in a namespace, or [`ErrorKind::InvalidName`].
+    pub fn new(namespace: &str, id: &str) -> Result<Self, Error> {
+        let encoded = (id.len() <= name::BYTES_MAX).then(|| name::encode(id));
+        let valid = encoded.filter(|encoded| name::is_valid(encoded)).ok_or_else(|| {
+            let text = format!("the id of a group must have 1 to {} bytes", name::BYTES_MAX);
+            Error::new(ErrorKind::InvalidName, text)
+        })?;
+        Ok(Self(format!("{namespace}/{valid}")))
+    }
+
+    /// Returns `namespace/name`.
+    pub fn full(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the id of the group with a full name.
+    pub fn id_of(full_name: &str) -> String {
+        name::decode(full_name.split_once('/').map_or(full_name, |(_, id)| id)).into_owned()
+    }
+}
+
+/// The committed offsets of a group in one topic.
+#[derive(Clone, Debug)]
+pub struct TopicOffsets {
+    /// Full name of the topic.
+    pub topic: String,
+    /// Offsets, by partition.
+    pub offsets: Vec<Offset>,
+}
+
+/// The consumer groups of a cluster, for listeners.
+#[derive(Clone)]
+pub struct Groups {
+    engine: Engine,
+    /// Held while the coordinators are created.
+    creating: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) time: Arc<CoreTime>,
+}
+
+impl Groups {
+    pub(crate) fn new(engine: Engine) -> Self {
+        Self { engine, creating: Arc::default(), time: Arc::default() }
+    }
+
+    /// Returns the broker that coordinates a group. The first call creates the coordinators.
+    pub async fn find(&self, session: &Session, group: &GroupName) -> Result<BrokerId, Error> {
+        self.authorize(session, Action::Describe, group)?;
+        let shard = self.shard_or_create(group).await?;
+        for _ in 0..ELECTION_CHECKS_MAX {
+            match self.engine.view.leader(shard) {
+                Some(leader) => return Ok(leader),
+                None => tokio::time::sleep(ELECTION_PAUSE).await,
+            }
+        }
+        Err(self.engine.view.not_leader(shard))
+    }
+
+    /// Passes a request to a group that is coordinated here, or fails with
+    /// [`ErrorKind::NotLeader`]. The topics of its offsets must be from [`Self::topic_id`].
+    pub async fn request(
+        &self,
+        session: &Session,
+        group: &GroupName,
+        request: GroupRequest,
+    ) -> Result<GroupAnswer, GroupFailure> {
+        let action = match request {
+            GroupRequest::Join(_)
+            | GroupRequest::Sync(_)
+            | GroupRequest::Heartbeat(_)
+            | GroupRequest::Beat(_)
+            | GroupRequest::Leave(_)
+            | GroupRequest::Commit(..) => Action::Consume,
+            GroupRequest::Read | GroupRequest::Describe => Action::Describe,
+            GroupRequest::Delete | GroupRequest::DeleteOffsets(_) => Action::Seek,
+        };
+        self.authorize(session, action, group)?;
+        let mut act = self.act_of(session, group, &request);
+        let removal = matches!(request, GroupRequest::Leave(_)).then(|| request.clone());
+        let mut answer = self.pass(session, group, self.of_principal(session, request)).await;
+        if matches!(answer, Err(GroupFailure::Group(GroupError::OtherPrincipal))) {
+            let access = &self.engine.access;
+            let on = Resource::Subscription(&group.0);
+            if let Some(removal) = removal.filter(|_| access.shows(session, Action::Seek, on)) {
+                act = act.or_else(|| Some(self.removal(session, group)));
+                answer = self.pass(session, group, removal).await;
+            } else {
+                let caller = (&session.principal, Some(session));
+                access.record(caller, (action, on), true, "member of another principal");
+            }
+        }
+        if let Some(act) = act {
+            audit::end(act, &answer);
+        }
+        answer
+    }
+
+    /// Gives a member that joins its owner, and keeps a request from the members of others.
+    fn of_principal(&self, session: &Session, mut request: GroupRequest) -> GroupRequest {
+        if self.engine.has_owner(session, LEVEL_KAFKA) {
+            request.set_owner(hash_of(&session.principal));
+        }
+        if self.engine.access.mode() == AuthorizationMode::Enforce {
+            request.restrict_to(hash_of(&session.principal));
+        }
+        request
+    }
+
+    /// Returns the id of a topic whose offsets the session may change, and its partitions' number.
+    pub fn topic_id(&self, session: &Session, topic: &str) -> Result<(u64, u32), Error> {
+        self.engine.authorize(session, Action::Read, Resource::Topic(topic))?;
+        let id = self.engine.find_partition(topic, 0)?.topic_id;
+        let meta = self.engine.view.metadata();
+        Ok((id, meta.topic(TopicId(id)).map_or(0, |found| found.groups.len() as u32)))
+    }
+
+    /// Returns the current members of a group that is coordinated here, without the names of
+    /// topics that the session may not describe.
+    pub async fn describe(
+        &self,
+        session: &Session,
+        group: &GroupName,
+    ) -> Result<Membership, GroupFailure> {
+        match self.request(session, group, GroupRequest::Describe).await? {
+            GroupAnswer::Described(all) => {
+                Ok(self.without_hidden_topics(session, group, all).await?)
+            }
+            _ => Err(unexpected().into()),
+        }
+    }
+
+    /// Returns the offsets of a group that is coordinated here, with every acknowledged commit.
+    /// Topics that were deleted, or that the session may not describe, are left out.
+    pub async fn offsets(
+        &self,
+        session: &Session,
+        group: &GroupName,
+    ) -> Result<Vec<TopicOffsets>, GroupFailure> {
+        let stored = self.stored(session, group).await?;
+        Ok(stored.map_or_else(Vec::new, |stored| self.visible_offsets(session, &stored)))
+    }
+
+    /// As [`Self::offsets`], without a copy. Only its [`Self::visible_offsets`] may be shown.
+    pub async fn stored(
+        &self,
+        session: &Session,
+        group: &GroupName,
+    ) -> Result<Option<Arc<Group>>, GroupFailure> {
+        let GroupAnswer::Stored(stored) = self.request(session, group, GroupRequest::Read).await?
+        else {
+            return Err(unexpected().into());
+        };
+        let meta = self.engine.view.metadata();
+        // A consumer that finds no offset may skip records, so old metadata must not hide one.
+        if stored.iter().flat_map(|group| &group.offsets).any(|o| o.topic > meta.last_id) {
+            return Err(GroupError::Starting.into());
+        }
+        Ok(stored)
+    }
+
+    /// Returns the offsets of a group in the existing topics that the session may describe.
+    pub fn visible_offsets(&self, session: &Session, group: &Group) -> Vec<TopicOffsets> {
+        let meta = self.engine.view.metadata();
+        let named = |offsets: &[Offset]| {
+            let topic = &meta.topic(TopicId(offsets[0].topic))?.name;
+            let is_visible = self.shows_topic(session, topic);
+            is_visible.then(|| TopicOffsets { topic: topic.clone(), offsets: offsets.to_vec() })
+        };
+        group.offsets.chunk_by(|a, b| a.topic == b.topic).filter_map(named).collect()
+    }
+
+    /// Refuses a session that may not see the offsets of a topic, which need not exist.
+    pub fn check_topic(&self, session: &Session, topic: &str) -> Result<(), Error> {
+        self.engine.authorize(session, Action::Describe, Resource::Topic(topic))
+    }
+
+    /// Sets offsets of a group without members, which is coordinated here. They are given by the
+    /// full name of their topic, and by partition.
+    pub async fn reset(
+        &self,
+        session: &Session,
+        group: &GroupName,
+        topics: &[(String, Vec<(u32, i64)>)],
+    ) -> Result<(), GroupFailure> {
+        self.authorize(session, Action::Seek, group)?;
+        let mut offsets = BTreeMap::new();
+        for (name, positions) in topics {
+            let (topic, count) = self.topic_id(session, name)?;
+            for &(partition, offset) in positions {
+                if partition >= count {
+                    return Err(no_partition(name, count as usize, partition).into());
+                }
+                let new =
+                    Offset { topic, partition, offset, leader_epoch: -1, ..Default::default() };
+                offsets.insert((topic, partition), new);
+            }
+        }
+        let caller = Caller { generation: -1, ..Default::default() };
+        let commit = GroupRequest::Commit(caller, offsets.into_values().collect());
+        let resource = format!("{} to {topics:?}", group.0);
+        let act = self.engine.metrics.audit.act(session, "ResetGroup", &resource);
+        let committed = async {
+            self.shard_or_create(group).await?;
+            self.pass(session, group, commit).await
+        };
+        let answer = match committed.await {
+            Err(GroupFailure::Group(GroupError::UnknownMember)) => Err(GroupError::NotEmpty.into()),
+            other => other,
+        };
+        audit::end(act, &answer);
+        answer.map(drop)
+    }
+
+    /// Number of coordinators; 0 until a client has needed one.
+    pub fn coordinators(&self) -> u32 {
+        self.engine.view.metadata().coordinators().count() as u32
+    }
+
+    /// Lists the groups in the session's namespace that are coordinated here and that it may
+    /// describe, by name.
+    pub async fn list(&self, session: &Session) -> Result<Vec<GroupSummary>, GroupFailure> {
+        self.engine.access.is_stranger(session)?; // fails until the grants are known
+        let meta = self.engine.view.metadata();
+        self.list_in(
+            session,
+            meta.coordinators().filter(|id| self.engine.view.leads(*id)).collect(),
+        )
+        .await
+    }
+
+    /// As [`Self::list`], for the coordinator with a number, which must be led here if it exists.
+    pub async fn list_of(
+        &self,
+        session: &Session,
+        coordinator: u32,
+    ) -> Result<Vec<GroupSummary>, GroupFailure> {
+        self.engine.authorize(session, Action::Describe, Resource::Cluster)?;
+        let shard = self.engine.view.metadata().coordinators().nth(coordinator as usize);
+        self.list_in(session, shard.into_iter().collect()).await
+    }
+
+    async fn list_in(
+        &self,
+        session: &Session,
+        shards: Vec<RaftGroupId>,
+    ) -> Result<Vec<GroupSummary>, GroupFailure> {
+        let mut groups = Vec::new();
+        for shard in shards {
+            self.engine.led_partition(shard).await?;
+            let prefix = format!("{}/", session.namespace);
+            let turn = self.time.of(session).turn().await;
+            let read = move |node: &Node| turn.run(|| node.group(shard)?.consumer_groups(&prefix));
+            groups.extend(self.engine.driver.inspect(read).await?.ok_or(GroupError::Starting)?);
+        }
+        let access = &self.engine.access;
+        groups.retain(|group| {
+            access.shows(session, Action::Describe, Resource::Subscription(&group.name))
+        });
+        groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        Ok(groups)
+    }
+
+    fn authorize(&self, session: &Session, action: Action, group: &GroupName) -> Result<(), Error> {
+        self.engine.authorize(session, action, Resource::Subscription(&group.0))?;
+        // A group is not declared, so the grant of a namespace without objects must not suffice.
+        self.engine.authorize(session, Action::Describe, Resource::Cluster)
+    }
+
+    async fn pass(
+        &self,
+        session: &Session,
+        group: &GroupName,
+        ask: GroupRequest,
+    ) -> Result<GroupAnswer, GroupFailure> {
+        let shard = self.engine.view.metadata().coordinator_of(&group.0);
+        let shard = shard.ok_or_else(|| Error::not_leader(None))?;
+        if !self.engine.view.serves(shard) {
+            self.engine.led_partition(shard).await?;
+        }
+        let turn = match ask {
+            // Its work does not grow with the group, and a delay could end the session.
+            GroupRequest::Heartbeat(_) => None,
+            _ => Some(self.time.of(session).turn().await),
+        };
+        Ok(self.engine.driver.coordinate(shard, group.0.clone(), ask, turn).await??)
+    }
+
+    async fn shard_or_create(&self, group: &GroupName) -> Result<RaftGroupId, Error> {
+        let shard = || self.engine.view.metadata().coordinator_of(&group.0);
+        if let Some(shard) = shard() {
+            return Ok(shard);
+        }
+        let _alone = self.creating.lock().await;
+        if shard().is_none() {
+            let created = self.engine.propose_with_retry(|meta| {
+                Ok(CommandKind::CreateCoordinators(meta.place_coordinators(COORDINATORS_COUNT)?)
+                    .into())
+            });
+            created.await?;
+        }
+        shard()
+            .ok_or_else(|| Error::new(ErrorKind::Starting, "the coordinators are starting; retry"))
+    }
+}
+
+/// Identifies the owner of a member: 64 bits of the SHA-256 of its name. It is stored.
+fn hash_of(principal: &Principal) -> u64 {
+    let hash = ring::digest::digest(&ring::digest::SHA256, principal.name.as_bytes());
+    u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+}
+
+fn unexpected() -> Error {
+    Error::new(ErrorKind::UnexpectedReply, "unexpected reply of the coordinator")
+}

@@ -1,0 +1,109 @@
+//! Measures the status of a broker.
+
+use crate::engine::Engine;
+use crate::metrics::status::{Backlog, BrokerStatus, PartitionStatus};
+use prometheus::IntCounter;
+use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::machine::coordinator::leader::GroupSummary;
+use weir_core::node::Node;
+use weir_core::node::status::{CursorStatus, GroupStatus};
+
+impl Engine {
+    /// Returns the status of the groups that this broker leads, by id, starting at `first`.
+    pub(crate) async fn describe(&self, first: RaftGroupId) -> Vec<PartitionStatus> {
+        let metadata = self.view.metadata();
+        let groups = self.driver.inspect(move |node| node.observe(first)).await;
+        let named = |group: GroupStatus| {
+            let assignment = metadata.assignment(group.group)?;
+            let topic = metadata.topic_of(group.group).map_or_else(String::new, |t| t.name.clone());
+            Some(PartitionStatus { topic, partition: assignment.partition, group })
+        };
+        groups.unwrap_or_default().into_iter().filter_map(named).collect()
+    }
+
+    /// Returns the backlog behind a cursor; `None` if its subscription was deleted.
+    pub(crate) async fn backlog(
+        &self,
+        group: &GroupStatus,
+        cursor: &CursorStatus,
+    ) -> Option<Backlog> {
+        let metadata = self.view.metadata();
+        let subscription = metadata.subscription_by_id(SubscriptionId(cursor.subscription))?;
+        let messages = group.high_watermark.saturating_sub(cursor.position + cursor.acked_above);
+        let kept = group.high_watermark.saturating_sub(group.start_offset).max(1);
+        let bytes = u128::from(group.log_bytes) * u128::from(messages) / u128::from(kept);
+        let quota = subscription.spec.backlog_quota;
+        Some(Backlog {
+            subscription: subscription.name.clone(),
+            messages,
+            consumers: self.attendance.consumers((group.group, SubscriptionId(subscription.id))),
+            stall: self.attendance.stall((group.group, SubscriptionId(subscription.id))),
+            is_full: quota
+                .is_some_and(|quota| quota.is_nearly_reached(messages, cursor.held_bytes)),
+            bytes: u64::try_from(bytes).unwrap_or(u64::MAX),
+            oldest_ms: self.append_time_ms(group.group, cursor.position).await,
+        })
+    }
+
+    /// Returns the counter of the messages of a partition for which the filter of a subscription
+    /// has failed; `None` if it has no filter.
+    pub(crate) fn filter_failures(&self, group: RaftGroupId, name: &str) -> Option<IntCounter> {
+        let metadata = self.view.metadata();
+        metadata.subscriptions.get(name).filter(|found| !found.spec.filter.is_empty())?;
+        let partition = metadata.assignment(group)?.partition.to_string();
+        let labels = [name, metadata.topic_of(group)?.name.as_str(), partition.as_str()];
+        Some(self.metrics.filter_failures.with_label_values(&labels))
+    }
+
+    /// Returns the append time of the first record at or after `offset`, in ms since the epoch.
+    /// Returns `None` if no committed record can be read there.
+    pub(crate) async fn append_time_ms(&self, group: RaftGroupId, offset: u64) -> Option<u64> {
+        let partition = self.view.partition(group).filter(|p| offset < p.tail.high_watermark())?;
+        let batches = partition.read(offset.max(partition.tail.start_offset()), 1).await;
+        batches.ok().and_then(|b| b.first().map(|b| b.append_time_ms))
+    }
+
+    /// Lists the consumer groups that this broker coordinates.
+    pub(crate) async fn coordinated_groups(&self) -> Vec<GroupSummary> {
+        let coordinated = |node: &Node| {
+            let shards = node.metadata().coordinators();
+            shards.filter_map(|id| node.group(id)?.consumer_groups("")).flatten().collect()
+        };
+        self.driver.inspect(coordinated).await.unwrap_or_default()
+    }
+
+    /// Measures everything that metrics show. What the core knows is missing once it has stopped.
+    pub(crate) async fn measure(&self) -> BrokerStatus {
+        let mut partitions = Vec::new();
+        for partition in self.describe(RaftGroupId::default()).await {
+            let mut backlogs = Vec::new();
+            for cursor in &partition.group.cursors {
+                backlogs.extend(self.backlog(&partition.group, cursor).await);
+            }
+            partitions.push((partition, backlogs));
+        }
+        let read =
+            |node: &Node| (node.clock_offsets(), node.is_slow(), node.is_skewed(), node.asleep());
+        let (clock_offsets, has_slow_disk, has_wrong_clock, asleep) =
+            self.driver.inspect(read).await.unwrap_or_default();
+        let groups = self.coordinated_groups().await;
+        let (view, metadata) = (&self.view, self.view.metadata());
+        let here = metadata.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
+        // a leader that commits nothing, not even its first entry, does not count
+        let is_led = |g| view.leader(g).is_some_and(|b| b != view.broker || view.serves(g));
+        let leaderless = here.filter(|(g, _)| !is_led(RaftGroupId(**g))).count();
+        BrokerStatus {
+            broker: view.broker,
+            partitions,
+            groups,
+            group_lags: self.group_lags().await,
+            leaderless,
+            clock_offsets,
+            has_slow_disk,
+            has_wrong_clock,
+            rolled_back: view.rolled_back().len(),
+            asleep,
+            metadata,
+        }
+    }
+}

@@ -1,0 +1,585 @@
+//! Prometheus metrics.
+
+mod access;
+mod authentication;
+mod backlogs;
+mod compaction;
+mod credentials;
+mod gateway;
+mod groups;
+mod limits;
+mod listeners;
+pub(crate) mod measure;
+mod partitions;
+mod series;
+pub(crate) mod status;
+mod tls;
+
+pub use gateway::GatewayMetrics;
+pub use limits::PushRefusal;
+pub use series::Description;
+
+use crate::auth::audit::Audit;
+use crate::error::ErrorKind;
+use crate::metrics::status::BrokerStatus;
+use crate::runtime::log_limit::Seldom;
+use partitions::PartitionGauges;
+use prometheus::{
+    GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, TextEncoder,
+};
+use series::{Series, counter, counters, create_series, gauge, gauges, latency, seconds};
+use std::sync::PoisonError;
+use weir_core::effects::{Alarm, Damage};
+use weir_core::machine::metadata::state::MetadataState;
+
+/// All metrics of a broker.
+pub struct Metrics {
+    series: Series,
+    traffic: Traffic,
+    /// Time from a batch's arrival to its commit.
+    pub publish_seconds: Histogram,
+    /// Writing and syncing one round.
+    pub sync_seconds: Histogram,
+    /// Requests refused, by reason.
+    pub rejected: IntCounterVec,
+    /// What is logged seldom, though it may come with every message.
+    pub seldom: Seldom,
+    /// Handshakes and certificates.
+    pub tls: tls::TlsMetrics,
+    /// Connections of each port.
+    pub listeners: listeners::ListenerMetrics,
+    /// The audit log.
+    pub audit: Audit,
+    pub(crate) authentication: authentication::AuthenticationMetrics,
+    /// Messages that failed too often, by topic and what became of them.
+    pub dead_letters: IntCounterVec,
+    /// Batches whose records cannot be decoded, by outcome.
+    pub undecodable: IntCounterVec,
+    /// Messages delivered without their subscription's filter, which could cost too much, by
+    /// subscription.
+    pub unfiltered: IntCounterVec,
+    /// Messages skipped because their subscription's filter failed, by subscription and partition.
+    pub(crate) filter_failures: IntCounterVec,
+    health: Health,
+    pub(crate) access: access::AccessMetrics,
+    /// Scheduled messages that are due and that their topic refuses.
+    pub scheduled_refused: IntCounter,
+    /// Quotas and refused push endpoints.
+    pub limits: limits::Limits,
+    /// Requests that are forwarded to leaders.
+    pub gateway: GatewayMetrics,
+    /// Pushes by subscription and outcome.
+    pub pushed: IntCounterVec,
+    damage: IntCounterVec,
+    /// Revocations, and fetches of keys.
+    pub credentials: credentials::Credentials,
+    /// Streams open now.
+    pub open_streams: IntGauge,
+    /// Connections open now.
+    pub connections: IntGauge,
+    partitions: PartitionGauges,
+    pub(crate) backlogs: backlogs::BacklogMetrics,
+    groups: groups::GroupMetrics,
+    pub(crate) compaction: compaction::CompactionMetrics,
+    /// Bytes of the write-ahead log's torn tail that were left out at start.
+    pub torn_bytes: IntGauge,
+    /// Replicas here that sleep.
+    pub asleep: IntGauge,
+    /// 1 while the disk is full.
+    pub disk_full: IntGauge,
+    /// Bytes of earlier stores of this broker.
+    pub renamed_bytes: IntGauge,
+}
+
+/// Records and bytes that were published and delivered, by topic.
+struct Traffic {
+    records_in: IntCounterVec,
+    bytes_in: IntCounterVec,
+    records_out: IntCounterVec,
+    bytes_out: IntCounterVec,
+}
+
+impl Traffic {
+    fn new(r: &Series) -> Self {
+        Self {
+            records_in: counters(r, "weir_records_in_total", "Records committed", &["topic"]),
+            bytes_in: counters(
+                r,
+                "weir_bytes_in_total",
+                "Bytes of record batches committed",
+                &["topic"],
+            ),
+            records_out: counters(
+                r,
+                "weir_records_out_total",
+                "Records delivered to readers",
+                &["topic"],
+            ),
+            bytes_out: counters(
+                r,
+                "weir_bytes_out_total",
+                "Bytes of record batches delivered to readers",
+                &["topic"],
+            ),
+        }
+    }
+
+    /// Creates the series of each topic that this broker may lead. Prometheus sees an increase only
+    /// in an existing series, so it would miss the first records, also those after a failover.
+    fn create_series(&self, status: &BrokerStatus) {
+        let meta = &status.metadata;
+        let is_here = |group: &u64| {
+            meta.groups.get(group).and_then(|a| a.replica_on(status.broker)).is_some()
+        };
+        for topic in meta.topics.values().filter(|topic| topic.groups.iter().any(is_here)) {
+            for metric in [&self.records_in, &self.bytes_in, &self.records_out, &self.bytes_out] {
+                create_series(metric, &[&topic.name]);
+            }
+        }
+    }
+}
+
+/// Conditions of this broker and of its cluster that need an operator.
+struct Health {
+    /// By subscription.
+    dead_letter_topic_missing: IntGaugeVec,
+    /// Replicas that have committed what their leader lacks.
+    committed_log_lost: IntCounter,
+    /// Volumes that were found to be rolled back.
+    rolled_back: IntGauge,
+    clock_offset: GaugeVec,
+    slow_disk: IntGauge,
+    clock_wrong: IntGauge,
+    disk_free_bytes: IntGauge,
+    disk_size_bytes: IntGauge,
+}
+
+impl Health {
+    fn new(r: &Series) -> Self {
+        Self {
+            dead_letter_topic_missing: gauges(
+                r,
+                "weir_subscription_dead_letter_topic_missing",
+                "1 for a subscription whose dead-letter topic does not exist",
+                &["subscription"],
+            ),
+            committed_log_lost: counter(
+                r,
+                "weir_committed_log_lost_total",
+                "Replicas found to have committed records that the leader of their partition lacks",
+            ),
+            rolled_back: gauge(
+                r,
+                "weir_rolled_back_volumes",
+                "Brokers whose volumes are known to be rolled back",
+            ),
+            clock_offset: seconds(
+                r,
+                "weir_clock_offset_seconds",
+                "Offset of another broker's clock; positive if it is ahead",
+                &["broker"],
+            ),
+            slow_disk: gauge(
+                r,
+                "weir_disk_slow",
+                "1 while syncs here are ten times slower than on other brokers: leadership is \
+                 transferred",
+            ),
+            clock_wrong: gauge(
+                r,
+                "weir_clock_wrong",
+                "1 while the clock here is too far from the median of all: this broker does not \
+                 lead",
+            ),
+            disk_free_bytes: gauge(r, "weir_disk_free_bytes", "Free space on the data volume"),
+            disk_size_bytes: gauge(r, "weir_disk_size_bytes", "Size of the data volume"),
+        }
+    }
+}
+
+fn damage_counters(r: &Series) -> IntCounterVec {
+    let damage = counters(
+        r,
+        "weir_damaged_replicas_total",
+        "Damaged data and failed reads, by consequence for the replica, or for the whole store",
+        &["consequence"],
+    );
+    let consequences =
+        ["quarantined", "not_opened", "kept_in_service", "read_failed", "store_rebuilt"];
+    create_series(&damage, &consequences);
+    damage
+}
+
+fn rejection_counters(r: &Series) -> IntCounterVec {
+    let rejected = counters(r, "weir_rejected_total", "Requests refused", &["reason"]);
+    let reasons: Vec<&str> = ErrorKind::ALL.iter().map(|kind| kind.reason()).collect();
+    create_series(&rejected, &reasons);
+    rejected
+}
+
+fn push_counters(r: &Series) -> IntCounterVec {
+    let help = "Push deliveries by outcome: taken, refused, later";
+    counters(r, "weir_push_requests_total", help, &["subscription", "outcome"])
+}
+
+fn undecodable_counters(r: &Series) -> IntCounterVec {
+    let undecodable = counters(
+        r,
+        "weir_undecodable_batches_total",
+        "Batches whose records cannot be decoded. They count as skipped, or first as found and \
+             then as moved to the dead-letter topic or as failed",
+        &["outcome"],
+    );
+    create_series(&undecodable, &["skipped", "found", "moved", "failed"]);
+    undecodable
+}
+
+impl Default for Metrics {
+    /// Creates all metrics in a registry of their own.
+    fn default() -> Self {
+        let r = Series::default();
+        let process = prometheus::process_collector::ProcessCollector::for_self();
+        r.registry.register(Box::new(process)).expect("registered once");
+        let info = gauges(&r, "weir_build_info", "Always 1", &["version"]);
+        info.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
+        let torn_help = "Torn tail of the write-ahead log, discarded at start";
+        Self {
+            traffic: Traffic::new(&r),
+            tls: tls::TlsMetrics::new(&r),
+            listeners: listeners::ListenerMetrics::new(&r),
+            publish_seconds: latency(
+                &r,
+                "weir_publish_seconds",
+                "Histogram of the time from a batch's arrival to its commit",
+            ),
+            sync_seconds: latency(
+                &r,
+                "weir_sync_seconds",
+                "Histogram of the time to write and sync one group commit",
+            ),
+            rejected: rejection_counters(&r),
+            dead_letters: counters(
+                &r,
+                "weir_dead_letters_total",
+                "Dead letters of any cause: moved, dropped, or failed to be moved",
+                &["topic", "outcome"],
+            ),
+            undecodable: undecodable_counters(&r),
+            health: Health::new(&r),
+            access: access::AccessMetrics::new(&r),
+            unfiltered: counters(
+                &r,
+                "weir_unfiltered_messages_total",
+                "Messages delivered without evaluating their subscription's filter, since that \
+                 could cost too much",
+                &["subscription"],
+            ),
+            filter_failures: counters(
+                &r,
+                "weir_subscription_filter_failures_total",
+                "Messages skipped because the filter could not be evaluated, as for a header that \
+                 is missing or is not a number",
+                &["subscription", "topic", "partition"],
+            ),
+            scheduled_refused: counter(
+                &r,
+                "weir_scheduled_refused_total",
+                "Scheduled messages that are due and that their topic refuses; they are retained",
+            ),
+            pushed: push_counters(&r),
+            gateway: GatewayMetrics::new(&r),
+            limits: limits::Limits::new(&r),
+            damage: damage_counters(&r),
+            credentials: credentials::Credentials::new(&r),
+            open_streams: gauge(&r, "weir_open_streams", "Streams open"),
+            connections: gauge(&r, "weir_connections", "Open connections of all listeners"),
+            partitions: PartitionGauges::new(&r),
+            backlogs: backlogs::BacklogMetrics::new(&r),
+            groups: groups::GroupMetrics::new(&r),
+            compaction: compaction::CompactionMetrics::new(&r),
+            torn_bytes: gauge(&r, "weir_torn_tail_bytes", torn_help),
+            asleep: gauge(
+                &r,
+                "weir_replicas_asleep",
+                "Replicas here whose partition is quiescent and sends no heartbeats",
+            ),
+            disk_full: gauge(&r, "weir_disk_full", "1 while the disk is full and refuses messages"),
+            renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Size of quarantined stores"),
+            audit: Audit::default(),
+            authentication: authentication::AuthenticationMetrics::new(&r),
+            seldom: Default::default(),
+            series: r,
+        }
+    }
+}
+
+impl Metrics {
+    /// Describes all metrics of a broker, by name.
+    pub fn descriptions(&self) -> Vec<Description> {
+        let all = self.series.descriptions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = all.clone();
+        all.sort_unstable();
+        all
+    }
+
+    /// Counts and logs damage with its consequence.
+    pub fn damaged(&self, damage: &Damage) {
+        let error = damage.error();
+        let consequence = match damage {
+            Damage::Quarantined(_) => {
+                tracing::error!(
+                    %error,
+                    "corrupt replica data; replica quarantined, rebuilding from peers"
+                );
+                "quarantined"
+            }
+            Damage::NotOpened(_) => {
+                tracing::error!(
+                    %error,
+                    "a replica cannot be read: it takes no part, and is opened again at the \
+                     next start; nothing of it is removed"
+                );
+                "not_opened"
+            }
+            Damage::KeptInService(_) => {
+                if let Some(left_out) = self.seldom.now("damage", &error.to_string()) {
+                    let text = "damaged data in a replica that cannot be replaced; \
+                                it serves what can be read";
+                    tracing::error!(%error, left_out, "{text}");
+                }
+                "kept_in_service"
+            }
+            Damage::ReadFailed(_) => {
+                if let Some(left_out) = self.seldom.now("read failed", &error.to_string()) {
+                    tracing::warn!(%error, left_out, "a read failed and is retried");
+                }
+                "read_failed"
+            }
+        };
+        self.damage.with_label_values(&[consequence]).inc();
+    }
+
+    /// Counts and logs damage of the whole store, which remains in service.
+    pub fn store_damaged(&self, what: &str) {
+        tracing::error!(
+            what,
+            "this broker's store is damaged, and other brokers cannot replace it now: it serves \
+             what can be read and compacts nothing"
+        );
+        self.damage.with_label_values(&["kept_in_service"]).inc();
+    }
+
+    /// Counts a damaged store that was renamed and is rebuilt from the other brokers.
+    pub fn store_rebuilt(&self) {
+        self.damage.with_label_values(&["store_rebuilt"]).inc();
+    }
+
+    /// Counts a batch that was committed, `since` its arrival.
+    pub fn published(&self, topic: &str, records: u32, bytes: usize, since: std::time::Instant) {
+        self.publish_seconds.observe(since.elapsed().as_secs_f64());
+        self.traffic.records_in.with_label_values(&[topic]).inc_by(u64::from(records));
+        self.traffic.bytes_in.with_label_values(&[topic]).inc_by(bytes as u64);
+    }
+
+    /// Counts records that were delivered to readers, and their bytes.
+    pub fn delivered(&self, topic: &str, records: u64, bytes: u64) {
+        self.traffic.records_out.with_label_values(&[topic]).inc_by(records);
+        self.traffic.bytes_out.with_label_values(&[topic]).inc_by(bytes);
+    }
+
+    /// Counts what operators must hear of.
+    pub fn alarm(&self, alarm: &Alarm) {
+        match alarm {
+            Alarm::CommittedLogLost { .. } => self.health.committed_log_lost.inc(),
+            Alarm::RolledBack { .. } => {} // a gauge, as long as it lasts
+        }
+    }
+
+    fn set_clocks(&self, status: &BrokerStatus) {
+        self.health.clock_offset.reset();
+        for (broker, offset_ms) in &status.clock_offsets {
+            let seconds = *offset_ms as f64 / 1_000.0;
+            self.health.clock_offset.with_label_values(&[&broker.to_string()]).set(seconds);
+        }
+        self.health.slow_disk.set(status.has_slow_disk.into());
+        self.health.clock_wrong.set(status.has_wrong_clock.into());
+        self.health.rolled_back.set(status.rolled_back as i64);
+        self.asleep.set(status.asleep as i64);
+    }
+
+    /// Names the subscriptions whose dead-letter topic does not exist.
+    fn set_missing_topics(&self, meta: &MetadataState) {
+        self.health.dead_letter_topic_missing.reset();
+        for subscription in meta.subscriptions.values() {
+            let topic = &subscription.spec.dead_letter_topic;
+            if !topic.is_empty() && !meta.topics.contains_key(topic) {
+                self.health
+                    .dead_letter_topic_missing
+                    .with_label_values(&[&subscription.name])
+                    .set(1);
+            }
+        }
+    }
+
+    /// Returns the size of the disk and its free bytes, or zeros before they are measured.
+    pub(crate) fn disk(&self) -> (u64, u64) {
+        (self.health.disk_size_bytes.get() as u64, self.health.disk_free_bytes.get() as u64)
+    }
+
+    /// Sets the free bytes and the size of the disk.
+    pub fn set_disk(&self, free: u64, size: u64) {
+        self.health.disk_free_bytes.set(free as i64);
+        self.health.disk_size_bytes.set(size as i64);
+    }
+
+    /// Returns all metrics in Prometheus' text format.
+    pub fn render(&self, status: &BrokerStatus) -> String {
+        self.set_clocks(status);
+        self.traffic.create_series(status);
+        self.partitions.set(status);
+        self.backlogs.set(status);
+        self.groups.set(status);
+        self.credentials.set(&status.metadata.security);
+        self.set_missing_topics(&status.metadata);
+        self.series.keep_existing(&status.metadata);
+        TextEncoder::new().encode_to_string(&self.series.registry.gather()).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use weir_core::ids::BrokerId;
+    use weir_core::machine::metadata::names;
+    use weir_core::machine::metadata::state::{Assignment, ReplicaRecord, Subscription, Topic};
+    use weir_security::{Action, Resource};
+
+    fn names_with(metrics: &Metrics, part: &str) -> Vec<String> {
+        let text = TextEncoder::new().encode_to_string(&metrics.series.registry.gather()).unwrap();
+        text.lines()
+            .filter(|l| !l.starts_with('#') && l.contains(part))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// Status of broker 1, which leads nothing.
+    fn follower(meta: MetadataState) -> BrokerStatus {
+        BrokerStatus {
+            broker: BrokerId(1),
+            metadata: std::sync::Arc::new(meta.into()),
+            partitions: Vec::new(),
+            groups: Vec::new(),
+            group_lags: Vec::new(),
+            leaderless: 0,
+            clock_offsets: Vec::new(),
+            has_slow_disk: false,
+            has_wrong_clock: false,
+            rolled_back: 0,
+            asleep: 0,
+        }
+    }
+
+    #[test]
+    fn traffic_is_counted_from_zero_at_every_replica_of_a_topic() {
+        let mut meta = MetadataState::default();
+        let internal = names::scheduled(7);
+        for (id, name, broker) in [(1, "a/here", 1), (2, "a/elsewhere", 2), (3, &*internal, 1)] {
+            let topic = Topic { id, name: name.to_owned(), groups: vec![id], ..Default::default() };
+            meta.topics.insert(name.to_owned(), topic);
+            let replicas = vec![ReplicaRecord { broker, ..Default::default() }];
+            meta.groups.insert(id, Assignment { topic: id, replicas, ..Default::default() });
+        }
+        let metrics = Metrics::default();
+        let status = follower(meta);
+        metrics.render(&status);
+        let zeros = ["bytes_in", "bytes_out", "records_in", "records_out"]
+            .map(|name| format!("weir_{name}_total{{topic=\"a/here\"}} 0"));
+        assert_eq!(names_with(&metrics, "topic="), zeros);
+        metrics.published("a/here", 3, 1, std::time::Instant::now());
+        assert!(metrics.render(&status).contains("weir_records_in_total{topic=\"a/here\"} 3\n"));
+    }
+
+    #[test]
+    fn refusals_are_counted_from_zero() {
+        let series = names_with(&Metrics::default(), "reason=\"NO_TOPIC\"");
+        assert_eq!(series, ["weir_rejected_total{reason=\"NO_TOPIC\"} 0"]);
+    }
+
+    #[test]
+    fn the_namespace_of_an_object_has_a_label_that_prometheus_does_not_rename() {
+        let metrics = Metrics::default();
+        let mut meta = MetadataState::default();
+        meta.topics.insert("shop/orders".to_owned(), Topic::default());
+        metrics.access.would_deny(&meta, Action::Publish, Resource::Topic("shop/orders"));
+        let labels = r#"action="Publish",namespace="shop",object_namespace="shop""#;
+        let wanted = format!("weir_access_would_deny_total{{{labels}}} 1");
+        assert_eq!(names_with(&metrics, "shop"), [wanted]);
+    }
+
+    #[test]
+    fn a_subscription_whose_dead_letter_topic_does_not_exist_is_named_until_it_does() {
+        let metrics = Metrics::default();
+        let mut meta = MetadataState::default();
+        for (name, topic) in [("default/mail", "default/dead"), ("default/drops", "")] {
+            let mut subscription = Subscription { name: name.to_owned(), ..Default::default() };
+            subscription.spec.dead_letter_topic = topic.to_owned();
+            meta.subscriptions.insert(name.to_owned(), subscription);
+        }
+        let named = |meta: &MetadataState| {
+            metrics.set_missing_topics(meta);
+            names_with(&metrics, "weir_subscription_dead_letter_topic_missing")
+        };
+        let mail = "weir_subscription_dead_letter_topic_missing{subscription=\"default/mail\"} 1";
+        assert_eq!(named(&meta), [mail]);
+        meta.topics.insert("default/dead".to_owned(), Topic::default());
+        assert_eq!(named(&meta), [""; 0]);
+    }
+
+    #[test]
+    fn series_of_what_was_deleted_or_is_internal_are_removed_and_the_others_stay() {
+        let metrics = Metrics::default();
+        let mut meta = MetadataState::default();
+        let internal = names::scheduled(7);
+        for name in ["default/kept", "default/gone", &internal] {
+            metrics.published(name, 1, 1, std::time::Instant::now());
+            metrics.delivered(name, 1, 1);
+            for outcome in ["moved", "dropped"] {
+                metrics.dead_letters.with_label_values(&[name, outcome]).inc();
+            }
+            metrics.pushed.with_label_values(&[name, "taken"]).inc();
+            metrics.unfiltered.with_label_values(&[name]).inc();
+            metrics.health.dead_letter_topic_missing.with_label_values(&[name]).set(1);
+            let g = &metrics.partitions;
+            for vec in [&g.term, &g.replicas, &g.in_sync, &g.high_watermark, &g.log_bytes] {
+                vec.with_label_values(&[name, "0"]).set(1);
+            }
+            g.lag_bytes.with_label_values(&[name, "0", "1"]).set(1);
+            for vec in [&g.backlog, &g.backlog_bytes, &g.oldest_seconds] {
+                vec.with_label_values(&[name, "default/kept", "0"]).set(1);
+            }
+        }
+        metrics.rejected.with_label_values(&["NO_TOPIC"]).inc();
+        for name in ["default/kept", &internal] {
+            meta.topics.insert(name.to_owned(), Topic::default());
+            meta.subscriptions.insert(name.to_owned(), Subscription::default());
+        }
+        let kept = names_with(&metrics, "\"default/kept\"").len();
+        assert_eq!(
+            names_with(&metrics, "\"default/gone\"").len(),
+            18,
+            "every metric with a label of this kind is here"
+        );
+        metrics.series.keep_existing(&meta);
+        assert_eq!(names_with(&metrics, "\"default/gone\""), [""; 0]);
+        assert_eq!(names_with(&metrics, names::INTERNAL_NAMESPACE), [""; 0]);
+        // of a subscription that was deleted, those about its kept topic go too
+        assert_eq!(names_with(&metrics, "\"default/kept\"").len(), kept - 6);
+        assert_eq!(names_with(&metrics, "reason=\"NO_TOPIC\"").len(), 1);
+        // published to again under its name, it counts from the beginning
+        metrics.published("default/gone", 3, 1, std::time::Instant::now());
+        assert_eq!(
+            names_with(&metrics, "weir_records_in_total{topic=\"default/gone\"} 3").len(),
+            1
+        );
+    }
+}

@@ -1,0 +1,5 @@
+//! Reads of a log that need more than an offset.
+
+pub(crate) mod emptied;
+pub(crate) mod latest;
+pub(crate) mod search;

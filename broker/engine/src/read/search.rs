@@ -1,0 +1,213 @@
+//! Searches in the log of a partition, by term and by record timestamp. Neither needs replicated
+//! state. Terms never fall along the log, so they are found by bisection. Record timestamps have no
+//! order. The first search reads the largest timestamp of each batch from the index of offsets, and
+//! keeps the largest of each [`Span`]. Later searches read one span of the index and one batch.
+//! A stored header may leave its largest timestamp unset; the records of that batch are read instead.
+
+use crate::memory::unpack::Unpacker;
+use crate::runtime::blocking::run_blocking;
+use crate::runtime::view::{PartitionReader, Span};
+use std::collections::VecDeque;
+use weir_core::batch::max_timestamp_ms;
+use weir_core::replica::tail::LogBatch;
+use weir_core::storage::{BatchTime, StoreError};
+
+/// Batches of a span. A billion batches need 6 MB of spans.
+const SPAN_BATCHES: usize = if cfg!(test) { 4 } else { 4_096 };
+
+/// Limit of the batches that a search decodes without finding the record that their headers
+/// promise. It then answers with the next such batch, so a reader still skips nothing.
+const MISSES_MAX: usize = 64;
+
+/// The largest timestamp of a batch whose publisher has not set it, and of an emptied batch.
+const UNSET: i64 = -1;
+/// Size of a read of such batches, in bytes. It is small, because others may lie between them.
+const UNSET_READ_BYTES: usize = 16 << 10;
+
+/// A record that was found by its timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timed {
+    /// Its offset.
+    pub offset: u64,
+    /// Its timestamp, ms since the epoch.
+    pub timestamp_ms: i64,
+    /// Term in which it was appended.
+    pub term: u64,
+}
+
+/// Reads the first committed batch that ends after `offset`.
+pub(crate) async fn batch_at(
+    log: &PartitionReader,
+    offset: u64,
+) -> Result<Option<LogBatch>, StoreError> {
+    Ok(log.read(offset, 0).await?.into_iter().next())
+}
+
+/// Returns the offset of the first batch of a later term, or the high watermark.
+pub(crate) async fn end_of_term(log: &PartitionReader, term: u64) -> Result<u64, StoreError> {
+    let (mut low, mut high) = (log.tail.start_offset(), log.tail.high_watermark());
+    // Most readers ask for the term before the current one, so the search begins at the end.
+    let mut step = 1u64;
+    while low < high {
+        let probe = high.saturating_sub(step).max(low + (high - low) / 2);
+        match batch_at(log, probe).await? {
+            Some(batch) if batch.term <= term => low = batch.end_offset().max(probe + 1),
+            later => high = later.map_or(probe, |batch| batch.base_offset.min(probe)),
+        }
+        step = step.saturating_mul(16);
+    }
+    Ok(low)
+}
+
+/// Returns the largest timestamps of the batches of one span.
+async fn batch_times(
+    log: &PartitionReader,
+    unpacker: &Unpacker,
+    offset: u64,
+) -> Result<Vec<BatchTime>, StoreError> {
+    let mut times = declared_times(log, offset).await?;
+    let mut ahead = VecDeque::<LogBatch>::new();
+    for time in times.iter_mut().filter(|time| time.max_timestamp_ms == UNSET) {
+        ahead.drain(..ahead.partition_point(|batch| batch.end_offset() < time.end_offset));
+        if ahead.is_empty() {
+            ahead = log.read(time.end_offset - 1, UNSET_READ_BYTES).await?.into();
+        }
+        // retention may have removed it meanwhile
+        let batch = ahead.front().filter(|batch| batch.end_offset() == time.end_offset);
+        if let Some(batch) = batch.filter(|batch| !weir_records::is_emptied(&batch.data)) {
+            let decoded = unpacker.decode(&batch.data).await;
+            let timestamps = decoded.records.iter().flatten().map(|record| record.timestamp_ms);
+            time.max_timestamp_ms = timestamps.max().unwrap_or(UNSET);
+        }
+    }
+    Ok(times)
+}
+
+async fn declared_times(log: &PartitionReader, offset: u64) -> Result<Vec<BatchTime>, StoreError> {
+    let log = log.clone();
+    let read = move || log.tail.batch_times(&*log.store, log.group, offset, SPAN_BATCHES);
+    run_blocking(read).await.map_err(|error| StoreError::Io(error.to_string()))?
+}
+
+fn span_of(start: u64, times: &[BatchTime]) -> Option<Span> {
+    let max_timestamp_ms = times.iter().map(|time| time.max_timestamp_ms).max()?;
+    Some(Span { offsets: start..times.last()?.end_offset, max_timestamp_ms })
+}
+
+/// Returns spans from the start of the log to its end, and keeps the complete ones.
+async fn spans(log: &PartitionReader, unpacker: &Unpacker) -> Result<Vec<Span>, StoreError> {
+    let mut kept = log.spans.lock().await;
+    let start = log.tail.start_offset();
+    kept.retain(|span| span.offsets.end > start);
+    if let Some(first) = kept.first_mut().filter(|span| span.offsets.start < start) {
+        let mut times = batch_times(log, unpacker, start).await?;
+        times.retain(|time| time.end_offset <= first.offsets.end);
+        let empty = Span { offsets: start..first.offsets.end, max_timestamp_ms: i64::MIN };
+        *first = span_of(start, &times).unwrap_or(empty);
+    }
+    loop {
+        let from = kept.last().map_or(start, |span| span.offsets.end);
+        let times = batch_times(log, unpacker, from).await?;
+        let span = span_of(from, &times);
+        if times.len() < SPAN_BATCHES {
+            return Ok(kept.iter().cloned().chain(span).collect());
+        }
+        kept.extend(span);
+    }
+}
+
+/// Finds the first record whose timestamp is at least `wanted`, by default the largest one.
+pub(crate) async fn timestamp(
+    log: &PartitionReader,
+    unpacker: &Unpacker,
+    wanted: Option<i64>,
+) -> Result<Option<Timed>, StoreError> {
+    let spans = spans(log, unpacker).await?;
+    let largest = spans.iter().map(|span| span.max_timestamp_ms).max();
+    let Some(wanted) = wanted.or(largest) else { return Ok(None) };
+    let mut misses = 0;
+    for span in spans.iter().filter(|span| span.max_timestamp_ms >= wanted) {
+        let times = batch_times(log, unpacker, span.offsets.start).await?;
+        for time in times.iter().filter(|time| time.max_timestamp_ms >= wanted) {
+            let Some(batch) = batch_at(log, time.end_offset - 1).await? else { continue };
+            if misses == MISSES_MAX {
+                let (offset, timestamp_ms) = (batch.base_offset, time.max_timestamp_ms);
+                return Ok(Some(Timed { offset, timestamp_ms, term: batch.term }));
+            }
+            misses += 1;
+            let found = first_in(batch, unpacker, log.tail.start_offset(), wanted).await;
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Finds the first record of a batch from offset `start` on whose timestamp is at least `wanted`.
+async fn first_in(batch: LogBatch, unpacker: &Unpacker, start: u64, wanted: i64) -> Option<Timed> {
+    let LogBatch { base_offset, term, data, .. } = batch;
+    let (memory, batch) = (unpacker.reserve(Unpacker::need(&data)).await, data.clone());
+    let find = move || {
+        let _memory = memory;
+        let timed = |offset, timestamp_ms| Timed { offset, timestamp_ms, term };
+        let all = weir_records::decode_as(&batch, |delta, record| {
+            timed(base_offset + delta as u64, record.timestamp_ms)
+        });
+        // A reader must not skip records that only this broker cannot decode.
+        let all =
+            all.unwrap_or_else(|_| vec![timed(base_offset.max(start), max_timestamp_ms(&batch))]);
+        all.into_iter().find(|record| record.offset >= start && record.timestamp_ms >= wanted)
+    };
+    unpacker.run_decoding(&data, find).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{publish::forward, testing};
+    use weir_core::hash::mix;
+    use weir_records::{Compression, Record};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn headers_with_false_timestamps_do_not_make_a_search_read_the_whole_log() {
+        let engine = testing::start().await;
+        let log = engine.view.partition(engine.create_topic(1).await[0]).unwrap();
+        let honest = weir_records::encode(&[Record::default()], Compression::None, None);
+        let mut batch = honest.unwrap().to_vec();
+        batch[35..43].copy_from_slice(&i64::MAX.to_be_bytes());
+        weir_records::seal(&mut batch);
+        for batch in vec![batch; MISSES_MAX + 2] {
+            forward::append(&engine, "default/t", 0, batch.into(), forward::Limit::Topic)
+                .await
+                .unwrap();
+        }
+        let found = timestamp(&log, &engine.unpacker, Some(1)).await.unwrap();
+        assert_eq!(found.map(|found| found.offset), Some(MISSES_MAX as u64));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn timestamps_without_an_order_are_found_as_by_reading_every_record() {
+        let engine = testing::start().await;
+        let group = engine.create_topic(1).await[0];
+        let (log, mut all) = (engine.view.partition(group).unwrap(), Vec::new());
+        for round in 0..30 {
+            let record = |at| Record { timestamp_ms: (mix(at) % 500) as i64, ..Default::default() };
+            let records: Vec<_> = (3 * round..3 * round + 3).map(record).collect();
+            all.extend(records.iter().map(|record| record.timestamp_ms));
+            let batch = weir_records::encode(&records, Compression::Lz4, None).unwrap();
+            forward::append(&engine, "default/t", 0, batch, forward::Limit::Topic).await.unwrap();
+            if round % 7 == 6 {
+                engine.driver.delete_records(group, round / 7 * 9).await.unwrap();
+                log.tail.evict(round, 0);
+            }
+            let kept = || (0..).zip(all.iter().copied()).skip(log.tail.start_offset() as usize);
+            for wanted in (0..=500).step_by(20).map(Some).chain([None]) {
+                let least = wanted.or(kept().map(|(_, timestamp)| timestamp).max()).unwrap();
+                let found = timestamp(&log, &engine.unpacker, wanted).await.unwrap();
+                let expected = kept().find(|(_, timestamp)| *timestamp >= least);
+                assert_eq!(found.map(|f| (f.offset, f.timestamp_ms)), expected, "{wanted:?}");
+            }
+        }
+    }
+}

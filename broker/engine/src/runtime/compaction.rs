@@ -1,0 +1,71 @@
+//! Runs the passes of compaction that the core plans, one at a time, on threads that may block.
+//! See [`weir_core::compaction`].
+
+use crate::engine::Engine;
+use crate::error::Error;
+use crate::runtime::blocking::run_blocking;
+use futures::future::BoxFuture;
+use std::hash::RandomState;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use weir_core::compaction::{Pass, PassPlan};
+use weir_core::machine::metadata::state::MetadataState;
+use weir_core::node::Node;
+
+/// Interval at which the core is asked for a pass while a compacted topic exists.
+const PLAN_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval at which the core is asked whether the writes of a step are synced.
+const SYNC_INTERVAL: Duration = Duration::from_millis(5);
+/// Limit of the bytes that passes read and write each second.
+const BYTES_PER_SECOND_MAX: u64 = 64 << 20;
+
+impl Engine {
+    /// Compacts the replicas of this broker until its core stops.
+    pub fn compact_topics(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut metadata = self.view.metadata.subscribe();
+            let is_needed =
+                |meta: &MetadataState| meta.topics.values().any(|t| t.spec.compaction().is_some());
+            loop {
+                sleep(PLAN_INTERVAL).await;
+                let is_open = metadata.wait_for(|meta| is_needed(meta)).await.is_ok();
+                if !is_open || run_due_passes(&self).await.is_err() {
+                    return;
+                }
+            }
+        })
+    }
+}
+
+async fn run_due_passes(engine: &Engine) -> Result<(), Error> {
+    while let Some(plan) = engine.driver.update(Node::plan_pass).await? {
+        run_pass(engine, plan).await?;
+    }
+    Ok(())
+}
+
+async fn run_pass(engine: &Engine, plan: PassPlan) -> Result<(), Error> {
+    let metrics = &engine.metrics.compaction;
+    // Each `RandomState` is another key of SipHash.
+    let mut pass = Pass::new(plan, weir_records::retain, RandomState::new());
+    loop {
+        let (store, begun) = (engine.view.store(), Instant::now());
+        let stepped = run_blocking(move || (pass.step(&*store), pass)).await;
+        let step;
+        (step, pass) = stepped.map_err(|error| match error.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            Err(_) => Error::stopping(),
+        })?;
+        let (counts, is_last, worked) = (step.counts, step.cleaned.is_some(), begun.elapsed());
+        let first_index = engine.driver.update(move |node| node.rewrite(step)).await?;
+        // A pass takes at most half of a processor.
+        let bytes = counts.read_bytes + counts.written_bytes;
+        sleep(worked.max(Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND_MAX))).await;
+        while engine.driver.inspect(Node::awaits_rewrites).await? {
+            sleep(SYNC_INTERVAL).await;
+        }
+        metrics.add(&counts, is_last);
+        let Some(first_index) = first_index else { return Ok(()) };
+        pass.skip_to(first_index);
+    }
+}

@@ -1,0 +1,14 @@
+//! The threads, clocks and tasks that run the core, and the state that it publishes.
+
+pub(crate) mod blocking;
+pub mod calls;
+pub mod catch_up;
+pub mod clock;
+pub(crate) mod compaction;
+pub mod driver;
+pub mod exit;
+pub(crate) mod log_limit;
+pub(crate) mod readiness;
+pub mod remote;
+pub(crate) mod tasks;
+pub mod view;

@@ -1,0 +1,76 @@
+//! Readiness. A broker is ready if it commits, and if it has caught up since its start
+//! (`catch_up.rs`).
+
+use crate::runtime::view::BrokerView;
+use std::sync::atomic::Ordering;
+use weir_core::ids::RaftGroupId;
+use weir_core::node::incarnation::Startup;
+
+/// A broker that has made no progress for this time, in ms, although work is pending commits
+/// nothing.
+const STALLED_MS_MAX: u64 = 5_000;
+
+/// Returns why the broker cannot serve. A broker is ready if it commits, not merely if its process
+/// runs.
+pub fn why_not_ready(view: &BrokerView) -> Option<String> {
+    let is_led = || is_member(view) && are_replicas_led(view);
+    why_not(view, is_led, "a partition held here has no leader")
+}
+
+/// Returns why the broker's metadata may be outdated. The leaders of partitions do not matter.
+pub(crate) fn why_outdated(view: &BrokerView) -> Option<String> {
+    why_not(view, || is_member(view), "the metadata group has no leader")
+}
+
+fn why_not(view: &BrokerView, is_led: impl Fn() -> bool, leaderless: &str) -> Option<String> {
+    match view.startup() {
+        Startup::TakingPart => {}
+        Startup::Asking => {
+            return Some(
+                "waiting for a majority of the brokers to confirm that this volume is the newest"
+                    .to_owned(),
+            );
+        }
+        Startup::Recording => return Some("recording the start of this broker".to_owned()),
+        Startup::RolledBack { known_by, .. } => {
+            return Some(format!(
+                "this volume was rolled back: broker {known_by} knows newer data of this broker"
+            ));
+        }
+    }
+    let stalled = view.stalled_ms.load(Ordering::Relaxed);
+    if stalled >= STALLED_MS_MAX {
+        return Some(format!(
+            "no commit or sync completed for {} s although work is pending",
+            stalled / 1_000
+        ));
+    }
+    if !is_led() {
+        return Some(leaderless.to_owned());
+    }
+    (!view.is_metadata_current()).then(|| "the metadata has not caught up".to_owned())
+}
+
+/// Returns true if the metadata lists this broker, and has a leader.
+fn is_member(view: &BrokerView) -> bool {
+    view.metadata().broker(view.broker).is_some() && view.controller().is_some()
+}
+
+/// Returns true if every group with a replica here has a leader. Damaged groups without another
+/// replica do not count.
+fn are_replicas_led(view: &BrokerView) -> bool {
+    let meta = view.metadata();
+    let mut mine = meta.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
+    mine.all(|(id, _)| {
+        view.leader(RaftGroupId(*id)).is_some() || view.not_opened.contains(&RaftGroupId(*id))
+    })
+}
+
+/// Describes what this broker lacks, for health probes; `None` if it has caught up.
+pub(crate) fn what_is_lacking(view: &BrokerView) -> Option<String> {
+    match view.lacking.load(Ordering::Relaxed) {
+        0 => None,
+        usize::MAX => Some("asking the leaders for their commit indexes".to_owned()),
+        count => Some(format!("{count} replicas have not caught up since the start")),
+    }
+}

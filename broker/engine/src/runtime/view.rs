@@ -1,0 +1,450 @@
+//! State that the core publishes for the rest of the broker: metadata, leaders, and the tails and
+//! high watermarks of partitions.
+
+use crate::error::{Error, ErrorKind};
+use crate::memory::budget::{Memory, WINDOW_BYTES};
+use crate::read::emptied::EmptiedRuns;
+use crate::runtime::blocking::run_blocking;
+use crate::runtime::clock::Clock;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
+use tokio::sync::watch;
+use weir_core::effects::Now;
+use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
+use weir_core::machine::metadata::index::Metadata;
+use weir_core::node::incarnation::Startup;
+use weir_core::rate::Bucket;
+use weir_core::replica::tail::{LogBatch, Tail};
+use weir_core::storage::{Store, StoreError};
+use weir_records::{is_compacted, is_emptied};
+
+/// Limit of the reads of one request that find only batches without records. They pass about half a
+/// million batches.
+const EMPTIED_READS_MAX: usize = if cfg!(test) { 2 } else { 256 };
+/// Size of such a read after the first one, in bytes.
+const EMPTIED_READ_BYTES: usize = if cfg!(test) { 128 } else { 256 << 10 };
+
+/// Reports damaged data that a reader found in a Raft group.
+pub type ReportDamage = Arc<dyn Fn(RaftGroupId, StoreError) + Send + Sync>;
+
+/// Progress of a partition with a replica here.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Progress {
+    /// One past the last record that is known to be committed.
+    pub high_watermark: u64,
+    /// The term in which this broker leads the partition and has applied everything that was
+    /// committed before it; see [`weir_core::replica::Replica::serves`].
+    pub serving: Option<u64>,
+}
+
+/// Reads a partition with a replica here.
+#[derive(Clone)]
+pub struct PartitionReader {
+    /// Raft group of the partition.
+    pub group: RaftGroupId,
+    /// Recent entries in memory.
+    pub tail: Arc<Tail>,
+    /// Changes with the high watermark and with leadership.
+    pub progress: watch::Receiver<Progress>,
+    /// Summaries of the record timestamps, which `search.rs` adds on demand.
+    pub(crate) spans: Spans,
+    emptied: Arc<EmptiedRuns>,
+    pub(crate) store: Arc<dyn Store>,
+    report_damage: ReportDamage,
+}
+
+/// Consecutive committed batches, and their largest record timestamp.
+#[derive(Clone, Debug)]
+pub(crate) struct Span {
+    pub(crate) offsets: std::ops::Range<u64>,
+    pub(crate) max_timestamp_ms: i64,
+}
+
+/// Adjacent spans of a partition, in order.
+pub(crate) type Spans = Arc<tokio::sync::Mutex<Vec<Span>>>;
+
+impl PartitionReader {
+    /// The term in which this broker serves the partition; `None` if it does not.
+    pub fn serving(&self) -> Option<u64> {
+        self.progress.borrow().serving
+    }
+
+    /// Reads committed batches from `offset` on: recent ones from memory, others from the store.
+    pub async fn read(&self, offset: u64, bytes_max: usize) -> Result<Vec<LogBatch>, StoreError> {
+        if let Some(batches) = self.tail.batches(offset, bytes_max) {
+            return Ok(batches);
+        }
+        let this = self.clone();
+        let read = run_blocking(move || {
+            this.tail.read_stored(&*this.store, this.group, offset, bytes_max)
+        });
+        let read = read.await;
+        let read = read.map_err(|e| StoreError::Io(e.to_string()))?;
+        if let Err(error) = &read
+            && error.is_damage()
+        {
+            (self.report_damage)(self.group, error.clone());
+        }
+        read
+    }
+
+    /// As [`Self::read`], for clients, some of which move on only if they receive a record at or
+    /// after `offset`. Batches that compaction has emptied are left out. A compacted batch that
+    /// begins before `offset` is followed by the next one, even beyond `bytes_max`.
+    pub async fn read_records(
+        &self,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<LogBatch>, StoreError> {
+        let mut batches = self.read(offset, bytes_max).await?;
+        if batches.iter().any(|batch| is_compacted(&batch.data)) {
+            batches = Box::pin(self.skip_emptied(batches, bytes_max)).await?;
+            if let [only] = &batches[..]
+                && only.base_offset < offset
+                && is_compacted(&only.data)
+            {
+                let next = Box::pin(self.read(only.end_offset(), 0)).await?;
+                batches.extend(Box::pin(self.skip_emptied(next, 0)).await?);
+            }
+        }
+        Ok(batches)
+    }
+
+    /// Removes emptied batches, and reads on while there are no others. After a bounded number of
+    /// reads it returns the last emptied one, and the next request for these offsets continues
+    /// behind that.
+    async fn skip_emptied(
+        &self,
+        mut batches: Vec<LogBatch>,
+        bytes_max: usize,
+    ) -> Result<Vec<LogBatch>, StoreError> {
+        let start = batches.first().map_or(0, |batch| batch.base_offset);
+        for reads in 0.. {
+            let last = batches.pop_if(|batch| is_emptied(&batch.data));
+            batches.retain(|batch| !is_emptied(&batch.data));
+            let Some(last) = last.filter(|_| batches.is_empty()) else { break };
+            let next = self.emptied.skip(last.end_offset());
+            if reads == EMPTIED_READS_MAX {
+                self.emptied.add(start..next, self.tail.start_offset());
+                return Ok(vec![last]);
+            }
+            batches = self.read(next, EMPTIED_READ_BYTES).await?;
+        }
+        let mut bytes = 0;
+        let fits = |batch: &&LogBatch| {
+            bytes += batch.data.len();
+            bytes <= bytes_max
+        };
+        batches.truncate(batches.iter().take_while(fits).count().max(1));
+        Ok(batches)
+    }
+
+    /// Offset of the first record appended at or after `time_ms`, or the high watermark.
+    pub fn offset_at(&self, time_ms: u64) -> Result<u64, StoreError> {
+        let high_watermark = self.tail.high_watermark();
+        let found = self.tail.offset_at(&*self.store, self.group, time_ms)?;
+        Ok(found.map_or(high_watermark, |offset| offset.min(high_watermark)))
+    }
+}
+
+struct Slot {
+    tail: Arc<Tail>,
+    progress: watch::Sender<Progress>,
+    spans: Spans,
+    emptied: Arc<EmptiedRuns>,
+    window: Memory,
+}
+
+/// Current state of this broker, as its core has applied it.
+pub struct BrokerView {
+    /// Id of this broker; 0 before it has joined a cluster.
+    pub broker: BrokerId,
+    /// Time without progress although work is pending, in ms; see
+    /// [`weir_core::node::Node::stalled_for_ms`].
+    pub stalled_ms: AtomicU64,
+    /// See [`weir_core::node::Node::clock_correction_ms`].
+    pub(crate) clock_correction_ms: AtomicI64,
+    /// Number of replicas here that have not yet applied everything that was committed before this
+    /// broker started; see `catch_up.rs`.
+    pub lacking: AtomicUsize,
+    /// Incarnation of this broker's data, as stored on its disk; 0 while it does not take part.
+    pub incarnation: AtomicU64,
+    /// whether this broker takes part, and the brokers whose volumes are known to be rolled back
+    startup: RwLock<(Startup, BTreeSet<BrokerId>)>,
+    /// rate limits of partitions led here whose publishers are slowed
+    paces: RwLock<HashMap<RaftGroupId, Arc<Mutex<Bucket>>>>,
+    /// number of entries in `paces`
+    slowed: AtomicUsize,
+    /// The metadata as applied here.
+    pub metadata: watch::Sender<Arc<Metadata>>,
+    /// Whether the metadata is known to be outdated. The lock of `metadata` covers it.
+    is_outdated: AtomicBool,
+    is_current: AtomicBool,
+    /// Replicas here that could not be opened and that no other broker replaces; the broker serves
+    /// without them.
+    pub not_opened: HashSet<RaftGroupId>,
+    leaders: RwLock<HashMap<RaftGroupId, (u64, BrokerId)>>,
+    /// Highest term of any leader since this broker's start.
+    pub(crate) term_max: AtomicU64,
+    partitions: RwLock<HashMap<RaftGroupId, Slot>>,
+    store: Arc<dyn Store>,
+    report_damage: ReportDamage,
+    clock: Clock,
+}
+
+/// A slowed publisher checks its limit at least this often, in ms.
+const PACE_WAIT_MS_MAX: u64 = 200;
+
+impl BrokerView {
+    /// Creates the view of a broker before its core starts.
+    pub fn new(
+        broker: BrokerId,
+        store: Arc<dyn Store>,
+        report_damage: ReportDamage,
+        clock: Clock,
+        not_opened: HashSet<RaftGroupId>,
+    ) -> Self {
+        let (metadata, _) = watch::channel(Arc::default());
+        Self {
+            broker,
+            stalled_ms: AtomicU64::new(0),
+            clock_correction_ms: AtomicI64::new(0),
+            lacking: AtomicUsize::new(usize::MAX),
+            incarnation: AtomicU64::new(0),
+            startup: RwLock::default(),
+            paces: RwLock::default(),
+            slowed: AtomicUsize::new(0),
+            metadata,
+            is_outdated: AtomicBool::new(false),
+            is_current: AtomicBool::new(false),
+            not_opened,
+            leaders: RwLock::default(),
+            term_max: AtomicU64::new(0),
+            partitions: RwLock::default(),
+            store,
+            report_damage,
+            clock,
+        }
+    }
+
+    /// Whether this broker takes part in the cluster, or why not.
+    pub fn startup(&self) -> Startup {
+        self.startup.read().unwrap_or_else(PoisonError::into_inner).0
+    }
+
+    /// Brokers whose volumes are known to be rolled back.
+    pub fn rolled_back(&self) -> BTreeSet<BrokerId> {
+        self.startup.read().unwrap_or_else(PoisonError::into_inner).1.clone()
+    }
+
+    /// Publishes the values that have changed; `None` keeps the current one.
+    pub fn set_startup(&self, startup: Option<Startup>, rolled_back: Option<BTreeSet<BrokerId>>) {
+        let mut held = self.startup.write().unwrap_or_else(PoisonError::into_inner);
+        held.0 = startup.unwrap_or(held.0);
+        if let Some(rolled_back) = rolled_back {
+            held.1 = rolled_back;
+        }
+    }
+
+    pub(crate) fn set_pace(&self, group: RaftGroupId, limit: Option<u64>, now_ms: u64) {
+        let mut paces = self.paces.write().unwrap_or_else(PoisonError::into_inner);
+        match limit {
+            // the burst is 50 ms of the rate
+            Some(limit) => {
+                paces.insert(group, Arc::new(Mutex::new(Bucket::new(limit, limit / 20, now_ms))))
+            }
+            None => paces.remove(&group),
+        };
+        self.slowed.store(paces.len(), Ordering::Release);
+    }
+
+    /// Waits until `bytes` may be published to a partition whose publishers are slowed; returns at
+    /// once for other partitions.
+    pub async fn keep_pace(&self, group: RaftGroupId, bytes: usize) {
+        while self.slowed.load(Ordering::Acquire) > 0 {
+            let pace =
+                self.paces.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned();
+            let Some(pace) = pace else { return };
+            let wait_ms = {
+                let mut bucket = pace.lock().unwrap_or_else(PoisonError::into_inner);
+                if bucket.available(self.now().mono_ms) > 0 {
+                    bucket.take(bytes as u64);
+                    return;
+                }
+                bucket.wait_ms().unwrap_or(0).clamp(1, PACE_WAIT_MS_MAX)
+            };
+            tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+        }
+    }
+
+    /// Current time of the core. Its log time does not follow a wall clock that is set meanwhile.
+    pub fn now(&self) -> Now {
+        self.clock.now()
+    }
+
+    /// The append time that a record would get now, in ms since the epoch. If this broker's clock
+    /// is wrong, it is the time of the others.
+    pub(crate) fn stamp_ms(&self) -> u64 {
+        self.now().log_ms.saturating_add_signed(self.clock_correction_ms.load(Ordering::Relaxed))
+    }
+
+    /// The store of this broker, for reading.
+    pub(crate) fn store(&self) -> Arc<dyn Store> {
+        self.store.clone()
+    }
+
+    /// Current metadata.
+    pub fn metadata(&self) -> Arc<Metadata> {
+        self.metadata.borrow().clone()
+    }
+
+    /// Metadata by which messages may be filtered, and so acknowledged without a delivery.
+    pub(crate) fn recent_metadata(&self) -> Result<Arc<Metadata>, Error> {
+        let metadata = self.metadata.borrow();
+        if self.is_outdated.load(Ordering::Relaxed) {
+            let text = "broker not ready: its metadata has not caught up; retry";
+            return Err(Error::new(ErrorKind::NotReady, text));
+        }
+        Ok(metadata.clone())
+    }
+
+    /// Returns true if metadata that is read from now on contains every change from before this
+    /// broker's start, so that its policies and credentials may be trusted. Receivers of
+    /// `metadata` are notified when the result changes.
+    pub fn is_metadata_current(&self) -> bool {
+        self.is_current.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_metadata(
+        &self,
+        metadata: Arc<Metadata>,
+        is_outdated: bool,
+        is_current: bool,
+    ) {
+        self.metadata.send_modify(|current| {
+            self.is_outdated.store(is_outdated, Ordering::Relaxed);
+            *current = metadata;
+            self.is_current.store(is_current, Ordering::Release);
+        });
+    }
+
+    /// Reader of a partition; `None` if it has no replica here.
+    pub fn partition(&self, group: RaftGroupId) -> Option<PartitionReader> {
+        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        let slot = partitions.get(&group)?;
+        let (tail, progress) = (slot.tail.clone(), slot.progress.subscribe());
+        Some(PartitionReader {
+            group,
+            tail,
+            progress,
+            spans: slot.spans.clone(),
+            emptied: slot.emptied.clone(),
+            store: self.store.clone(),
+            report_damage: self.report_damage.clone(),
+        })
+    }
+
+    /// The window of a partition; see `admission.rs`. Without a replica here it is a new one,
+    /// because the core refuses the batch anyway.
+    pub(crate) fn window(&self, group: RaftGroupId) -> Memory {
+        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        partitions.get(&group).map_or_else(|| Memory::new(WINDOW_BYTES), |slot| slot.window.clone())
+    }
+
+    /// Start of the log of a partition; 0 if it has no replica here.
+    pub(crate) fn start_offset(&self, group: RaftGroupId) -> u64 {
+        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        partitions.get(&group).map_or(0, |slot| slot.tail.start_offset())
+    }
+
+    /// Leader of a Raft group, if it is known.
+    pub fn leader(&self, group: RaftGroupId) -> Option<BrokerId> {
+        self.leader_with_epoch(group).map(|(broker, _)| broker)
+    }
+
+    /// Leader of a Raft group and its epoch, which is its Raft term. Both come from one read, so a
+    /// change of leaders cannot separate them.
+    pub fn leader_with_epoch(&self, group: RaftGroupId) -> Option<(BrokerId, u64)> {
+        let leaders = self.leaders.read().unwrap_or_else(PoisonError::into_inner);
+        leaders.get(&group).map(|(term, broker)| (*broker, *term))
+    }
+
+    /// Error that names the leader of a Raft group to a client.
+    pub fn not_leader(&self, group: RaftGroupId) -> Error {
+        let metadata = self.metadata();
+        let leader = self.leader(group).filter(|b| *b != self.broker);
+        Error::not_leader(leader.and_then(|b| metadata.broker(b)).map(|b| b.client_address.clone()))
+    }
+
+    /// Returns true if this broker leads a Raft group and accepts publishes. What it reports about
+    /// the log is complete only once it [serves](Progress::serving) the group.
+    pub fn leads(&self, group: RaftGroupId) -> bool {
+        self.leader(group) == Some(self.broker)
+    }
+
+    /// Returns true if this broker leads a Raft group and has applied everything that was committed
+    /// before its term.
+    pub fn serves(&self, group: RaftGroupId) -> bool {
+        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        partitions.get(&group).is_some_and(|slot| slot.progress.borrow().serving.is_some())
+    }
+
+    /// Leader of the metadata group, if it is known.
+    pub fn controller(&self) -> Option<BrokerId> {
+        self.leader(METADATA_GROUP)
+    }
+
+    pub(crate) fn set_leader(
+        &self,
+        group: RaftGroupId,
+        leader: Option<(u64, BrokerId)>,
+        serving: Option<u64>,
+    ) {
+        let mut leaders = self.leaders.write().unwrap_or_else(PoisonError::into_inner);
+        match leader {
+            Some(leader) => leaders.insert(group, leader),
+            None => leaders.remove(&group),
+        };
+        drop(leaders);
+        self.term_max.fetch_max(leader.map_or(0, |(term, _)| term), Ordering::Relaxed);
+        self.progressed(group, |progress| progress.serving = serving);
+    }
+
+    pub(crate) fn set_partition(&self, group: RaftGroupId, tail: Option<Arc<Tail>>) {
+        let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);
+        let gone = match tail {
+            Some(tail) => {
+                let (progress, _) = watch::channel(Progress {
+                    high_watermark: tail.high_watermark(),
+                    serving: None,
+                });
+                let slot = Slot {
+                    tail,
+                    progress,
+                    spans: Spans::default(),
+                    emptied: Arc::default(),
+                    window: Memory::new(WINDOW_BYTES),
+                };
+                partitions.insert(group, slot)
+            }
+            None => partitions.remove(&group),
+        };
+        if let Some(gone) = gone {
+            // remaining readers must not mistake this replica for a leader's
+            gone.progress.send_modify(|progress| progress.serving = None);
+        }
+    }
+
+    pub(crate) fn advanced(&self, group: RaftGroupId, offset: u64) {
+        self.progressed(group, |progress| progress.high_watermark = offset);
+    }
+
+    fn progressed(&self, group: RaftGroupId, change: impl FnOnce(&mut Progress)) {
+        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(slot) = partitions.get(&group) {
+            slot.progress.send_modify(change);
+        }
+    }
+}

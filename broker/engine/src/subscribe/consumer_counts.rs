@@ -1,0 +1,67 @@
+//! Consumers of the subscriptions in the partitions led here. Dispatchers report them; status and
+//! the expiry of subscriptions read them. The members of an adopted group count as consumers.
+
+use crate::auth::login::lock;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Mutex;
+use weir_core::delivery::Stall;
+use weir_core::ids::{RaftGroupId, SubscriptionId};
+
+type Key = (RaftGroupId, SubscriptionId);
+
+/// Numbers of consumers, the bounds that keep messages from them, and recent uses.
+#[derive(Default)]
+pub(crate) struct Attendance {
+    consumers: Mutex<HashMap<Key, usize>>,
+    /// Members of adopted groups, for the partitions whose cursors follow the group's offsets.
+    members: Mutex<HashMap<Key, usize>>,
+    stalls: Mutex<HashMap<Key, Stall>>,
+    used: Mutex<BTreeSet<SubscriptionId>>,
+}
+
+impl Attendance {
+    pub(crate) fn set_consumers(&self, key: Key, count: usize) {
+        let mut all = lock(&self.consumers);
+        if count == 0 {
+            all.remove(&key)
+        } else {
+            all.insert(key, count)
+        };
+    }
+
+    pub(crate) fn consumers(&self, key: Key) -> usize {
+        let all = lock(&self.consumers);
+        all.get(&key).copied().or_else(|| self.members(key)).unwrap_or(0)
+    }
+
+    pub(crate) fn set_stall(&self, key: Key, stall: Option<Stall>) {
+        let mut all = lock(&self.stalls);
+        match stall {
+            Some(stall) => all.insert(key, stall),
+            None => all.remove(&key),
+        };
+    }
+
+    pub(crate) fn stall(&self, key: Key) -> Option<Stall> {
+        lock(&self.stalls).get(&key).copied()
+    }
+
+    pub(crate) fn set_members(&self, all: HashMap<Key, usize>) {
+        *lock(&self.members) = all;
+    }
+
+    /// Returns `None` until the cursor has been compared with the offset of its adopted group.
+    pub(crate) fn members(&self, key: Key) -> Option<usize> {
+        lock(&self.members).get(&key).copied()
+    }
+
+    /// Reports a consumer or a seek of a subscription that expires.
+    pub(crate) fn add_use(&self, subscription: SubscriptionId) {
+        lock(&self.used).insert(subscription);
+    }
+
+    /// Returns the subscriptions that were used since the last call.
+    pub(crate) fn take_uses(&self) -> BTreeSet<SubscriptionId> {
+        std::mem::take(&mut lock(&self.used))
+    }
+}

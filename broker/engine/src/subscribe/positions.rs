@@ -1,0 +1,118 @@
+//! Positions of new subscriptions. The leader of each partition decides where a subscription
+//! starts, shortly after the metadata names it. A request that creates one is answered only then:
+//! everything that its caller publishes later is delivered, and a snapshot contains no later
+//! acknowledgement.
+
+use crate::engine::Engine;
+use crate::error::{Error, ErrorKind};
+use crate::runtime::remote::ask;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId};
+use weir_core::machine::metadata::index::Metadata;
+
+/// Time to wait for the leaders of all partitions.
+const DECIDED_WITHIN: Duration = Duration::from_secs(5);
+/// Interval between two questions to the leaders.
+const ASK_EVERY: Duration = Duration::from_millis(20);
+
+/// Partitions that a subscription reads; `None` if it was deleted.
+fn partitions(meta: &Metadata, subscription: &str) -> Option<(SubscriptionId, Vec<RaftGroupId>)> {
+    let found = meta.subscriptions.get(subscription)?;
+    let groups = meta.topics_of(&found.spec).flat_map(|topic| &topic.groups);
+    Some((SubscriptionId(found.id), groups.map(|group| RaftGroupId(*group)).collect()))
+}
+
+impl Engine {
+    /// Waits until a subscription has its position in all partitions that it reads. Fails with
+    /// [`ErrorKind::NoCursor`] if a partition has no leader that answers.
+    pub(crate) async fn await_positions(&self, subscription: &str) -> Result<(), Error> {
+        let begun = Instant::now();
+        let mut done = BTreeSet::new();
+        loop {
+            let meta = self.view.metadata();
+            let Some((id, mut open)) = partitions(&meta, subscription) else { return Ok(()) };
+            open.retain(|group| !done.contains(group));
+            let Some(first) = open.first() else { return Ok(()) };
+            if begun.elapsed() > DECIDED_WITHIN {
+                let topic = meta.topic_of(*first).map_or("a deleted topic", |t| &t.name);
+                let partition = meta.assignment(*first).map_or(0, |a| a.partition);
+                let is_adopting =
+                    meta.subscription_by_id(id).is_some_and(|s| s.spec.group.is_some());
+                let also = if is_adopting { " and the group's coordinator answers" } else { "" };
+                let text = format!(
+                    "subscription {subscription} is stored, but it starts in partition {partition} \
+                     of topic {topic} only once that has a leader{also}; messages that are \
+                     published there before may not be delivered"
+                );
+                return Err(Error::new(ErrorKind::NoCursor, text));
+            }
+            let leaders: BTreeSet<BrokerId> =
+                open.iter().filter_map(|group| self.view.leader(*group)).collect();
+            let answers = leaders.into_iter().map(|leader| self.positioned(&meta, leader, id));
+            done.extend(futures::future::join_all(answers).await.into_iter().flatten());
+            if !open.iter().all(|group| done.contains(group)) {
+                tokio::time::sleep(ASK_EVERY).await;
+            }
+        }
+    }
+
+    /// Returns the partitions led here in which a subscription has a position. For an adopted
+    /// group, the coordinator must also have answered with the committed offset.
+    pub async fn positioned_here(&self, id: SubscriptionId) -> Result<Vec<RaftGroupId>, Error> {
+        let mut groups = self.driver.inspect(move |node| node.positioned(id)).await?;
+        if self.view.metadata().subscription_by_id(id).is_some_and(|s| s.spec.group.is_some()) {
+            groups.retain(|group| self.attendance.members((*group, id)).is_some());
+        }
+        Ok(groups)
+    }
+
+    /// Partitions led by a broker in which a subscription has a position; none if it does not
+    /// answer.
+    async fn positioned(
+        &self,
+        meta: &Metadata,
+        leader: BrokerId,
+        subscription: SubscriptionId,
+    ) -> Vec<RaftGroupId> {
+        if leader == self.view.broker {
+            return self.positioned_here(subscription).await.unwrap_or_default();
+        }
+        let Some(leader) = meta.broker(leader) else { return Vec::new() };
+        ask(leader, "positions", self.remote.positioned(leader, subscription)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Broker, testing};
+    use weir_core::machine::metadata::command::{ApplySubscription, TakeSnapshot};
+    use weir_core::machine::metadata::state::SubscriptionSpec;
+    use weir_security::Session;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn subscriptions_and_snapshots_have_their_positions_when_the_request_returns() {
+        let engine = testing::start().await;
+        let broker = Broker::new(engine.clone());
+        let groups = engine.create_topic(3).await;
+        let (session, name) = (&Session::default(), "default/s".to_owned());
+        let spec = SubscriptionSpec { topic: "default/t".to_owned(), ..Default::default() };
+        let change = ApplySubscription { name: name.clone(), spec, ..Default::default() };
+        let snapshot = TakeSnapshot { subscription: name.clone(), name: "x".to_owned() };
+        let positioned = async |id| engine.driver.inspect(move |n| n.positioned(id)).await.unwrap();
+        broker.apply_subscription(session, change).await.unwrap();
+        let id = engine.view.metadata().subscriptions[&name].id;
+        assert_eq!(positioned(SubscriptionId(id)).await, groups);
+        broker.take_snapshot(session, snapshot).await.unwrap();
+        let id = engine.view.metadata().snapshot(&name, "x").unwrap().id;
+        assert_eq!(positioned(SubscriptionId(id)).await, groups);
+
+        for group in groups {
+            engine.view.set_leader(group, Some((u64::MAX, BrokerId(9))), None);
+        }
+        let lost = engine.await_positions(&name).await.unwrap_err();
+        assert_eq!(lost.kind, ErrorKind::NoCursor);
+        assert!(lost.message.contains("partition 0 of topic default/t"), "{lost}");
+    }
+}

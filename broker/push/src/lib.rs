@@ -250,7 +250,8 @@ impl PushedPartition {
     }
 
     fn note(&self, message: &Message, why: &str) {
-        let Some(left_out) = self.broker.metrics().seldom.now("push", &self.subscription) else {
+        let Some(left_out) = self.broker.metrics().log_limiter.admit("push", &self.subscription)
+        else {
             return;
         };
         tracing::info!(

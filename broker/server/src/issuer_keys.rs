@@ -84,7 +84,7 @@ async fn claim_and_fetch(engine: &Engine, issuer: Arc<Issuer>, previous_ms: Opti
         let label = if result.is_ok() { "ok" } else { "failed" };
         engine.metrics.credentials.key_fetches.with_label_values(&[label]).inc();
         if let Err(error) = result
-            && let Some(left_out) = engine.metrics.seldom.now("key fetch", &issuer.name)
+            && let Some(left_out) = engine.metrics.log_limiter.admit("key fetch", &issuer.name)
         {
             let (issuer, error) = (&issuer.name, format!("{error:#}"));
             tracing::warn!(issuer, error, left_out, "cannot fetch keys; the former stay in use");

@@ -22,7 +22,7 @@ pub use series::Description;
 use crate::auth::audit::Audit;
 use crate::error::ErrorKind;
 use crate::metrics::status::BrokerStatus;
-use crate::runtime::log_limit::Seldom;
+use crate::runtime::log_limiter::LogLimiter;
 use partitions::PartitionGauges;
 use prometheus::{
     GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, TextEncoder,
@@ -42,8 +42,8 @@ pub struct Metrics {
     pub sync_seconds: Histogram,
     /// Requests refused, by reason.
     pub rejected: IntCounterVec,
-    /// What is logged seldom, though it may come with every message.
-    pub seldom: Seldom,
+    /// Limits the log lines of events that may occur with every message.
+    pub log_limiter: LogLimiter,
     /// Handshakes and certificates.
     pub tls: tls::TlsMetrics,
     /// Connections of each port.
@@ -307,7 +307,7 @@ impl Default for Metrics {
             renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Size of quarantined stores"),
             audit: Audit::default(),
             authentication: authentication::AuthenticationMetrics::new(&r),
-            seldom: Default::default(),
+            log_limiter: Default::default(),
             series: r,
         }
     }
@@ -342,7 +342,7 @@ impl Metrics {
                 "not_opened"
             }
             Damage::KeptInService(_) => {
-                if let Some(left_out) = self.seldom.now("damage", &error.to_string()) {
+                if let Some(left_out) = self.log_limiter.admit("damage", &error.to_string()) {
                     let text = "damaged data in a replica that cannot be replaced; \
                                 it serves what can be read";
                     tracing::error!(%error, left_out, "{text}");
@@ -350,7 +350,7 @@ impl Metrics {
                 "kept_in_service"
             }
             Damage::ReadFailed(_) => {
-                if let Some(left_out) = self.seldom.now("read failed", &error.to_string()) {
+                if let Some(left_out) = self.log_limiter.admit("read failed", &error.to_string()) {
                     tracing::warn!(%error, left_out, "a read failed and is retried");
                 }
                 "read_failed"

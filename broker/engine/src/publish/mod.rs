@@ -201,7 +201,7 @@ impl Engine {
     /// Logs a header that its publisher may expect to have an effect. It is not refused, because
     /// programs use such names for themselves, and copy them from messages that they receive.
     pub(crate) fn warn_of_header(&self, topic: &str, name: &str) {
-        if let Some(left_out) = self.metrics.seldom.now("header", topic) {
+        if let Some(left_out) = self.metrics.log_limiter.admit("header", topic) {
             tracing::warn!(topic, left_out, "{}", records::ineffective_header_warning(name));
         }
     }

@@ -101,7 +101,9 @@ mod tests {
     fn the_process_ends_with_each_thread_and_task_it_cannot_live_without() {
         for name in ["caller", "thread", "task", "disk"] {
             let mut child = Command::new(std::env::current_exe().unwrap());
-            child.args(["--exact", "runtime::exit::tests::victim", "--nocapture"]).env(VICTIM, name);
+            child
+                .args(["--exact", "runtime::exit::tests::victim", "--nocapture"])
+                .env(VICTIM, name);
             let begun = Instant::now();
             let status = child.stdout(Stdio::null()).stderr(Stdio::piped()).status().unwrap();
             assert_eq!(status.code(), Some(FAILED), "{name}, after {:?}", begun.elapsed());

@@ -7,7 +7,7 @@ pub mod clock;
 pub(crate) mod compaction;
 pub mod driver;
 pub mod exit;
-pub(crate) mod log_limit;
+pub(crate) mod log_limiter;
 pub(crate) mod readiness;
 pub mod remote;
 pub(crate) mod tasks;

@@ -284,7 +284,7 @@ impl Scheduler {
                         self.engine.metrics.undecodable.with_label_values(&["skipped"]).inc();
                         let (partition, last) = (self.partition, end - 1);
                         if let Some(left_out) =
-                            self.engine.metrics.seldom.now("scheduled", &self.target)
+                            self.engine.metrics.log_limiter.admit("scheduled", &self.target)
                         {
                             tracing::warn!(
                                 scheduled_for = self.target,

@@ -200,7 +200,7 @@ impl Scheduler {
     /// partition tries to publish it again.
     fn keep_refused(&mut self, offset: u64, failure: &Error) {
         let (topic, partition, why) = (&self.target, self.partition, &failure.message);
-        if let Some(left_out) = self.engine.metrics.seldom.now("refused", topic) {
+        if let Some(left_out) = self.engine.metrics.log_limiter.admit("refused", topic) {
             tracing::warn!(
                 topic,
                 partition,

@@ -82,7 +82,7 @@ impl Unreadable {
             let outcome = if source.dead_letter_topic.is_empty() { "skipped" } else { "found" };
             engine.metrics.undecodable.with_label_values(&[outcome]).inc();
             if let Some(left_out) =
-                engine.metrics.seldom.now("passed over", &source.subscription_name)
+                engine.metrics.log_limiter.admit("passed over", &source.subscription_name)
             {
                 tracing::warn!(
                     topic = source.topic,
@@ -159,7 +159,7 @@ impl Unreadable {
                 self.retry_at = Some(Instant::now() + self.pause);
                 count("failed");
                 if let Some(left_out) =
-                    engine.metrics.seldom.now("unreadable", &source.subscription_name)
+                    engine.metrics.log_limiter.admit("unreadable", &source.subscription_name)
                 {
                     tracing::warn!(
                         subscription = source.subscription_name,

@@ -108,7 +108,7 @@ impl Requests<'_> {
         };
         if let End::Refused(why) = end {
             self.cx.count_refusal("KAFKA_FRAME");
-            if let Some(left_out) = self.cx.broker.metrics().seldom.now("kafka", why) {
+            if let Some(left_out) = self.cx.broker.metrics().log_limiter.admit("kafka", why) {
                 let address = self.cx.connection.origin.peer.map(tracing::field::display);
                 tracing::warn!(address, left_out, "closing a Kafka connection: {why}");
             }

@@ -101,7 +101,7 @@ impl Guarded {
         if self.connection.is_stalled(self.limits.deadlines.unread) {
             self.limits.metrics.rejected.with_label_values(&["READS_NOTHING"]).inc();
             let text = "the client reads its answers too slowly, and others need their memory";
-            if let Some(left_out) = self.limits.metrics.seldom.now("unread", "") {
+            if let Some(left_out) = self.limits.metrics.log_limiter.admit("unread", "") {
                 let address = self.connection.origin.peer.map(tracing::field::display);
                 tracing::warn!(address, left_out, "closing a connection: {text}");
             }

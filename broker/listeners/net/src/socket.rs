@@ -83,7 +83,7 @@ where
             Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 metrics.rejected.with_label_values(&["ACCEPT"]).inc();
-                if let Some(left_out) = metrics.seldom.now("accept", "") {
+                if let Some(left_out) = metrics.log_limiter.admit("accept", "") {
                     let text = "cannot accept connections; pausing";
                     tracing::warn!(%error, left_out, pause = ?PAUSE, "{text}");
                 }

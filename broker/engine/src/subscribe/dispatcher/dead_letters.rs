@@ -174,7 +174,8 @@ impl Dispatcher {
         self.dead_letters.back_off();
         self.count_dead_letter("failed");
         let subscription = self.name_text();
-        if let Some(left_out) = self.engine.metrics.seldom.now("dead letter", &subscription) {
+        if let Some(left_out) = self.engine.metrics.log_limiter.admit("dead letter", &subscription)
+        {
             tracing::warn!(
                 subscription,
                 topic = self.topic,

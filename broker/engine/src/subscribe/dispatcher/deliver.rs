@@ -107,7 +107,9 @@ impl Dispatcher {
             } else {
                 let range = OffsetRange { start: offset, end: self.ahead[at].batch.end_offset() };
                 let subscription = self.name_text();
-                if let Some(left_out) = self.engine.metrics.seldom.now("reported", &subscription) {
+                if let Some(left_out) =
+                    self.engine.metrics.log_limiter.admit("reported", &subscription)
+                {
                     let text = "a consumer cannot decode a batch that this broker can decode";
                     tracing::warn!(subscription, topic = self.topic, offset, left_out, "{text}");
                 }

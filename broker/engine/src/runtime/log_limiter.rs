@@ -5,28 +5,28 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Interval in which an event is logged once for each subject.
-const SELDOM_EVERY: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_secs(60);
 /// Limit of subjects that are remembered.
 const SUBJECTS_MAX: usize = 4_096;
 
 /// Limits the log lines of events that may occur with every message. Metrics count each event; the
 /// log contains one line per minute and subject, with the number of omitted ones.
 #[derive(Default)]
-pub struct Seldom(Mutex<HashMap<Subject, (Instant, u64)>>);
+pub struct LogLimiter(Mutex<HashMap<Subject, (Instant, u64)>>);
 
 /// Event and subject.
 type Subject = (&'static str, String);
 
-impl Seldom {
+impl LogLimiter {
     /// Returns how many events were omitted since the last log line, or `None` if this one must be
     /// omitted.
-    pub fn now(&self, what: &'static str, subject: &str) -> Option<u64> {
+    pub fn admit(&self, what: &'static str, subject: &str) -> Option<u64> {
         self.at(what, subject, Instant::now())
     }
 
     fn at(&self, what: &'static str, subject: &str, now: Instant) -> Option<u64> {
         let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_recent = |at: Instant| now.saturating_duration_since(at) < SELDOM_EVERY;
+        let is_recent = |at: Instant| now.saturating_duration_since(at) < INTERVAL;
         let key = (what, subject.to_owned());
         match logged.get_mut(&key) {
             Some((at, left_out)) if is_recent(*at) => {
@@ -56,29 +56,31 @@ mod tests {
 
     #[test]
     fn frequent_events_are_logged_once_a_minute_for_each_subject() {
-        let (seldom, begun) = (Seldom::default(), Instant::now());
+        let limiter = LogLimiter::default();
+        let begun = Instant::now();
         let at = |s: u64| begun + Duration::from_secs(s);
-        assert_eq!(seldom.at("a", "x", at(0)), Some(0));
+        assert_eq!(limiter.at("a", "x", at(0)), Some(0));
         for s in 1..60 {
-            assert_eq!(seldom.at("a", "x", at(s)), None);
+            assert_eq!(limiter.at("a", "x", at(s)), None);
         }
         assert_eq!(
-            (seldom.at("a", "y", at(59)), seldom.at("b", "x", at(59))),
+            (limiter.at("a", "y", at(59)), limiter.at("b", "x", at(59))),
             (Some(0), Some(0)),
             "each subject has its own interval"
         );
-        assert_eq!(seldom.at("a", "x", at(60)), Some(59));
-        assert_eq!(seldom.at("a", "x", at(120)), Some(0));
+        assert_eq!(limiter.at("a", "x", at(60)), Some(59));
+        assert_eq!(limiter.at("a", "x", at(120)), Some(0));
     }
 
     #[test]
     fn the_number_of_remembered_subjects_is_limited() {
-        let (seldom, begun) = (Seldom::default(), Instant::now());
+        let limiter = LogLimiter::default();
+        let begun = Instant::now();
         let logged = (0..2 * SUBJECTS_MAX)
-            .filter(|n| seldom.at("a", &n.to_string(), begun).is_some())
+            .filter(|n| limiter.at("a", &n.to_string(), begun).is_some())
             .count();
-        assert_eq!((logged, seldom.0.lock().unwrap().len()), (SUBJECTS_MAX, SUBJECTS_MAX));
-        assert_eq!(seldom.at("a", "new", begun + SELDOM_EVERY), Some(0));
-        assert_eq!(seldom.0.lock().unwrap().len(), 1);
+        assert_eq!((logged, limiter.0.lock().unwrap().len()), (SUBJECTS_MAX, SUBJECTS_MAX));
+        assert_eq!(limiter.at("a", "new", begun + INTERVAL), Some(0));
+        assert_eq!(limiter.0.lock().unwrap().len(), 1);
     }
 }

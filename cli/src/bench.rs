@@ -9,8 +9,9 @@ use clap::{Args, Subcommand, ValueEnum};
 use futures::FutureExt as _;
 use hdrhistogram::Histogram;
 use indicatif::{ProgressBar, ProgressStyle};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use weir_client::consumer::{From, read_partition};
@@ -243,7 +244,7 @@ async fn produce(client: &Client, load: &Load) -> anyhow::Result<Measurement> {
     }
     let seconds = started.elapsed().as_secs_f64();
     progress.finish_and_clear();
-    let latency_us = latencies.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let latency_us = latencies.lock().clone();
     let bytes = load.records.saturating_mul(load.size as u64);
     Ok(Measurement { records: load.records, bytes, seconds, latency_us, gaps: Some(stored.gaps()) })
 }
@@ -301,11 +302,7 @@ async fn produce_share(
                 }
             }
         }
-        latencies
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .add(local)
-            .context("adding histograms")?;
+        latencies.lock().add(local).context("adding histograms")?;
         Ok(stored)
     });
     let interval = if load.rate == 0 {

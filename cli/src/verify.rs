@@ -6,7 +6,8 @@ use crate::bench::memory_of_each;
 use crate::consume::Stop;
 use crate::{Output, args};
 use clap::Args;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use weir_checker::{Event, History, Log, RecordPosition};
@@ -155,9 +156,9 @@ async fn publish(
                 };
                 let asked = Instant::now();
                 let offered = Event::Offered { producer: key.into(), value: (key, number) };
-                seen.lock().unwrap_or_else(PoisonError::into_inner).history.push(offered);
+                seen.lock().history.push(offered);
                 let outcome = producer.send(record).await?.await;
-                let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut seen = seen.lock();
                 let length = asked.elapsed();
                 seen.longest = seen.longest.max(length);
                 if length >= PAUSE_MIN {
@@ -177,7 +178,7 @@ async fn publish(
     for task in tasks {
         task.await??;
     }
-    Ok(std::mem::take(&mut *seen.lock().unwrap_or_else(PoisonError::into_inner)))
+    Ok(std::mem::take(&mut *seen.lock()))
 }
 
 /// Reads the records of this run, by partition.

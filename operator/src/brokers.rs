@@ -2,8 +2,9 @@
 
 use crate::channels::Channels;
 use crate::in_sync::{self, LastInSync};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thiserror::Error;
 use tonic::transport::Channel;
@@ -167,7 +168,7 @@ impl Brokers {
     }
 
     fn channels(&self, cluster: &str) -> Arc<Channels> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         channels.entry(cluster.to_owned()).or_default().clone()
     }
 
@@ -256,7 +257,7 @@ impl Brokers {
 
     /// Discards the snapshot of a cluster, so that the next one is current.
     pub fn forget(&self, address: &str) {
-        self.snapshots.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
+        self.snapshots.lock().remove(address);
     }
 
     /// Records that a policy or a user was applied or deleted.
@@ -272,14 +273,14 @@ impl Brokers {
     /// Closes the connections to a cluster and discards its snapshot.
     pub fn forget_cluster(&self, address: &str) {
         self.forget(address);
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
-        self.last_in_sync.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
+        self.channels.lock().remove(address);
+        self.last_in_sync.lock().remove(address);
     }
 
     /// Returns a snapshot of a cluster that is at most two seconds old.
     pub async fn snapshot(&self, address: &str) -> Result<Arc<ClusterSnapshot>, BrokerError> {
         let slot = {
-            let mut snapshots = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut snapshots = self.snapshots.lock();
             snapshots.entry(address.to_owned()).or_default().clone()
         };
         let mut kept = slot.lock().await;
@@ -357,7 +358,7 @@ impl Brokers {
                 }
             }
         }
-        let mut all = self.last_in_sync.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.last_in_sync.lock();
         let before = all.entry(address.to_owned()).or_default();
         *before = Arc::new(in_sync::update(before, &statuses, &answered, Instant::now()));
         Ok(ClusterSnapshot {

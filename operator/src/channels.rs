@@ -1,7 +1,7 @@
 //! Connections to the admin ports of one cluster, with the operator's certificate for it.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
@@ -27,7 +27,7 @@ impl Channels {
     /// Sets the certificate. If it has changed, the connections end after their running calls.
     pub(crate) fn set_member(&self, member: Option<MemberIdentity>) {
         if self.dialer.set(member) {
-            self.by_address.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            self.by_address.lock().clear();
         }
         self.is_known.send_replace(true);
     }
@@ -39,7 +39,7 @@ impl Channels {
         if tokio::time::timeout(CALL_MAX, is_known.wait_for(|known| *known)).await.is_err() {
             return Err("the operator has not loaded the cluster's CA yet".to_owned());
         }
-        let mut channels = self.by_address.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.by_address.lock();
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }

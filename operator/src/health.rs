@@ -4,12 +4,12 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Client;
+use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::{
     HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
 };
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Interval and timeout of the requests that probe the API server.
@@ -127,7 +127,7 @@ impl Drop for Leading<'_> {
     fn drop(&mut self) {
         self.0.leads.store(false, Ordering::Relaxed);
         self.0.has_seen_all.store(false, Ordering::Relaxed);
-        self.0.counts.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.counts.lock().clear();
         self.0.leader.set(0);
     }
 }
@@ -166,7 +166,7 @@ impl Health {
     /// Marks this replica as the leader until the result is dropped. `counts` has a function for
     /// each kind that counts its resources.
     pub fn lead(&self, counts: Vec<(&'static str, Counted)>) -> Leading<'_> {
-        *self.counts.lock().unwrap_or_else(PoisonError::into_inner) = counts;
+        *self.counts.lock() = counts;
         self.leads.store(true, Ordering::Relaxed);
         self.leader.set(1);
         Leading(self)
@@ -179,13 +179,13 @@ impl Health {
 
     /// Records a response of the API server.
     pub fn has_reached(&self, now: Instant) {
-        *self.reached.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        *self.reached.lock() = Some(now);
     }
 
     /// Returns why this replica is not ready. One that does not lead is ready if it could take
     /// over.
     pub fn why_not_ready(&self, now: Instant) -> Option<&'static str> {
-        let reached = *self.reached.lock().unwrap_or_else(PoisonError::into_inner);
+        let reached = *self.reached.lock();
         if reached.is_none_or(|at| now.saturating_duration_since(at) > REACHED_FOR) {
             return Some("the API server does not respond");
         }
@@ -199,7 +199,7 @@ impl Health {
         self.ready.set(i64::from(self.why_not_ready(Instant::now()).is_none()));
         self.resources.reset();
         self.waiting.reset();
-        for (kind, count) in &*self.counts.lock().unwrap_or_else(PoisonError::into_inner) {
+        for (kind, count) in &*self.counts.lock() {
             let Count { ready, others, waiting } = count();
             self.resources.with_label_values(&[*kind, "true"]).set(ready);
             self.resources.with_label_values(&[*kind, "false"]).set(others);

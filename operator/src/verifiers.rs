@@ -1,8 +1,8 @@
 //! Decides which SCRAM verifiers the brokers store for a user.
 
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use weir_crds::ValidatedUser;
 use weir_proto::v1::ScramVerifier;
 use weir_security::scram::{self, Hash, Verifier};
@@ -49,7 +49,7 @@ impl Verifiers {
         let salt = digest(&SHA256, format!("{uid} {}", hash.name()).as_bytes());
         let salt = &salt.as_ref()[..scram::SALT_BYTES];
         let key = digest(&SHA256, &[salt, password].concat()).as_ref().to_vec();
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.lock();
         if cached.len() >= CACHED_MAX {
             cached.clear();
         }

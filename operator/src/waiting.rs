@@ -5,9 +5,9 @@
 
 use kube::runtime::reflector::Store;
 use kube::{Resource, ResourceExt as _};
+use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
-use std::sync::{Mutex, PoisonError};
 
 /// Resource version with which the last reconciliation of each resource of one kind began, by uid.
 #[derive(Default)]
@@ -22,7 +22,7 @@ impl Begun {
         K::DynamicType: Eq + Hash + Clone,
     {
         let (Some(uid), Some(version)) = (object.uid(), object.resource_version()) else { return };
-        let mut begun = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut begun = self.0.lock();
         begun.insert(uid, version);
         if begun.len() > 2 * store.len() + 16 {
             let present: HashSet<String> =
@@ -37,7 +37,7 @@ impl Begun {
         K: Resource + Clone + 'static,
         K::DynamicType: Eq + Hash + Clone,
     {
-        let begun = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let begun = self.0.lock();
         let waits = |object: &K| {
             object.uid().and_then(|uid| begun.get(&uid).cloned()) != object.resource_version()
         };
@@ -87,7 +87,7 @@ mod tests {
             begun.begin(&topic(uid, "1"), &store);
             seen.apply_watcher_event(&Event::Delete(topic(uid, "1")));
         }
-        assert!(begun.0.lock().unwrap().len() < 30);
+        assert!(begun.0.lock().len() < 30);
         assert_eq!(begun.waiting(&store), 1);
     }
 }

@@ -5,8 +5,9 @@
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::quota::{Charge, Usage};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::Phase;
 use weir_records::Record;
@@ -110,7 +111,7 @@ impl Inboxes {
     }
 
     fn all(&self) -> MutexGuard<'_, HashMap<String, Receive>> {
-        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_id.lock()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Limits of what the gateway holds for its callers beside their requests and answers.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind};
 
 /// Limit of the partitions at which calls wait, without the first of each call. One small request
@@ -46,7 +47,7 @@ impl Allowance {
         if amount == 0 {
             return Ok(Taken(None));
         }
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let held = state.held.get(principal).unwrap_or(&0) + amount;
         let free = state.free.checked_sub(amount).filter(|free| held <= 2 * free);
         state.free = free.ok_or_else(|| Error::new(ErrorKind::Overloaded, self.refusal))?;
@@ -73,7 +74,7 @@ impl Taken {
 impl Drop for Taken {
     fn drop(&mut self) {
         let Some((of, principal, amount)) = self.0.take() else { return };
-        let mut state = of.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = of.state.lock();
         state.free += amount;
         if let Some(held) = state.held.remove(&principal).filter(|held| *held > amount) {
             state.held.insert(principal, held - amount);
@@ -96,6 +97,6 @@ mod tests {
         assert!(all.take(&"a".into(), 0).is_ok());
         drop((first, second));
         assert_eq!(fill("b").len(), 6);
-        assert!(all.state.lock().unwrap().held.is_empty());
+        assert!(all.state.lock().held.is_empty());
     }
 }

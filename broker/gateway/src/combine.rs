@@ -3,9 +3,10 @@
 //! Raft entry. A call therefore waits for at most one earlier batch, and never for a timer.
 
 use crate::links::{Caller, ClientKey};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::oneshot;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::publish::Batch;
@@ -48,7 +49,7 @@ enum Place {
 
 impl Combiner {
     fn table(&self) -> MutexGuard<'_, HashMap<Key, Option<Waiting>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Publishes records at this broker in one batch, and returns the first offset. The call must

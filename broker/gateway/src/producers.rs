@@ -3,8 +3,9 @@
 //! therefore share batches, and single calls do not fill the partition's table of producers.
 
 use crate::links::{Caller, ClientKey, PATIENCE, from_link};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use weir_client::follow::{PartitionBuffer, PartitionSender, ProducerIds};
@@ -74,7 +75,7 @@ impl Producers {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Publishes records in one batch of at most `batch_bytes_max`, once, and returns the first

@@ -4,8 +4,8 @@
 //! it waits.
 
 use crate::dial::{self, Target, hello};
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 use weir_core::ids::BrokerId;
@@ -136,11 +136,11 @@ impl Formation {
 
     /// Current identity.
     pub fn identity(&self) -> Identity {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.identity.lock().clone()
     }
 
     fn keep(&self, identity: Identity) -> Result<(), StoreError> {
-        let mut held = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.identity.lock();
         (self.save)(&identity)?;
         *held = identity;
         drop(held);

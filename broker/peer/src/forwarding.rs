@@ -6,8 +6,9 @@ use crate::remote::RemoteBrokers;
 use futures::StreamExt as _;
 use http::{Request, Response};
 use http_body_util::{BodyStream, StreamBody};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
@@ -63,7 +64,7 @@ struct Open {
 
 impl Pool {
     fn open(&self) -> MutexGuard<'_, Open> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     fn channel(&self, to: BrokerId) -> Result<(Channel, CancellationToken), Error> {

@@ -5,8 +5,8 @@
 
 use crate::dial::{Target, hello};
 use crate::formation::Formation;
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::{MetadataState, Phase};
@@ -42,7 +42,7 @@ impl Introductions {
 
     /// Address of a confirmed broker.
     pub fn address(&self, broker: BrokerId) -> Option<String> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&broker).cloned()
+        self.known.lock().get(&broker).cloned()
     }
 
     /// Configured address of the broker called `name`. The metadata may be older: brokers that were
@@ -54,7 +54,7 @@ impl Introductions {
 
     /// Removes a broker that is not reachable at its address, so that members are asked again.
     pub fn forget(&self, broker: BrokerId) {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).remove(&broker);
+        self.known.lock().remove(&broker);
     }
 
     /// Returns true if a member confirms `broker`. Asks the members if it is not known yet.
@@ -87,7 +87,7 @@ impl Introductions {
             if !answer.active || answer.cluster_id != self.cluster_id {
                 continue;
             }
-            let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.known.lock();
             known.insert(BrokerId(answer.broker_id), address.clone());
             known.extend(
                 answer.members.into_iter().map(|m| (BrokerId(m.broker_id), m.peer_address)),

@@ -3,8 +3,9 @@
 use crate::dial::{self, Target};
 use crate::formation::Formation;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId};
@@ -40,7 +41,7 @@ impl RemoteBrokers {
         let (mut changes, open) = (formation.dialer.changes(), clients.clone());
         tokio::spawn(async move {
             while changes.changed().await.is_ok() {
-                open.lock().unwrap_or_else(PoisonError::into_inner).clear();
+                open.lock().clear();
             }
         });
         Self { formation, clients }
@@ -59,7 +60,7 @@ impl RemoteBrokers {
 
     /// Returns a client of a broker's peer port.
     fn client(&self, broker: &Broker) -> Result<PeerClient<Channel>, Error> {
-        let mut all = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.clients.lock();
         let Broker { id, name, peer_address, .. } = broker;
         let key = (*id, peer_address.clone());
         if let Some(client) = all.get(&key) {

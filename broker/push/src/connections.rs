@@ -9,8 +9,9 @@ use http_body_util::Full;
 use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector};
 use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::TokioExecutor;
+use parking_lot::{Mutex, MutexGuard};
 use rustls::{ClientConfig, RootCertStore};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -60,7 +61,7 @@ impl Connections {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(String, Http)>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 
     /// Creates the permits of one subscription.

@@ -33,9 +33,10 @@ use futures::FutureExt as _;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use http_body_util::Full;
+use parking_lot::Mutex;
 use std::fmt::Write as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use weir_engine::Broker;
@@ -198,7 +199,7 @@ impl PushedPartition {
         let range = OffsetRange::one(message.offset);
         // the lease must last for the longest possible request
         self.extend_lease(consumer, range, self.answer_max().as_millis() as u64).await;
-        let addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let addresses = self.addresses.lock().clone();
         let http = self.connections.client(&self.push.endpoint, &addresses);
         let outcome = self.post(&http, message).await;
         self.connections.keep(&self.push.endpoint, http);

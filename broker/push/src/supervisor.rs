@@ -5,10 +5,11 @@ use super::connections::Connections;
 use super::consumers::Consumers;
 use super::targets::{Addresses, Targets};
 use super::{CHECK_EVERY, PAUSE_MIN, PushedPartition};
+use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::ops::Bound::Unbounded;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use weir_engine::Broker;
@@ -104,8 +105,7 @@ impl Supervisor {
                     || Some(self.start(subscription, push, (topic, partition), addresses.clone()?));
                 let Some(pusher) = running.or_else(start) else { continue };
                 if let Some(addresses) = addresses.clone() {
-                    *pusher.pushed.addresses.lock().unwrap_or_else(PoisonError::into_inner) =
-                        addresses;
+                    *pusher.pushed.addresses.lock() = addresses;
                 }
                 self.pushers.insert(key, pusher);
             }

@@ -9,10 +9,11 @@ use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
+use parking_lot::Mutex;
 use prost::Message;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -181,7 +182,7 @@ pub async fn within<T: Message + Default>(
 /// Takes the body of a [`stream`] from its response.
 pub fn take_body(response: &mut http::Response<Body>) -> Option<Body> {
     let Replacement(body) = response.extensions_mut().remove()?;
-    body.lock().unwrap_or_else(PoisonError::into_inner).take()
+    body.lock().take()
 }
 
 /// A service whose answers tonic encodes, with memory of the budget for status. Each call reserves

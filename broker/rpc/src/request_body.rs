@@ -9,8 +9,9 @@ use crate::request_size::RequestReader;
 use crate::status;
 use bytes::Bytes;
 use http_body::{Body as _, Frame};
+use parking_lot::{Mutex, MutexGuard};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
@@ -67,7 +68,7 @@ impl Reservation {
     }
 
     fn reserved(&self) -> MutexGuard<'_, Reserved> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Reserves memory up to `bytes` in all if it is free now. Fails if the principal has used its

@@ -1,8 +1,8 @@
 //! The store in memory, for tests and the simulation. It separates synced from unsynced writes:
 //! [`MemStore::crash`] discards the unsynced ones.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId};
@@ -52,7 +52,7 @@ pub struct MemStore(Mutex<Inner>);
 
 impl MemStore {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Simulates a power loss: unsynced rounds are lost, except the first `kept` of them.

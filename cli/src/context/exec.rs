@@ -2,10 +2,10 @@
 
 use anyhow::Context as _;
 use base64::Engine as _;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use weir_client::{Credential, Credentials};
 
@@ -79,7 +79,7 @@ struct Cached {
 
 impl Credentials for Cached {
     fn load(&self) -> Result<Credential, String> {
-        let mut cached = self.token.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.token.lock();
         if SystemTime::now() >= cached.1 {
             let (token, end) = self.exec.run().map_err(|error| {
                 format!("'{}' failed: {error:#}; check exec in the context", self.exec.command)

@@ -5,8 +5,9 @@ use crate::error::Error;
 use crate::keyring::Keyring;
 use crate::transport::{self, Scheme, Transport, answer_of, diagnosis};
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use weir_proto::{pages, v1};
 
@@ -81,20 +82,19 @@ impl Client {
     /// Returns the id of the broker with an address, and a transport that works.
     fn detour_to(&self, address: &str) -> Option<(u64, Transport)> {
         let broker = self.cluster().broker_at(address)?;
-        let via = self.0.answered_at.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let via = self.0.answered_at.lock().clone()?;
         Some((broker, self.direct(&via).ok().filter(|via| !via.has_failed())?))
     }
 
     fn direct(&self, address: &str) -> Result<Transport, Error> {
-        let local =
-            self.0.local_seeds.lock().unwrap_or_else(PoisonError::into_inner).get(address).cloned();
+        let local = self.0.local_seeds.lock().get(address).cloned();
         // A broker that ended in this process may have been started elsewhere.
         let is_there = |seed: &&str| match Scheme::split(seed) {
             (Scheme::Inproc, name) => weir_proto::inproc::find(name).is_some(),
             _ => true,
         };
         let address = local.as_deref().filter(is_there).unwrap_or(address);
-        let mut channels = self.0.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.0.channels.lock();
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
@@ -112,9 +112,9 @@ impl Client {
     fn note_answer(&self, address: &str, cluster: &Cluster) {
         let is_other = cluster.answered_by().is_some_and(|own| own != address);
         if is_other && cluster.broker_at(address).is_some() {
-            self.0.channels.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
+            self.0.channels.lock().remove(address);
         }
-        *self.0.answered_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(address.into());
+        *self.0.answered_at.lock() = Some(address.into());
     }
 
     /// Prefers a local seed to the address that its broker advertises.
@@ -123,7 +123,7 @@ impl Client {
         else {
             return;
         };
-        let mut local = self.0.local_seeds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut local = self.0.local_seeds.lock();
         local.retain(|_, by| by != seed);
         local.insert(advertised, seed.to_owned());
     }
@@ -131,13 +131,13 @@ impl Client {
     /// Returns to the advertised address after a local seed failed: its broker may still be
     /// reachable there.
     fn give_up(&self, seed: &str) {
-        let mut local = self.0.local_seeds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut local = self.0.local_seeds.lock();
         local.retain(|_, by| by != seed);
     }
 
     /// Returns the latest metadata without a request.
     pub fn cluster(&self) -> Arc<Cluster> {
-        self.0.cluster.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.cluster.lock().clone()
     }
 
     /// Returns `namespace/name`, as [`Cluster::full_name`] does with the latest metadata.
@@ -195,8 +195,7 @@ impl Client {
                     let cluster = Arc::new(Cluster { metadata });
                     self.prefer(&address, &cluster);
                     self.note_answer(&address, &cluster);
-                    *self.0.cluster.lock().unwrap_or_else(PoisonError::into_inner) =
-                        cluster.clone();
+                    *self.0.cluster.lock() = cluster.clone();
                     return Ok(cluster);
                 }
                 Err(status) => {

@@ -12,9 +12,10 @@ pub use crate::follow::partition_buffer::{Options, Position, Receipt};
 use crate::follow::partition_buffer::size;
 use crate::follow::{PartitionBuffer, PartitionSender, ProducerIds};
 use crate::{Client, Error};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use weir_records::{self as records, Record};
@@ -41,7 +42,7 @@ struct Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        let more = self.more_buffers.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let more = self.more_buffers.get_mut();
         self.buffers
             .iter()
             .filter_map(OnceLock::get)
@@ -119,7 +120,7 @@ impl Producer {
         match self.0.buffers.get(partition as usize) {
             Some(buffer) => push(buffer.get_or_init(|| self.start(partition))),
             None => {
-                let mut more = self.0.more_buffers.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut more = self.0.more_buffers.lock();
                 push(more.entry(partition).or_insert_with(|| self.start(partition)))
             }
         }

@@ -4,8 +4,9 @@
 use crate::producer::{Options, Producer};
 use crate::{BACKOFF_MAX, Client, Error, backoff};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use weir_proto::v1;
@@ -68,7 +69,7 @@ impl Requester {
         request.set_header(REPLY_TO, address);
         request.set_header(CORRELATION_ID, id.clone());
         let (replied, reply) = oneshot::channel();
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner).insert(id.clone(), replied);
+        self.pending.lock().insert(id.clone(), replied);
         // Removes the entry also if this future is dropped at its deadline.
         let _entry = PendingEntry(&self.pending, id);
         let producer = self.producer(topic).await?;
@@ -93,7 +94,7 @@ struct PendingEntry<'a>(&'a Pending, Bytes);
 
 impl Drop for PendingEntry<'_> {
     fn drop(&mut self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
+        self.0.lock().remove(&self.1);
     }
 }
 
@@ -136,9 +137,7 @@ async fn read_inbox(
             continue;
         };
         let record = Record::from(message);
-        let waiting = record
-            .header(CORRELATION_ID)
-            .and_then(|id| pending.lock().unwrap_or_else(PoisonError::into_inner).remove(id));
+        let waiting = record.header(CORRELATION_ID).and_then(|id| pending.lock().remove(id));
         if let Some(waiting) = waiting {
             let _ = waiting.send(record);
         }

@@ -3,10 +3,10 @@
 //! add up to the number of events. No line contains a credential or a payload.
 
 use crate::error::Error;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use weir_security::{Origin, Session};
 
@@ -122,7 +122,7 @@ impl Default for Audit {
 
 impl Audit {
     fn log(&self) -> MutexGuard<'_, Log> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Sends all further lines to `sink`.

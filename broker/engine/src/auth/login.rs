@@ -6,19 +6,16 @@ use crate::error::Error;
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::Shared;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt::{self, Debug, Formatter};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use uuid::Uuid;
 use weir_core::machine::metadata::security::Revoked;
 use weir_security::certificate::Mappings;
 use weir_security::settings::Mechanism;
 use weir_security::{ClientCertificate, Principal, Session, jwt};
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Compares secrets in a time that depends only on their length.
 pub(crate) fn is_equal(a: &[u8], b: &[u8]) -> bool {
@@ -102,7 +99,7 @@ impl Login {
     }
 
     pub(crate) fn identity(&self) -> Arc<Identity> {
-        lock(&self.state).identity.clone()
+        self.state.lock().identity.clone()
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -111,7 +108,7 @@ impl Login {
 
     pub(crate) fn end_with(&self, error: Error) {
         let _ = self.error.set(error); // the first cause remains
-        let running = lock(&self.state).running.take();
+        let running = self.state.lock().running.take();
         drop(running);
     }
 }
@@ -155,19 +152,19 @@ impl Logins {
             State { identity, is_renewed: false, is_in_grace: false, running: Some(running) };
         let (state, error, ended) = (Mutex::new(state), OnceLock::new(), ended.shared());
         let login = Arc::new(Login { session, id, state, error, ended });
-        lock(&self.0).insert(key, Arc::downgrade(&login));
+        self.0.lock().insert(key, Arc::downgrade(&login));
         login
     }
 
     /// Finds a session that has not ended.
     pub(crate) fn find(&self, id: &str) -> Option<Arc<Login>> {
-        lock(&self.0).get(&id.parse().ok()?)?.upgrade().filter(|login| !login.has_ended())
+        self.0.lock().get(&id.parse().ok()?)?.upgrade().filter(|login| !login.has_ended())
     }
 
     /// Returns the sessions that are in use and have not ended, and removes the others.
     pub(crate) fn open(&self) -> Vec<Arc<Login>> {
         let mut open = Vec::new();
-        lock(&self.0).retain(|_, login| {
+        self.0.lock().retain(|_, login| {
             login.upgrade().filter(|login| !login.has_ended()).map(|l| open.push(l)).is_some()
         });
         open
@@ -199,25 +196,25 @@ impl Debug for LastLogin {
 impl LastLogin {
     /// Returns the session of these bytes, and the generation of the rules that accepted them.
     pub(crate) fn find(&self, presented: &[u8]) -> Option<(Arc<Login>, u64)> {
-        let last = lock(&self.0);
+        let last = self.0.lock();
         let last = last.as_ref().filter(|last| is_equal(&last.presented, presented))?;
         (!last.login.has_ended()).then(|| (last.login.clone(), last.generation))
     }
 
     /// Ends the sessions of the connection, also those that begin later.
     pub(crate) fn dismiss(&self) {
-        let mut in_use = lock(&self.1);
+        let mut in_use = self.1.lock();
         in_use.is_dismissed = true;
         in_use.logins.iter().filter_map(Weak::upgrade).for_each(|l| l.end_with(Error::stopping()));
     }
 
     pub(crate) fn set(&self, presented: &[u8], generation: u64, login: Arc<Login>) {
-        let (mut in_use, new) = (lock(&self.1), Arc::downgrade(&login));
+        let (mut in_use, new) = (self.1.lock(), Arc::downgrade(&login));
         in_use.logins.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&new));
         in_use.logins.push(new);
         if in_use.is_dismissed {
             login.end_with(Error::stopping());
         }
-        *lock(&self.0) = Some(Remembered { presented: presented.to_vec(), generation, login });
+        *self.0.lock() = Some(Remembered { presented: presented.to_vec(), generation, login });
     }
 }

@@ -8,11 +8,12 @@
 //! must return theirs within a bounded time, whatever else they take meanwhile
 //! ([`Connection::is_stalled`]). So there is always an answer for another reader.
 
-use crate::auth::login::{LastLogin, lock};
+use crate::auth::login::LastLogin;
 use crate::runtime::calls::Calls;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weir_security::Origin;
@@ -164,7 +165,7 @@ pub struct Share {
 impl Share {
     /// Creates the empty share of a call of the principal with this name.
     pub fn new(memory: RequestMemory, principal: Arc<str>) -> Self {
-        let mut all = lock(&memory.by_principal);
+        let mut all = memory.by_principal.lock();
         let holder = all.entry(principal.clone()).or_default();
         holder.calls += 1;
         let (held, is_surplus) = (holder.held.clone(), holder.calls > memory.calls_max);
@@ -201,7 +202,7 @@ impl Share {
 impl Drop for Share {
     fn drop(&mut self) {
         self.set(0);
-        let mut all = lock(&self.memory.by_principal);
+        let mut all = self.memory.by_principal.lock();
         let holder = all.get_mut(&self.principal).expect("this call is counted");
         holder.calls -= 1;
         if holder.calls == 0 {
@@ -364,7 +365,7 @@ struct Reservations {
 
 impl Unwritten {
     fn reservations(&self) -> MutexGuard<'_, Reservations> {
-        self.reservations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reservations.lock()
     }
 
     fn add(&self, memory: &Memory, bytes: usize, since: Instant) {

@@ -1,9 +1,9 @@
 //! Metrics of authorization. No label names a principal.
 
 use super::series::{Series, counters};
+use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 use std::collections::HashSet;
-use std::sync::{Mutex, PoisonError};
 use weir_core::machine::metadata::state::MetadataState;
 use weir_security::{Action, Resource};
 
@@ -41,7 +41,7 @@ impl AccessMetrics {
         let exists =
             |name: &str| meta.topics.contains_key(name) || meta.subscriptions.contains_key(name);
         let namespace = on.split().filter(|_| on.name().is_some_and(exists)).map_or("", |n| n.0);
-        let mut known = self.namespaces.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.namespaces.lock();
         if known.len() < NAMESPACES_MAX {
             known.insert(namespace.to_owned());
         }

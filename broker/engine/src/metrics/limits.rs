@@ -1,9 +1,9 @@
 //! Metrics of quotas and of refused push endpoints.
 
 use super::series::{Series, gauges, times};
+use parking_lot::Mutex;
 use prometheus::{CounterVec, IntGaugeVec};
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 /// Why a broker does not connect to a push endpoint. It names neither a host nor an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Limits {
 
     /// Replaces the refused push endpoints, by the full name of the subscription. Logs new ones.
     pub fn set_push_refusals(&self, refusals: HashMap<String, PushRefusal>) {
-        let mut known = self.push_refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.push_refusals.lock();
         if *known != refusals {
             self.push_refused.reset();
         }
@@ -59,6 +59,6 @@ impl Limits {
 
     /// Returns why the push endpoint of a subscription is refused here.
     pub fn push_refusal(&self, subscription: &str) -> Option<PushRefusal> {
-        self.push_refusals.lock().unwrap_or_else(PoisonError::into_inner).get(subscription).copied()
+        self.push_refusals.lock().get(subscription).copied()
     }
 }

@@ -28,7 +28,6 @@ use prometheus::{
     GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, TextEncoder,
 };
 use series::{Series, counter, counters, create_series, gauge, gauges, latency, seconds};
-use std::sync::PoisonError;
 use weir_core::effects::{Alarm, Damage};
 use weir_core::machine::metadata::state::MetadataState;
 
@@ -316,7 +315,7 @@ impl Default for Metrics {
 impl Metrics {
     /// Describes all metrics of a broker, by name.
     pub fn descriptions(&self) -> Vec<Description> {
-        let all = self.series.descriptions.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.series.descriptions.lock();
         let mut all = all.clone();
         all.sort_unstable();
         all

@@ -1,12 +1,12 @@
 //! The series of all metrics, and how they are created.
 
+use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc, MetricVec, MetricVecBuilder};
 use prometheus::{
     CounterVec, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge,
     IntGaugeVec, Opts, Registry,
 };
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use weir_core::machine::metadata::state::MetadataState;
 
 /// The registry, and all series that have labels: those about objects that do not exist any more
@@ -58,14 +58,14 @@ impl Series {
             labels: d.variable_labels.clone(),
             help: d.help.clone(),
         };
-        let mut all = self.descriptions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.descriptions.lock();
         all.extend(metric.desc().iter().map(describe));
         self.registry.register(Box::new(metric.clone())).expect("registered once");
         metric
     }
 
     fn add_labelled<C: Collector + Labelled + Clone + 'static>(&self, metric: C) -> C {
-        self.labelled.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(metric.clone()));
+        self.labelled.lock().push(Box::new(metric.clone()));
         self.add(metric)
     }
 
@@ -79,11 +79,7 @@ impl Series {
             "subscription" => meta.subscriptions.contains_key(name) && !meta.is_internal(name),
             _ => true,
         };
-        self.labelled
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .iter()
-            .for_each(|metric| metric.keep(&keeps));
+        self.labelled.lock().iter().for_each(|metric| metric.keep(&keeps));
     }
 }
 

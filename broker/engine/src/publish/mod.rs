@@ -12,7 +12,6 @@ mod request;
 pub use request::{Appender, Stored, Submitted};
 
 use crate::auth::access::LastTopic;
-use crate::auth::login::lock;
 use crate::engine::{Engine, Found, check_bytes, no_key};
 use crate::error::{Error, ErrorKind};
 use crate::facade::broker::Broker;
@@ -21,8 +20,9 @@ use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
 use crate::runtime::driver::{Ack, AckTo, Append, Permit};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use weir_core::batch::BatchHeader;
@@ -361,7 +361,7 @@ impl Producer {
         let bytes = data.len();
         let permit = self.engine.admit(group, bytes).await;
         let pending = Pending { topic, records: header.count, bytes, since: Instant::now() };
-        lock(&self.in_flight).insert(id, pending);
+        self.in_flight.lock().insert(id, pending);
         let to = AckTo::Stream { to: self.to.clone(), id, unread };
         self.engine.driver.append([Append { group, data, header, to, permit }]);
     }
@@ -388,7 +388,7 @@ impl Outcomes {
         if outcome.as_ref().is_err_and(|notice| notice.kind == ErrorKind::Throttled) {
             return Some((id, outcome));
         }
-        let pending = lock(&self.in_flight).remove(&id);
+        let pending = self.in_flight.lock().remove(&id);
         let metrics = &self.engine.metrics;
         match (&outcome, pending) {
             (Ok(_), Some(Pending { topic, records, bytes, since })) => {

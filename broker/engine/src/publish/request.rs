@@ -9,15 +9,15 @@
 
 use super::{Accepted, Batch, invalid_records};
 use crate::auth::access::LastTopic;
-use crate::auth::login::lock;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::facade::broker::Broker;
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
 use crate::runtime::driver::{AckTo, Append};
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::oneshot;
 use weir_core::batch::{BatchHeader, ProducerStamp};
@@ -137,7 +137,7 @@ impl Appender {
             };
             let Accepted { topic, group, data, mut header, log_append_time, .. } = accepted;
             header.resumes =
-                header.producer.is_some_and(|stamp| lock(&self.refused).is_repeated(group, stamp));
+                header.producer.is_some_and(|stamp| self.refused.lock().is_repeated(group, stamp));
             let bytes = data.len();
             let permit = match engine.try_reserve(group, bytes) {
                 Some(permit) => permit,
@@ -185,14 +185,14 @@ impl Submitted {
                 match (&mut outcome, header.producer) {
                     (Ok(_), stamp) => {
                         engine.metrics.published(&topic, header.count, bytes, since);
-                        stamp.inspect(|stamp| lock(&refused).remove(group, *stamp));
+                        stamp.inspect(|stamp| refused.lock().remove(group, *stamp));
                     }
                     (Err(error), Some(stamp)) if error.kind == ErrorKind::UnknownProducer => {
                         if header.resumes {
                             // The producer is known, but not this earlier batch of it.
                             error.kind = ErrorKind::OutOfOrder;
                         } else {
-                            lock(&refused).add(group, stamp);
+                            refused.lock().add(group, stamp);
                         }
                     }
                     (Err(_), _) => {}

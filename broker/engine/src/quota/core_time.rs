@@ -4,10 +4,10 @@
 //! The work of each request is timed. A caller that has had more than its share waits before its
 //! next request is queued, and holds nothing that other callers need meanwhile.
 
-use crate::auth::login::lock;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
@@ -50,7 +50,7 @@ impl CoreTime {
     /// Returns the account of a session's caller.
     pub(crate) fn of(&self, Session { principal, origin, .. }: &Session) -> Arc<Account> {
         let address = origin.peer.filter(|_| principal.kind == PrincipalKind::Anonymous);
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         if all.len() == all.capacity() {
             let now = Instant::now();
             all.retain(|_, account| Arc::strong_count(account) > 1 || account.ready_at() > now);
@@ -80,11 +80,11 @@ impl Account {
     }
 
     fn ready_at(&self) -> Instant {
-        *lock(&self.paid_at) - BURST
+        *self.paid_at.lock() - BURST
     }
 
     fn charge(&self, begun: Instant, ended: Instant) {
-        let mut paid_at = lock(&self.paid_at);
+        let mut paid_at = self.paid_at.lock();
         *paid_at = (begun.max(*paid_at) + (ended - begun) * SHARE).min(ended + PAUSE_MAX);
     }
 }
@@ -119,7 +119,7 @@ mod tests {
             time.of(&at(other)).turn().await;
         }
         assert_eq!(begun.elapsed(), Duration::ZERO);
-        assert!(lock(&time.0).len() < 10, "idle callers are forgotten");
+        assert!(time.0.lock().len() < 10, "idle callers are forgotten");
         let mut turns = vec![time.of(&at(0)).turn().await];
         assert_eq!(begun.elapsed().as_millis() / 10, 30);
         turns.extend(std::iter::from_fn(|| time.of(&at(0)).turn().now_or_never()).take(99));

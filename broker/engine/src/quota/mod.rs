@@ -21,9 +21,10 @@ use crate::memory::budget::Connection;
 use crate::metrics::Metrics;
 use crate::runtime::view::BrokerView;
 use division::{BURSTS_PER_SECOND, Division};
+use parking_lot::{Mutex, MutexGuard};
 use rules::{Claim, Claims};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -120,7 +121,7 @@ impl Quotas {
     pub fn count_connection(&self, session: &Session, on: &Connection) -> Result<(), Error> {
         let claims = self.limits(session, (rules::CONNECTIONS, |quota| quota.connections));
         let Some(claims) = claims else { return Ok(()) };
-        let mut counted = on.counted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counted = on.counted.lock();
         let new = claims.map(|claim| claim.filter(|c| !counted.contains_key(&c.rate.id)));
         counted.extend(self.ledger().count(&new)?.0.into_iter().flatten());
         Ok(())
@@ -219,7 +220,7 @@ impl Quotas {
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 
     fn now_ms(&self) -> u64 {

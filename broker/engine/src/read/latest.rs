@@ -5,13 +5,13 @@
 //! change, so the index remains true under any leader. Retention and compaction only remove
 //! records, and a lookup notices that when it reads the indexed offset.
 
-use crate::auth::login::lock;
 use crate::error::{Error, ErrorKind};
 use crate::memory::unpack::{LogRecord, Unpacked, Unpacker};
 use crate::runtime::view::PartitionReader;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -175,10 +175,10 @@ impl KeyIndexes {
     }
 
     fn of(&self, group: RaftGroupId) -> Arc<tokio::sync::Mutex<KeyIndex>> {
-        let known = lock(&self.partitions).get(&group).cloned();
+        let known = self.partitions.lock().get(&group).cloned();
         known.unwrap_or_else(|| {
             self.evict_idle(|index| index.offsets.is_empty());
-            lock(&self.partitions).entry(group).or_default().clone()
+            self.partitions.lock().entry(group).or_default().clone()
         })
     }
 
@@ -200,7 +200,7 @@ impl KeyIndexes {
     /// Drops the selected ones among the idle indexes, which include those of deleted topics.
     fn evict_idle(&self, is_selected: impl Fn(&KeyIndex) -> bool) {
         let is_idle = |index: &KeyIndex| index.used.is_none_or(|used| used.elapsed() >= IDLE_MAX);
-        let mut partitions = lock(&self.partitions);
+        let mut partitions = self.partitions.lock();
         let evicted = partitions.extract_if(|_, index| {
             Arc::strong_count(index) == 1
                 && index.try_lock().is_ok_and(|index| is_idle(&index) && is_selected(&index))

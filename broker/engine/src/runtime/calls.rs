@@ -1,7 +1,8 @@
 //! Open calls of a connection. At the limit of a listener, connections without calls are closed
 //! for new ones (`weir-net`).
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Instant;
 
 /// Calls of one connection.
@@ -23,7 +24,7 @@ impl Default for Calls {
 
 impl Calls {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Begins a call, which ends when the returned value is dropped.

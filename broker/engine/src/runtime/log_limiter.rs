@@ -1,7 +1,7 @@
 //! Limits log lines of frequent events.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Interval in which an event is logged once for each subject.
@@ -25,7 +25,7 @@ impl LogLimiter {
     }
 
     fn at(&self, what: &'static str, subject: &str, now: Instant) -> Option<u64> {
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         let is_recent = |at: Instant| now.saturating_duration_since(at) < INTERVAL;
         let key = (what, subject.to_owned());
         match logged.get_mut(&key) {
@@ -79,8 +79,8 @@ mod tests {
         let logged = (0..2 * SUBJECTS_MAX)
             .filter(|n| limiter.at("a", &n.to_string(), begun).is_some())
             .count();
-        assert_eq!((logged, limiter.0.lock().unwrap().len()), (SUBJECTS_MAX, SUBJECTS_MAX));
+        assert_eq!((logged, limiter.0.lock().len()), (SUBJECTS_MAX, SUBJECTS_MAX));
         assert_eq!(limiter.at("a", "new", begun + INTERVAL), Some(0));
-        assert_eq!(limiter.0.lock().unwrap().len(), 1);
+        assert_eq!(limiter.0.lock().len(), 1);
     }
 }

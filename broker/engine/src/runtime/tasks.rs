@@ -1,9 +1,10 @@
 //! Running tasks by key, each with the queue of its commands. An entry is removed when its task
 //! ends, also if the task panics.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// Running tasks with commands of type `C`.
@@ -23,7 +24,7 @@ impl<K, C> Default for Tasks<K, C> {
 
 impl<K: Eq + Hash, C> Tasks<K, C> {
     fn all(&self) -> MutexGuard<'_, HashMap<K, mpsc::Sender<C>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the queue of a task if the task is running.

@@ -6,9 +6,10 @@ use crate::memory::budget::{Memory, WINDOW_BYTES};
 use crate::read::emptied::EmptiedRuns;
 use crate::runtime::blocking::run_blocking;
 use crate::runtime::clock::Clock;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use weir_core::effects::Now;
@@ -231,17 +232,17 @@ impl BrokerView {
 
     /// Whether this broker takes part in the cluster, or why not.
     pub fn startup(&self) -> Startup {
-        self.startup.read().unwrap_or_else(PoisonError::into_inner).0
+        self.startup.read().0
     }
 
     /// Brokers whose volumes are known to be rolled back.
     pub fn rolled_back(&self) -> BTreeSet<BrokerId> {
-        self.startup.read().unwrap_or_else(PoisonError::into_inner).1.clone()
+        self.startup.read().1.clone()
     }
 
     /// Publishes the values that have changed; `None` keeps the current one.
     pub fn set_startup(&self, startup: Option<Startup>, rolled_back: Option<BTreeSet<BrokerId>>) {
-        let mut held = self.startup.write().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.startup.write();
         held.0 = startup.unwrap_or(held.0);
         if let Some(rolled_back) = rolled_back {
             held.1 = rolled_back;
@@ -249,7 +250,7 @@ impl BrokerView {
     }
 
     pub(crate) fn set_pace(&self, group: RaftGroupId, limit: Option<u64>, now_ms: u64) {
-        let mut paces = self.paces.write().unwrap_or_else(PoisonError::into_inner);
+        let mut paces = self.paces.write();
         match limit {
             // the burst is 50 ms of the rate
             Some(limit) => {
@@ -264,11 +265,10 @@ impl BrokerView {
     /// once for other partitions.
     pub async fn keep_pace(&self, group: RaftGroupId, bytes: usize) {
         while self.slowed.load(Ordering::Acquire) > 0 {
-            let pace =
-                self.paces.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned();
+            let pace = self.paces.read().get(&group).cloned();
             let Some(pace) = pace else { return };
             let wait_ms = {
-                let mut bucket = pace.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut bucket = pace.lock();
                 if bucket.available(self.now().mono_ms) > 0 {
                     bucket.take(bytes as u64);
                     return;
@@ -332,7 +332,7 @@ impl BrokerView {
 
     /// Reader of a partition; `None` if it has no replica here.
     pub fn partition(&self, group: RaftGroupId) -> Option<PartitionReader> {
-        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.read();
         let slot = partitions.get(&group)?;
         let (tail, progress) = (slot.tail.clone(), slot.progress.subscribe());
         Some(PartitionReader {
@@ -349,13 +349,13 @@ impl BrokerView {
     /// The window of a partition; see `admission.rs`. Without a replica here it is a new one,
     /// because the core refuses the batch anyway.
     pub(crate) fn window(&self, group: RaftGroupId) -> Memory {
-        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.read();
         partitions.get(&group).map_or_else(|| Memory::new(WINDOW_BYTES), |slot| slot.window.clone())
     }
 
     /// Start of the log of a partition; 0 if it has no replica here.
     pub(crate) fn start_offset(&self, group: RaftGroupId) -> u64 {
-        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.read();
         partitions.get(&group).map_or(0, |slot| slot.tail.start_offset())
     }
 
@@ -367,7 +367,7 @@ impl BrokerView {
     /// Leader of a Raft group and its epoch, which is its Raft term. Both come from one read, so a
     /// change of leaders cannot separate them.
     pub fn leader_with_epoch(&self, group: RaftGroupId) -> Option<(BrokerId, u64)> {
-        let leaders = self.leaders.read().unwrap_or_else(PoisonError::into_inner);
+        let leaders = self.leaders.read();
         leaders.get(&group).map(|(term, broker)| (*broker, *term))
     }
 
@@ -387,7 +387,7 @@ impl BrokerView {
     /// Returns true if this broker leads a Raft group and has applied everything that was committed
     /// before its term.
     pub fn serves(&self, group: RaftGroupId) -> bool {
-        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.read();
         partitions.get(&group).is_some_and(|slot| slot.progress.borrow().serving.is_some())
     }
 
@@ -402,7 +402,7 @@ impl BrokerView {
         leader: Option<(u64, BrokerId)>,
         serving: Option<u64>,
     ) {
-        let mut leaders = self.leaders.write().unwrap_or_else(PoisonError::into_inner);
+        let mut leaders = self.leaders.write();
         match leader {
             Some(leader) => leaders.insert(group, leader),
             None => leaders.remove(&group),
@@ -413,7 +413,7 @@ impl BrokerView {
     }
 
     pub(crate) fn set_partition(&self, group: RaftGroupId, tail: Option<Arc<Tail>>) {
-        let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);
+        let mut partitions = self.partitions.write();
         let gone = match tail {
             Some(tail) => {
                 let (progress, _) = watch::channel(Progress {
@@ -442,7 +442,7 @@ impl BrokerView {
     }
 
     fn progressed(&self, group: RaftGroupId, change: impl FnOnce(&mut Progress)) {
-        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.read();
         if let Some(slot) = partitions.get(&group) {
             slot.progress.send_modify(change);
         }

@@ -10,7 +10,7 @@ use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::memory::budget::Answers;
 use crate::quota::ReadGate;
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use weir_core::delivery::ConsumerId;
@@ -92,7 +92,7 @@ impl Subscriptions {
             let (out, inlet) = outlet::open(answers.clone());
             let principal = place.session().principal.clone();
             let out = out.behind(ReadGate::new(self.engine.quotas.clone(), principal));
-            *opened.lock().unwrap_or_else(PoisonError::into_inner) = Some(inlet);
+            *opened.lock() = Some(inlet);
             let (out, messages) = match receives {
                 Receives::Batches => (out, false),
                 Receives::Messages => (out, true),
@@ -109,7 +109,7 @@ impl Subscriptions {
         let (id, dispatcher) = self.call_and_keep_dispatcher(place, attach).await?;
         self.engine.metrics.open_streams.inc();
         let consumer = Consumer { dispatcher, id, clean: false, engine: self.engine.clone() };
-        let inlet = opened.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let inlet = opened.into_inner();
         inlet.map(|inlet| (consumer, inlet)).ok_or_else(restarting)
     }
 

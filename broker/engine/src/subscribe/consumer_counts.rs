@@ -1,9 +1,8 @@
 //! Consumers of the subscriptions in the partitions led here. Dispatchers report them; status and
 //! the expiry of subscriptions read them. The members of an adopted group count as consumers.
 
-use crate::auth::login::lock;
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Mutex;
 use weir_core::delivery::Stall;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 
@@ -21,7 +20,7 @@ pub(crate) struct Attendance {
 
 impl Attendance {
     pub(crate) fn set_consumers(&self, key: Key, count: usize) {
-        let mut all = lock(&self.consumers);
+        let mut all = self.consumers.lock();
         if count == 0 {
             all.remove(&key)
         } else {
@@ -30,12 +29,12 @@ impl Attendance {
     }
 
     pub(crate) fn consumers(&self, key: Key) -> usize {
-        let all = lock(&self.consumers);
+        let all = self.consumers.lock();
         all.get(&key).copied().or_else(|| self.members(key)).unwrap_or(0)
     }
 
     pub(crate) fn set_stall(&self, key: Key, stall: Option<Stall>) {
-        let mut all = lock(&self.stalls);
+        let mut all = self.stalls.lock();
         match stall {
             Some(stall) => all.insert(key, stall),
             None => all.remove(&key),
@@ -43,25 +42,25 @@ impl Attendance {
     }
 
     pub(crate) fn stall(&self, key: Key) -> Option<Stall> {
-        lock(&self.stalls).get(&key).copied()
+        self.stalls.lock().get(&key).copied()
     }
 
     pub(crate) fn set_members(&self, all: HashMap<Key, usize>) {
-        *lock(&self.members) = all;
+        *self.members.lock() = all;
     }
 
     /// Returns `None` until the cursor has been compared with the offset of its adopted group.
     pub(crate) fn members(&self, key: Key) -> Option<usize> {
-        lock(&self.members).get(&key).copied()
+        self.members.lock().get(&key).copied()
     }
 
     /// Reports a consumer or a seek of a subscription that expires.
     pub(crate) fn add_use(&self, subscription: SubscriptionId) {
-        lock(&self.used).insert(subscription);
+        self.used.lock().insert(subscription);
     }
 
     /// Returns the subscriptions that were used since the last call.
     pub(crate) fn take_uses(&self) -> BTreeSet<SubscriptionId> {
-        std::mem::take(&mut lock(&self.used))
+        std::mem::take(&mut self.used.lock())
     }
 }

@@ -2,8 +2,9 @@
 //! allowance. The declared rate is divided among brokers by the number of partitions they lead.
 
 use crate::runtime::view::BrokerView;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tokio::time::Instant;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::index::Metadata;
@@ -29,7 +30,7 @@ pub struct Throttles(Arc<Mutex<HashMap<SubscriptionId, Weak<Mutex<Allowance>>>>>
 impl Throttles {
     /// Returns the rate limit that all partitions of a subscription share.
     pub fn of(&self, subscription: SubscriptionId) -> Throttle {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, t| t.strong_count() > 0);
         if let Some(found) = all.get(&subscription).and_then(Weak::upgrade) {
             return Throttle(found);
@@ -71,7 +72,7 @@ impl Throttle {
         } else {
             part(spec.burst_messages, led, of)
         };
-        let mut allowance = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allowance = self.0.lock();
         if allowance.made_for != (messages, bytes, burst) {
             allowance.made_for = (messages, bytes, burst);
             let now_ms = allowance.begun.elapsed().as_millis() as u64;
@@ -85,7 +86,7 @@ impl Throttle {
 
     /// Number of messages that may be delivered now.
     pub fn available(&self) -> usize {
-        let mut allowance = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allowance = self.0.lock();
         let now_ms = allowance.begun.elapsed().as_millis() as u64;
         let messages = allowance.messages.available(now_ms);
         if allowance.bytes.available(now_ms) == 0 {
@@ -97,14 +98,14 @@ impl Throttle {
 
     /// Deducts delivered messages.
     pub fn take(&self, messages: u64, bytes: u64) {
-        let mut allowance = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allowance = self.0.lock();
         allowance.messages.take(messages);
         allowance.bytes.take(bytes);
     }
 
     /// Time until something may be delivered again, 1 to 1,000 ms.
     pub fn wait_ms(&self) -> u64 {
-        let allowance = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let allowance = self.0.lock();
         let waits = [allowance.messages.wait_ms(), allowance.bytes.wait_ms()];
         waits.into_iter().flatten().max().unwrap_or(0).clamp(1, 1_000)
     }

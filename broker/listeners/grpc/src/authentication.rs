@@ -13,9 +13,10 @@ use axum::response::Response;
 use axum::routing::Route;
 use http_body::Frame;
 use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
@@ -244,7 +245,7 @@ impl Revocable {
         let task = tokio::spawn(async move {
             let _ = std::future::poll_fn(|cx| end.guard(cx, |_| Poll::<()>::Pending)).await;
             if let Some(body) = shared.upgrade() {
-                *body.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                *body.lock() = None;
             }
         });
         Body::new(Self { body, task: task.abort_handle() })
@@ -263,7 +264,7 @@ impl HttpBody for Revocable {
 
     /// Remains pending after the end of the session, which [`Responses`] reports.
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
-        let mut body = self.body.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut body = self.body.lock();
         body.as_mut().map_or(Poll::Pending, |body| poll(body, cx))
     }
 }

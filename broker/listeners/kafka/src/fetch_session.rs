@@ -10,9 +10,10 @@ use crate::partition::PARTITIONS_MAX;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weir_security::{Principal, PrincipalKind};
 
@@ -128,7 +129,7 @@ impl Sessions {
     }
 
     fn share(&self, of: &Principal) -> Arc<Semaphore> {
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.shares.lock();
         shares.get(&of.name).and_then(Weak::upgrade).unwrap_or_else(|| {
             shares.retain(|_, share| share.strong_count() > 0);
             let share = Arc::new(Semaphore::new(SHARE_MAX));
@@ -257,7 +258,7 @@ mod tests {
         assert_eq!(all.each_ref().map(|session| session.id), [1, 2, 0, 3]);
         drop(all);
         assert_eq!(begin(&greedy).id, 4);
-        assert_eq!(sessions.shares.lock().unwrap().len(), 1);
+        assert_eq!(sessions.shares.lock().len(), 1);
     }
 
     #[test]

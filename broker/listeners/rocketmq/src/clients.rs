@@ -2,8 +2,9 @@
 //! then knows its filters, and renews the leases that it has received as a push consumer. Losing
 //! this state only lets leases expire.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_engine::error::{Error, ErrorKind, Retry};
@@ -140,7 +141,7 @@ impl Clients {
     }
 
     fn table(&self) -> MutexGuard<'_, HashMap<ClientKey, Client>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     /// Uses the state of a client. It is kept only while the client has a stream or leases.

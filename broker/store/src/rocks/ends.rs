@@ -3,9 +3,9 @@
 use super::{OFFSETS, RocksStore};
 use crate::keys::{self, offsets};
 use crate::synced::{Mark, Synced};
+use parking_lot::MutexGuard;
 use std::collections::HashMap;
 use std::path::Path;
-use std::sync::{MutexGuard, PoisonError};
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::ids::RaftGroupId;
 use weir_core::storage::{HardState, Store as _, StoreError, WriteOp};
@@ -150,7 +150,7 @@ impl RocksStore {
     }
 
     pub(super) fn ends(&self) -> MutexGuard<'_, Ends> {
-        self.ends.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ends.lock()
     }
 }
 

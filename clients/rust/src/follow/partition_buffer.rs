@@ -4,9 +4,10 @@ use crate::error::Error;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::Shared;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
@@ -160,7 +161,7 @@ pub struct PartitionBuffer {
 
 impl PartitionBuffer {
     fn lock(&self) -> MutexGuard<'_, Batches> {
-        self.batches.lock().unwrap_or_else(PoisonError::into_inner)
+        self.batches.lock()
     }
 
     /// Writes a record of `bytes` into the open batch. The batch then owns `share`, the memory of

@@ -5,8 +5,9 @@ use super::delivered::{Action, Delivered, Source};
 use super::{Lists, Options};
 use crate::consumer::{Message, Pull};
 use crate::{BACKOFF_MAX, Client, Error, backoff};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{HashSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use weir_proto::v1;
@@ -106,7 +107,7 @@ impl SubscriptionPartition {
     }
 
     fn all_open(&self) -> MutexGuard<'_, HashSet<(String, u32)>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     fn is_open(&self) -> bool {
@@ -120,7 +121,7 @@ impl SubscriptionPartition {
         let open = self.open.clone();
         tokio::spawn(async move {
             self.run(pull).await;
-            open.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+            open.lock().remove(&key);
         });
     }
 

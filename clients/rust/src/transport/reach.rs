@@ -2,9 +2,10 @@
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::codegen::{Service as _, StdError};
@@ -72,7 +73,7 @@ impl Reach {
 
     /// Returns a recent probe, or begins one.
     fn probe(&self) -> Probe {
-        let mut last = self.probe.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.probe.lock();
         last.take_if(|probe| probe.begun.elapsed() >= PROBE_INTERVAL);
         let begin = || {
             let task = tokio::spawn(self.connector().call(self.uri.clone()).map(drop));

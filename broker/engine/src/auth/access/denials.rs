@@ -1,7 +1,8 @@
 //! A bounded table of the requests that lacked a grant, from which tools suggest policies.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use weir_security::{Action, Resource};
 
 /// Limit of the table's size in bytes, so that one answer can contain it.
@@ -95,7 +96,7 @@ impl Denials {
             Resource::Cluster if action == Action::Administer => Object::Cluster,
             _ => return, // any other grant allows it
         };
-        let table = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let table = &mut *self.0.lock();
         let own = table.by_principal.entry(principal.clone()).or_default();
         table.last_number += 1;
         let known = own.numbers.insert((action, object.clone()), table.last_number);
@@ -113,7 +114,7 @@ impl Denials {
 
     /// Returns the denials that last occurred at or after a time, and whether some are missing.
     pub(crate) fn since(&self, since_ms: u64) -> (Vec<Denial>, bool) {
-        let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let table = self.0.lock();
         let all = table.by_principal.values().flat_map(|own| own.denials.values());
         let recent = all.filter(|denial| denial.last_ms >= since_ms);
         (recent.cloned().collect(), table.evicted_ms >= Some(since_ms))

@@ -2,11 +2,11 @@
 //! the call. So a guesser gains nothing by opening connections or by not waiting for refusals.
 
 use super::recent::Digest;
-use crate::auth::login::lock;
 use crate::error::{Error, ErrorKind};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 
@@ -47,7 +47,7 @@ pub(super) fn overloaded() -> Error {
 impl Guesses {
     /// Returns a place to wait in, unless the address has its share of them.
     pub(super) fn place(&self, from: Option<IpAddr>) -> Option<Place> {
-        let Waiting { total, by_address } = &mut *lock(&self.0);
+        let Waiting { total, by_address } = &mut *self.0.lock();
         let address = by_address.entry(from).or_default();
         if address.places > WAITING_MAX.saturating_sub(*total) / ADDRESS_SHARE {
             return None;
@@ -61,7 +61,7 @@ impl Guesses {
     pub(super) async fn begin(&self, from: Option<IpAddr>, user: Digest) -> Result<Guess, Error> {
         let place = self.place(from).ok_or_else(overloaded)?;
         let queue = {
-            let mut waiting = lock(&self.0);
+            let mut waiting = self.0.lock();
             let queues = &mut waiting.by_address.entry(from).or_default().by_user;
             queues.retain(|_, queue| Arc::strong_count(queue) > 1);
             queues.entry(user).or_default().clone()
@@ -73,7 +73,7 @@ impl Guesses {
 impl Drop for Place {
     fn drop(&mut self) {
         let Self(Guesses(waiting), from) = self;
-        let Waiting { total, by_address } = &mut *lock(waiting);
+        let Waiting { total, by_address } = &mut *waiting.lock();
         let address = by_address.get_mut(from).expect("this place is counted");
         address.places -= 1;
         *total -= 1;
@@ -129,6 +129,6 @@ mod tests {
         let all: Vec<_> = (0..500).map(fill).collect();
         assert_eq!((all[0].len(), all[499].len()), (121, 1));
         assert!(all.into_iter().flatten().count() <= WAITING_MAX + 500);
-        assert!(lock(&guesses.0).by_address.is_empty());
+        assert!(guesses.0.lock().by_address.is_empty());
     }
 }

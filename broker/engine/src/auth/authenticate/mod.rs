@@ -13,15 +13,16 @@ mod trust;
 pub use password::SaslExchange;
 
 use crate::auth::audit::{Event, Kind, Outcome};
-use crate::auth::login::{Identity, Login, Logins, Proof, lock};
+use crate::auth::login::{Identity, Login, Logins, Proof};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::memory::budget::Connection;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use password::{Derivations, SCRAM_TOKEN_PREFIX};
 use recent::{Digest, Failures, Results, UnknownKeys};
 use ring::hmac;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use trust::{Cause, Trust};
 use weir_records::now_ms;
@@ -108,7 +109,7 @@ impl Authenticator {
     /// and is still valid. Does not allocate. Otherwise the listener calls [`Self::authenticate`].
     pub fn resume(&self, connection: &Connection, presented: &[u8]) -> Option<Arc<Login>> {
         let ((login, generation), trust) = (connection.last_login.find(presented)?, self.trust());
-        let state = lock(&login.state);
+        let state = login.state.lock();
         // a renewal extends open calls, but not the credential with which they began
         let is_valid = generation == trust.generation
             && !state.is_renewed
@@ -150,7 +151,7 @@ impl Authenticator {
 
     /// Returns the current rules. While the metadata is not current, its last current state counts.
     fn trust(&self) -> Arc<Trust> {
-        let (mut trust, view) = (lock(&self.trust), &self.engine.view);
+        let (mut trust, view) = (self.trust.lock(), &self.engine.view);
         let (settings, metadata) = (self.engine.settings.borrow(), view.metadata.borrow());
         let stored = if view.is_metadata_current() { &metadata.security } else { &trust.stored };
         if !trust.is_of(&settings, stored) {
@@ -265,7 +266,7 @@ impl Authenticator {
             Cause::Scram(_) | Cause::UnknownUser | Cause::Token(jwt::Refusal::Signature)
         );
         if is_guess
-            && lock(&self.failures).count(attempt.origin.peer, now_ms())
+            && self.failures.lock().count(attempt.origin.peer, now_ms())
             && let Some(_place) = self.guesses.place(attempt.origin.peer)
         {
             tokio::time::sleep(FAILURE_DELAY).await;

@@ -4,7 +4,7 @@
 use super::guesses::{Guess, overloaded};
 use super::trust::{self, Cause, Trust};
 use super::{Attempt, Authenticator, Failure, listener, now_ms};
-use crate::auth::login::{Identity, Proof, is_equal, lock};
+use crate::auth::login::{Identity, Proof, is_equal};
 use crate::error::{Error, ErrorKind};
 use crate::runtime::blocking::run_blocking;
 use base64::Engine as _;
@@ -157,7 +157,7 @@ impl Authenticator {
     ) -> Result<Arc<Identity>, Failure> {
         let user = attempt.claim(user)?;
         let digest = self.digest(&[b"password", user.as_bytes(), password]);
-        let known = |trust: &Trust| lock(&self.results).find(&digest, trust, now_ms());
+        let known = |trust: &Trust| self.results.lock().find(&digest, trust, now_ms());
         if let Some(result) = known(&attempt.trust).filter(|_| attempt.is_repeated) {
             return Ok(result?);
         }
@@ -185,7 +185,7 @@ impl Authenticator {
         } else {
             Err(trust.of_user(&user, scram::Refusal::Password.into()))
         };
-        lock(&self.results).insert(digest, trust, result.clone());
+        self.results.lock().insert(digest, trust, result.clone());
         if result.is_ok() {
             guess.release();
         }

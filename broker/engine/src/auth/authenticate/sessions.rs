@@ -4,7 +4,7 @@
 use super::trust::Cause;
 use super::{Authenticator, now_ms};
 use crate::auth::audit::{Event, Kind, Outcome};
-use crate::auth::login::{Identity, Login, Proof, State, lock};
+use crate::auth::login::{Identity, Login, Proof, State};
 use crate::error::{Error, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,7 @@ impl Authenticator {
             if !principal.groups.iter().all(|group| identity.principal.groups.contains(group)) {
                 self.end(&login, Cause::FewerGroups);
             } else if trust.check(&identity, origin, now_ms()).is_ok() {
-                let mut state = lock(&login.state);
+                let mut state = login.state.lock();
                 state.is_renewed |= !Arc::ptr_eq(&state.identity, &identity);
                 state.identity = identity.clone();
                 renewed.push(id);
@@ -76,7 +76,7 @@ impl Authenticator {
         if let Some(last) = &last
             && last.session.principal == session.principal
             && last.session.namespace == session.namespace
-            && let state @ State { is_renewed: false, .. } = &mut *lock(&last.state)
+            && let state @ State { is_renewed: false, .. } = &mut *last.state.lock()
         {
             state.identity = identity;
             return last.clone();
@@ -84,7 +84,7 @@ impl Authenticator {
         let mechanism = identity.mechanism;
         let login = self.logins.begin(session, identity);
         self.review(&login);
-        if let Some(mechanism) = mechanism.filter(|_| !lock(&login.state).is_in_grace) {
+        if let Some(mechanism) = mechanism.filter(|_| !login.state.lock().is_in_grace) {
             self.engine.metrics.authentication.count(mechanism, "ok");
             if self.engine.settings.borrow().audit_sessions {
                 self.record(&login.session, "authenticate", Outcome::Allow, "");
@@ -101,7 +101,7 @@ impl Authenticator {
             Ok(until_ms) => until_ms.is_some_and(|until_ms| until_ms <= now_ms),
             Err(cause) => return self.end(login, cause),
         };
-        let was_in_grace = std::mem::replace(&mut lock(&login.state).is_in_grace, is_in_grace);
+        let was_in_grace = std::mem::replace(&mut login.state.lock().is_in_grace, is_in_grace);
         if let Some(mechanism) = identity.mechanism.filter(|_| is_in_grace && !was_in_grace) {
             self.engine.metrics.authentication.count(mechanism, "grace");
             self.record(&login.session, "authenticate", Outcome::Allow, "grace");

@@ -3,7 +3,7 @@
 use super::recent::{ENTRIES_MIN, KEY_IDS_MAX};
 use super::trust::Cause;
 use super::{Attempt, Authenticator, now_ms};
-use crate::auth::login::{Identity, Proof, lock};
+use crate::auth::login::{Identity, Proof};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use weir_security::PrincipalKind;
@@ -13,14 +13,14 @@ use weir_security::settings::Mechanism;
 impl Authenticator {
     /// Returns up to 16 key ids that tokens named in the last minute and that their issuers lack.
     pub fn unknown_key_ids(&self) -> Vec<String> {
-        let (trust, keys) = (self.trust(), lock(&self.unknown_keys));
+        let (trust, keys) = (self.trust(), self.unknown_keys.lock());
         let ids: BTreeSet<_> = trust.issuers.iter().flat_map(|i| keys.of(i, now_ms())).collect();
         ids.into_iter().take(KEY_IDS_MAX).cloned().collect()
     }
 
     /// Returns the names of the issuers that lack a key which a token named in the last minute.
     pub fn issuers_with_unknown_keys(&self) -> Vec<String> {
-        let (trust, keys) = (self.trust(), lock(&self.unknown_keys));
+        let (trust, keys) = (self.trust(), self.unknown_keys.lock());
         let lacking = trust.issuers.iter().filter(|i| keys.of(i, now_ms()).next().is_some());
         lacking.map(|issuer| issuer.name.clone()).collect()
     }
@@ -29,7 +29,7 @@ impl Authenticator {
     /// and are still accepted, as `namespace/name` by uid.
     pub fn service_accounts(&self) -> HashMap<String, String> {
         let (trust, now_ms, mut accounts) = (self.trust(), now_ms(), HashMap::new());
-        let cached = lock(&self.results).identities();
+        let cached = self.results.lock().identities();
         for identity in self.logins.open().iter().map(|login| login.identity()).chain(cached) {
             if let Proof::Token(token) = &identity.proof
                 && let Some(uid) = &token.service_account_uid
@@ -51,7 +51,7 @@ impl Authenticator {
     ) -> Result<Arc<Identity>, Cause> {
         let (trust, now_ms) = (&attempt.trust, now_ms());
         let digest = self.digest(&[b"token", token.as_bytes()]);
-        let known = lock(&self.results).find(&digest, trust, now_ms);
+        let known = self.results.lock().find(&digest, trust, now_ms);
         let result = known.unwrap_or_else(|| {
             let result = jwt::verify(token, &trust.issuers, now_ms);
             // earlier checks are cheap, and the later ones depend on the time
@@ -59,7 +59,7 @@ impl Authenticator {
             let is_kept = result.as_ref().err().is_none_or(|why| lasting.contains(why));
             let result = result.map(identity).map_err(Cause::Token);
             if is_kept {
-                lock(&self.results).insert(digest, trust, result.clone());
+                self.results.lock().insert(digest, trust, result.clone());
             }
             result
         });
@@ -71,7 +71,7 @@ impl Authenticator {
                 attempt.mechanism = Mechanism::Oidc;
             }
             if cause == Cause::Token(Refusal::UnknownKey) {
-                lock(&self.unknown_keys).insert(named, &trust.issuers, now_ms);
+                self.unknown_keys.lock().insert(named, &trust.issuers, now_ms);
             }
         }
         result

@@ -183,7 +183,7 @@ async fn keys_beyond_the_limit_are_found_by_reading_until_an_idle_index_gives_wa
     assert_eq!(indexes.room.available_permits(), 1);
     set_used(None).await;
     assert!(!is_charged(1).await);
-    assert_eq!((lock(&indexes.partitions).len(), indexes.room.available_permits()), (1, 1));
+    assert_eq!((indexes.partitions.lock().len(), indexes.room.available_permits()), (1, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,8 +4,9 @@
 use super::Filter;
 use crate::error::Error;
 use crate::runtime::blocking::run_blocking;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 type ByText = HashMap<String, Weak<Filter>>;
 
@@ -21,7 +22,7 @@ pub struct Filters {
 
 impl Filters {
     fn in_use(&self) -> MutexGuard<'_, ByText> {
-        self.in_use.lock().unwrap_or_else(PoisonError::into_inner)
+        self.in_use.lock()
     }
 
     fn find(&self, text: &str) -> Option<Arc<Filter>> {
@@ -29,7 +30,7 @@ impl Filters {
     }
 
     fn reviewed(&self) -> MutexGuard<'_, HashMap<String, Option<String>>> {
-        self.reviewed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reviewed.lock()
     }
 
     /// Finds the mistakes of the stored filters, and forgets those of all others.

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::time::Duration;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::facade::fetch::Position;
+use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::memory::unpack::LogRecord;
 use weir_proto::v1::{self, log_client::LogClient};
 use weir_security::{Action, Session};
@@ -54,7 +54,7 @@ impl Gateway {
             let usual = weir_records::partition_of(&key, route.partitions);
             let order = |l: &Latest| (l.found.append_time_ms, l.partition == usual, l.partition);
             let (topic_id, mut latest) = (route.id, None);
-            let at = |partition| Position { topic: topic.into(), topic_id, partition, offset: 0 };
+            let at = |partition| TopicPartition { topic: topic.into(), topic_id, partition };
             let mut answers = futures::stream::iter(partitions)
                 .map(|partition| in_partition(&caller, at(partition), &key))
                 .buffer_unordered(CALLS_MAX);
@@ -66,7 +66,11 @@ impl Gateway {
     }
 }
 
-async fn in_partition(caller: &Caller, at: Position, key: &Bytes) -> Result<Option<Latest>, Error> {
+async fn in_partition(
+    caller: &Caller,
+    at: TopicPartition,
+    key: &Bytes,
+) -> Result<Option<Latest>, Error> {
     let at = &at;
     let call = |peer| async move {
         let Some(peer) = peer else {

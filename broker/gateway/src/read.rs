@@ -11,7 +11,7 @@ use std::str::FromStr;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::facade::fetch::{Offsets, Position};
+use weir_engine::facade::fetch::{Offsets, Position, TopicPartition};
 use weir_engine::memory::budget::{Answers, Held};
 use weir_engine::memory::unpack::{LogRecord, Unpacker};
 use weir_engine::model::LogBatch;
@@ -242,7 +242,7 @@ impl Gateway {
             let call = |peer| async move {
                 let topic = topic.to_owned();
                 let Some(peer) = peer else {
-                    let of = Position { topic, topic_id, partition, offset: 0 };
+                    let of = TopicPartition { topic, topic_id, partition };
                     return self.broker().offsets(session, &of, time_ms).await;
                 };
                 let partition = Some(partition);

@@ -178,7 +178,7 @@ pub(crate) struct LastLogin(Mutex<Option<Remembered>>, Mutex<InUse>);
 #[derive(Default)]
 struct InUse {
     logins: Vec<Weak<Login>>,
-    is_dismissed: bool,
+    is_closing: bool,
 }
 
 struct Remembered {
@@ -202,9 +202,9 @@ impl LastLogin {
     }
 
     /// Ends the sessions of the connection, also those that begin later.
-    pub(crate) fn dismiss(&self) {
+    pub(crate) fn end_sessions(&self) {
         let mut in_use = self.1.lock();
-        in_use.is_dismissed = true;
+        in_use.is_closing = true;
         in_use.logins.iter().filter_map(Weak::upgrade).for_each(|l| l.end_with(Error::stopping()));
     }
 
@@ -212,7 +212,7 @@ impl LastLogin {
         let (mut in_use, new) = (self.1.lock(), Arc::downgrade(&login));
         in_use.logins.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&new));
         in_use.logins.push(new);
-        if in_use.is_dismissed {
+        if in_use.is_closing {
             login.end_with(Error::stopping());
         }
         *self.0.lock() = Some(Remembered { presented: presented.to_vec(), generation, login });

@@ -89,7 +89,7 @@ impl Broker {
 mod tests {
     use super::*;
     use crate::error::ErrorKind;
-    use crate::facade::fetch::Position;
+    use crate::facade::fetch::{Position, TopicPartition};
     use crate::facade::messages::Messages;
     use crate::publish::Batch;
     use crate::subscribe::SubscriptionPartition;
@@ -108,6 +108,7 @@ mod tests {
         for name in ["default/t", "default/unknown"] {
             let topic = name.to_owned();
             let at = Position { topic: topic.clone(), topic_id, partition, offset: 0 };
+            let of = TopicPartition { topic: topic.clone(), topic_id, partition };
             let batch = Batch { topic, topic_id, partition, data: Default::default() };
             let limits = (1 << 20, Duration::ZERO);
             let place = SubscriptionPartition { subscription: name.into(), ..Default::default() };
@@ -117,10 +118,10 @@ mod tests {
                 broker.topic_route(client, weir_security::Action::Publish, name).err(),
                 broker.fetch(client, &at, limits, &answers).await.err(),
                 broker.check_position(client, &at).await.err(),
-                broker.offsets(client, &at, None).await.err(),
-                broker.open_log(client, &at).await.err(),
-                broker.latest(client, &at, b"key").await.err(),
-                broker.delete_records(client, &at, None).await.err(),
+                broker.offsets(client, &of, None).await.err(),
+                broker.open_log(client, &of).await.err(),
+                broker.latest(client, &of, b"key").await.err(),
+                broker.delete_records(client, &of, None).await.err(),
                 broker.next_producer_id(client).await.err(),
                 broker.publish_messages(client, later).await.err(),
                 schedules.cancel(client, name, topic_id, partition, 0).await.err(),

@@ -17,7 +17,18 @@ use weir_security::{Action, Resource, Session};
 /// Bytes of an answer beside its batches.
 const ENVELOPE_BYTES: usize = 64;
 
-/// Position in a partition.
+/// A partition, as a request names it.
+#[derive(Clone, Debug)]
+pub struct TopicPartition {
+    /// Full name of the topic.
+    pub topic: String,
+    /// Expected id of the topic; 0 for any.
+    pub topic_id: u64,
+    /// Partition of the topic.
+    pub partition: u32,
+}
+
+/// An offset in a partition.
 #[derive(Clone, Debug)]
 pub struct Position {
     /// Full name of the topic.
@@ -64,21 +75,23 @@ impl Fetched {
 }
 
 impl Broker {
-    pub(crate) async fn open(
+    pub(super) async fn open(
         &self,
         session: &Session,
-        at: &Position,
+        topic: &str,
+        topic_id: u64,
+        partition: u32,
     ) -> Result<(Found, PartitionReader), Error> {
-        let found =
-            self.engine.resolve_partition(session, Action::Read, &at.topic, at.partition)?;
-        let found = found.of_topic(at.topic_id)?;
+        let found = self.engine.resolve_partition(session, Action::Read, topic, partition)?;
+        let found = found.of_topic(topic_id)?;
         let partition = self.engine.led_partition(found.group).await?;
         Ok((found, partition))
     }
 
     /// Checks that a position can be read here. Returns the id of the topic.
     pub async fn check_position(&self, session: &Session, at: &Position) -> Result<u64, Error> {
-        let (found, mut partition) = self.open(session, at).await?;
+        let (found, mut partition) =
+            self.open(session, &at.topic, at.topic_id, at.partition).await?;
         check_range(&self.engine, &mut partition, at.offset).await?;
         Ok(found.topic_id)
     }
@@ -139,7 +152,8 @@ impl Broker {
         answers: &Answers,
         is_call: bool,
     ) -> Result<(Fetched, Held), Error> {
-        let (found, mut partition) = self.open(session, from).await?;
+        let (found, mut partition) =
+            self.open(session, &from.topic, from.topic_id, from.partition).await?;
         check_range(&self.engine, &mut partition, from.offset).await?;
         let is_over =
             partition.progress.wait_for(|p| p.high_watermark > from.offset || p.serving.is_none());
@@ -174,17 +188,17 @@ impl Broker {
         }
     }
 
-    /// Returns the last record with a key in a partition led here, which may be a tombstone. The
-    /// offset of the position is not used. Fails unless the topic is compacted.
+    /// Returns the last record with a key in a partition led here, which may be a tombstone.
+    /// Fails unless the topic is compacted.
     pub fn latest<'a>(
         &'a self,
         session: &'a Session,
-        of: &'a Position,
+        of: &'a TopicPartition,
         key: &'a [u8],
     ) -> BoxFuture<'a, Result<Option<LogRecord>, Error>> {
         Box::pin(async move {
             let (engine, generation) = (&self.engine, self.engine.access.generation());
-            let (found, log) = self.open(session, of).await?;
+            let (found, log) = self.open(session, &of.topic, of.topic_id, of.partition).await?;
             if !found.needs_keys {
                 let text = format!("topic {} is not compacted; set its cleanup policy", of.topic);
                 return Err(Error::new(ErrorKind::NotCompacted, text));
@@ -210,15 +224,15 @@ impl Broker {
         })
     }
 
-    /// Returns the first offset at or after `time_ms`, or the end without a time. The offset of the
-    /// position is not used.
+    /// Returns the first offset at or after `time_ms`, or the end without a time.
     pub async fn offsets(
         &self,
         session: &Session,
-        of: &Position,
+        of: &TopicPartition,
         time_ms: Option<u64>,
     ) -> Result<Offsets, Error> {
-        let (Found { topic_id, .. }, partition) = self.open(session, of).await?;
+        let (Found { topic_id, .. }, partition) =
+            self.open(session, &of.topic, of.topic_id, of.partition).await?;
         let high_watermark = partition.tail.high_watermark();
         let found = match time_ms {
             None => high_watermark,

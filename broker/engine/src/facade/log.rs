@@ -4,7 +4,7 @@
 use crate::engine::{Engine, check_range};
 use crate::error::{Error, ErrorKind};
 use crate::facade::broker::Broker;
-use crate::facade::fetch::Position;
+use crate::facade::fetch::TopicPartition;
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
 use crate::read::search;
@@ -29,15 +29,16 @@ pub struct OpenLog<'a> {
 }
 
 impl Broker {
-    /// Opens a partition for reading; the offset of the position is not used. Waits briefly for a
-    /// new leader to apply the entries of earlier terms.
+    /// Opens a partition for reading. Waits briefly for a new leader to apply the entries of
+    /// earlier terms.
     pub async fn open_log<'a>(
         &'a self,
         session: &'a Session,
-        at: &Position,
+        at: &TopicPartition,
     ) -> Result<OpenLog<'a>, Error> {
         let (engine, generation) = (&self.engine, self.engine.access.generation());
-        let (found, mut partition) = self.open(session, at).await?;
+        let (found, mut partition) =
+            self.open(session, &at.topic, at.topic_id, at.partition).await?;
         let serving = partition.progress.borrow_and_update().serving;
         let term = serving.ok_or_else(|| engine.view.not_leader(found.group))?;
         Ok(OpenLog { term, engine, session, topic: found.topic, generation, partition })
@@ -62,7 +63,7 @@ impl Broker {
     pub async fn delete_records(
         &self,
         session: &Session,
-        of: &Position,
+        of: &TopicPartition,
         before: Option<u64>,
     ) -> Result<u64, Error> {
         check_not_internal(&of.topic)?;

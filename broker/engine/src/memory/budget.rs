@@ -330,8 +330,8 @@ impl Connection {
     }
 
     /// Ends its sessions, and with them its streams, because the broker stops.
-    pub fn dismiss(&self) {
-        self.last_login.dismiss();
+    pub fn end_sessions(&self) {
+        self.last_login.end_sessions();
     }
 
     /// Returns true if the connection has held the memory of an answer for `so_long`, and this

@@ -3,7 +3,7 @@
 
 use super::Batch;
 use crate::error::{Error, ErrorKind};
-use crate::facade::fetch::Position;
+use crate::facade::fetch::TopicPartition;
 use crate::facade::log::OpenLog;
 use crate::{Broker, testing};
 use bytes::Bytes;
@@ -61,7 +61,7 @@ impl Topic {
     }
 
     async fn log(&self) -> OpenLog<'_> {
-        let at = Position { topic: "default/t".to_owned(), topic_id: 0, partition: 0, offset: 0 };
+        let at = TopicPartition { topic: "default/t".to_owned(), topic_id: 0, partition: 0 };
         self.broker.open_log(&self.session, &at).await.unwrap()
     }
 }

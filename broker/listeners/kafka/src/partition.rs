@@ -6,7 +6,7 @@ use crate::context::{NAME_BYTES_MAX, RequestContext};
 use crate::errors;
 use std::cmp::Ordering;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::facade::fetch::Position;
+use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::facade::log::OpenLog;
 use weir_security::{Action, Resource};
 
@@ -47,14 +47,14 @@ pub(crate) fn find(
     name: &Text,
     id: Option<Uuid>,
     partition: i32,
-) -> Result<Position, Code> {
+) -> Result<TopicPartition, Code> {
     let (topic, topic_id) = match id {
         Some(id) => visible_by_id(cx, id)?,
         None if name.byte_count() > NAME_BYTES_MAX => return Err(Code::UNKNOWN_TOPIC_OR_PARTITION),
         None => (cx.topic_name(name).map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION)?, 0),
     };
     let partition = partition.try_into().map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION)?;
-    Ok(Position { topic, topic_id, partition, offset: 0 })
+    Ok(TopicPartition { topic, topic_id, partition })
 }
 
 /// A caller that may not describe a topic learns neither its name nor that its id exists.
@@ -70,7 +70,7 @@ fn visible_by_id(cx: &RequestContext, id: Uuid) -> Result<(String, u64), Code> {
 /// Opens a partition that is led here in the epoch that the client expects; -1 accepts any.
 pub(crate) async fn open<'a>(
     cx: &'a RequestContext,
-    at: &Position,
+    at: &TopicPartition,
     expected_epoch: i32,
 ) -> Result<OpenLog<'a>, Code> {
     tokio::task::coop::consume_budget().await; // a request may have thousands of partitions
@@ -86,7 +86,7 @@ pub(crate) async fn open<'a>(
 pub(crate) fn leader_hint(
     cx: &RequestContext,
     refusal: Code,
-    at: &Position,
+    at: &TopicPartition,
     endpoints: &mut Vec<NodeEndpoint>,
 ) -> LeaderIdAndEpoch {
     let mut hint = || {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use weir_engine::error::{Error, ErrorKind, Retry};
-use weir_engine::facade::fetch::Position;
+use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::model::{BatchError, BatchHeader};
 use weir_engine::publish::{Appender, Batch, Stored};
 
@@ -26,7 +26,7 @@ const SUBMITTED_WITHIN: Duration = Duration::from_secs(60);
 const MAGIC_AT: usize = 16;
 
 /// A submitted batch with its partition, or the reason why it was not submitted.
-type Sent = Result<(Position, Bytes), Code>;
+type Sent = Result<(TopicPartition, Bytes), Code>;
 
 /// Submits the batches of a request. The reply follows once all of them are committed or refused.
 pub(crate) async fn produce(
@@ -90,7 +90,7 @@ fn overdue(cx: &RequestContext) -> Reply<ProduceResponse> {
 }
 
 /// A slice keeps its whole frame in memory for as long as the log does, so a small one is copied.
-fn batch(at: &Position, data: &Bytes, frame_bytes: usize) -> Batch {
+fn batch(at: &TopicPartition, data: &Bytes, frame_bytes: usize) -> Batch {
     let is_small = data.len() < frame_bytes / 2;
     let data = if is_small { Bytes::copy_from_slice(data) } else { data.clone() };
     Batch { topic: at.topic.clone(), topic_id: at.topic_id, partition: at.partition, data }

@@ -154,7 +154,7 @@ impl Port {
             let grace = tokio::select! {
                 grace = self.excludes(&proof, peer) => grace,
                 () = permit.dismissed() => {
-                    connection.dismiss();
+                    connection.end_sessions();
                     DISMISSED_WITHIN
                 }
             };

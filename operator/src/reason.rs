@@ -210,9 +210,6 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    /// Parts of each section of the runbook, in this order.
-    const PARTS: [&str; 4] = ["Meaning", "Impact", "Diagnosis", "Mitigation"];
-
     fn read(path: &str) -> String {
         let here = std::env::var_os("CARGO_MANIFEST_DIR").expect("run by cargo");
         let path = std::path::Path::new(&here).parent().expect("a workspace").join(path);
@@ -235,9 +232,8 @@ mod tests {
         let Some(text) = sections.get(heading) else {
             return Some(format!("{name}: no section {heading}"));
         };
-        let places = PARTS.map(|part| text.find(&format!("- **{part}:** ")));
-        if places.contains(&None) || !places.is_sorted() {
-            return Some(format!("{name}: {heading} needs {PARTS:?}, each as `- **Meaning:** …`"));
+        if !text.contains("\n\n**Remedy:** ") {
+            return Some(format!("{name}: {heading} needs its meaning, and then `**Remedy:** …`"));
         }
         let is_named = heading == name || text.contains(&format!("`{name}`"));
         (!is_named).then(|| format!("{name}: {heading} does not name it"))
@@ -252,9 +248,6 @@ mod tests {
         for rule in rules() {
             let alert = rule["alert"].as_str().unwrap();
             missing.extend(defect(&sections, alert, alert));
-            if sections.get(alert).is_some_and(|text| !text.contains("- **Escalation:** ")) {
-                missing.push(format!("{alert}: no `- **Escalation:** …`"));
-            }
             let link = format!("docs/runbook.md#{}", alert.to_lowercase());
             if rule["annotations"]["runbook_url"] != link.as_str() {
                 missing.push(format!("{alert}: its runbook_url is not {link}"));

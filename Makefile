@@ -87,11 +87,11 @@ kafka-clients: bench-programs ## test Kafka's clients and applications with Weir
 	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --beside-kafka '$(KAFKA_TESTS) $(addprefix --skip ,$(WITHOUT_KAFKA))'
 
 kfake: build ## run the behaviour tests of franz-go against Weir, and print the share that passes; ONLY=PATTERN selects
-	./tests/clients/kfake/run.sh '$(ONLY)'
+	./tests/compat/kfake/run.sh '$(ONLY)'
 
 librdkafka: PACKAGES += libssl-dev libzstd-dev zlib1g-dev
 librdkafka: build ## run the tests of librdkafka against Weir, and print the share that passes; ONLY=PATTERN selects
-	./tests/clients/librdkafka/run.sh '$(ONLY)'
+	./tests/compat/librdkafka/run.sh '$(ONLY)'
 
 # Commit of the last release.
 RELEASED := 75e0bd3

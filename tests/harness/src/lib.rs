@@ -1,0 +1,22 @@
+//! Starts, watches and ends brokers for tests and measurements. It imports no other crate of Weir,
+//! so the tests of every crate can use it. Its functions panic where a test must fail.
+
+mod broker;
+mod cluster;
+pub mod command_lines;
+mod environment;
+pub mod options;
+mod ports;
+mod process;
+mod wait;
+
+pub use broker::{Addresses, Broker, broker_config, is_ready};
+pub use cluster::{Builder, Cluster, Folder, disk_bytes};
+pub use environment::{Need, program, programs, requires, setting, unmet};
+pub use ports::{free_address, free_ports, http_get, http_get_blocking};
+pub use process::{Process, Spawned};
+pub use rustix::process::Signal;
+pub use wait::{
+    Outcome, PATIENCE, eventually, eventually_blocking, eventually_is, try_eventually,
+    try_eventually_blocking,
+};

@@ -68,7 +68,7 @@ P
 mutate "ack before sync" $core/replica/mod.rs 'sync |= !self.ack_on_write || vote != self.vote_written;' 'sync |= vote != self.vote_written;'
 mutate "ack after the leader's sync alone" $core/replica/leader.rs 'self.waiters.take_answerable(self.applied.index)' 'self.waiters.take_answerable(self.raft.raft.raft_log.persisted)'
 mutate "vote not synced" $core/replica/mod.rs 'sync |= !self.ack_on_write || vote != self.vote_written;' 'sync |= !self.ack_on_write && !entries.is_empty();'
-mutate "a checkpoint has a wrong index" $core/replica/checkpoint.rs '            index: self.index,
+mutate "a checkpoint has a wrong index" $core/replica/applied.rs '            index: self.index,
             term,' '            index: self.index - 1,
             term,'
 mutate "producer table missing from a checkpoint" $core/machine/partition/mod.rs '(self.producers.to_records(), self.cursors.to_records())' '(Vec::new(), self.cursors.to_records())'
@@ -104,7 +104,7 @@ mutate "publishers are not slowed for a replica that falls behind" $core/node/pa
 mutate "a leader is still reported after its broker has stopped" $core/node/mod.rs 'self.out.leaders.extend(self.liveness.forget_leaders(|l| l.broker == broker));' ''
 mutate "messages for a group that is being created are dropped" $core/node/messages.rs 'self.early.push_back((from, Envelope { group: id, message }));' ''
 mutate "a name is a pattern" $core/machine/metadata/names.rs 'crate::pattern::name::is_valid(name)' '!name.is_empty()'
-mutate "a second creation replaces a subscription" $core/machine/metadata/command.rs 'id != self.applied_id(kind)' 'id > self.applied_id(kind)'
+mutate "a second creation replaces a subscription" $core/machine/metadata/apply.rs 'id != self.applied_id(kind)' 'id > self.applied_id(kind)'
 mutate "a subscription reads the successor of its deleted topic" $core/machine/metadata/topics.rs 'topic: String::new(), push: None' 'push: None'
 mutate "a client changes an internal object" $core/machine/metadata/command.rs '    if names::is_internal(name) {
         return Err(MetadataError::Invalid(' '    if name.is_empty() {
@@ -155,11 +155,11 @@ mutate "consumer protocol: replicas keep a member that has left" $core/machine/c
 mutate "a checkpoint forgets the consumer groups" $core/machine/coordinator/mod.rs 'self.groups.values().map(' 'self.groups.values().take(0).map('
 mutate "compaction: a rewritten batch has fewer sequences" $core/machine/partition/mod.rs 'BatchHeader::check_stored(data)' 'BatchHeader::validate(data)'
 mutate "compaction: the last record of a key is removed" $core/compaction/pass.rs 'last > offset' 'last >= offset'
-mutate "compaction: tombstones do not wait for the other replicas" $core/node/cleaner.rs 'reports.get(member).copied().unwrap_or(0)' 'reports.get(member).map_or(u64::MAX, |_| u64::MAX)'
+mutate "compaction: tombstones do not wait for the other replicas" $core/node/compaction.rs 'reports.get(member).copied().unwrap_or(0)' 'reports.get(member).map_or(u64::MAX, |_| u64::MAX)'
 mutate "compaction: tombstones do not wait for the limit" $core/replica/compaction.rs 'tombstones_end: tombstones.offset' 'tombstones_end: records.offset'
-mutate "compaction: a pass counts before it is synced" $core/node/cleaner.rs '!self.rounds.is_synced(self.cleaner.round)' '!self.rounds.is_synced(self.cleaner.round) && false'
+mutate "compaction: a pass counts before it is synced" $core/node/compaction.rs '!self.rounds.is_synced(self.cleaner.round)' '!self.rounds.is_synced(self.cleaner.round) && false'
 mutate "compaction: a full table skips keys" $core/compaction/pass.rs 'end = offset;' 'end = end.max(offset);'
-mutate "compaction: entries return after retention" $core/node/cleaner.rs 'entry.index >= start' 'entry.index > 0'
+mutate "compaction: entries return after retention" $core/node/compaction.rs 'entry.index >= start' 'entry.index > 0'
 dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
 mutate "a selector that is UNKNOWN selects the message" broker/engine/src/subscribe/selector.rs '== Some(true)' '!= Some(false)'

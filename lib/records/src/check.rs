@@ -2,10 +2,9 @@
 //! and continue after the last one that they have read. Weir's own readers count the records
 //! instead.
 
+use crate::format::{HEADER_BYTES, HEADERS_MAX};
 use crate::walk::{Walker, malformed};
-use crate::{
-    HEADER_BYTES, HEADERS_MAX, compression, decompression_bytes_max, is_ineffective_header,
-};
+use crate::{compression, decompression_bytes_max, is_ineffective_header};
 use bytes::Bytes;
 
 /// What [`check_records`] has found in a valid batch.

@@ -2,7 +2,7 @@
 //! The blocks of Snappy and the trailer of gzip state the exact size. If an LZ4 or Zstandard frame
 //! does not state it, the headers of its blocks give an upper bound.
 
-use crate::compression::{SNAPPY_HEADER, SNAPPY_RATIO_MAX, snappy_blocks};
+use crate::snappy::{SNAPPY_HEADER, SNAPPY_RATIO_MAX, snappy_blocks};
 
 /// Decompressed size in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! Encoding of record batches.
 
-use crate::{Compression, HEADER_BYTES, HEADERS_MAX, Record, Stamp, compression};
+use crate::compression;
+use crate::format::{Compression, HEADER_BYTES, HEADERS_MAX, Record, Stamp};
 use bytes::Bytes;
 
 /// Encodes one batch. `records` must not be empty, and may have at most [`HEADERS_MAX`] headers in

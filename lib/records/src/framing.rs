@@ -1,11 +1,10 @@
 //! The framing of compressed records. The formats allow more than Kafka's consumers read, and a
 //! consumer that fails at a batch never gets past it. Such a batch can be compressed again.
 
-use crate::compression::{self, SNAPPY_HEADER, snappy_blocks};
-use crate::{
-    Compression, DECOMPRESSED_BYTES_MAX, HEADER_BYTES, decompression_bytes_max, encoded_records,
-    seal,
-};
+use crate::format::{Compression, DECOMPRESSED_BYTES_MAX, HEADER_BYTES};
+use crate::open::{decompression_bytes_max, encoded_records};
+use crate::snappy::{SNAPPY_HEADER, snappy_blocks};
+use crate::{compression, seal};
 use bytes::Bytes;
 use std::io::Read as _;
 

@@ -3,8 +3,9 @@
 //! A compacted batch has fewer records than offsets, possibly none. Its records are those of the
 //! original, byte for byte. Its header differs only in length, checksum, codec and record count.
 
+use crate::format::HEADER_BYTES;
 use crate::walk::{Walker, malformed};
-use crate::{Compression, HEADER_BYTES, READ_BYTES_MAX, compression, seal};
+use crate::{Compression, READ_BYTES_MAX, compression, seal};
 use bytes::Bytes;
 
 /// A batch whose records are all well formed, and have increasing offsets within those of the
@@ -85,7 +86,7 @@ impl Keyed {
     /// Checks a batch, and decompresses it within [`crate::decompression_bytes_max`].
     pub fn open(batch: &Bytes) -> Result<Self, String> {
         let bytes_max = crate::decompression_bytes_max(batch).min(READ_BYTES_MAX);
-        let (records, count) = crate::open(batch, bytes_max).map_err(|e| e.to_string())?;
+        let (records, count) = crate::open::open(batch, bytes_max).map_err(|e| e.to_string())?;
         Self::check(batch, records, count)
     }
 

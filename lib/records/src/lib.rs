@@ -9,34 +9,18 @@ mod check;
 mod compression;
 mod decompressed_size;
 mod encoder;
+mod format;
 mod framing;
 mod keyed;
+mod open;
 mod partitioner;
 mod reserved;
+mod snappy;
 mod walk;
 
 use bytes::Bytes;
+use format::APPEND_TIME;
 use walk::Walker;
-
-/// Largest decompressed size of a batch's records, in bytes. It equals the limit for an
-/// uncompressed batch, so that every accepted batch can be delivered. A larger batch is refused
-/// when it is published ([`decompressed_size()`]), and is not decoded if it was stored
-/// nevertheless.
-pub const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
-/// The same limit for readers. It is higher because brokers add headers to messages that they move,
-/// such as dead letters.
-pub const READ_BYTES_MAX: usize = DECOMPRESSED_BYTES_MAX + (64 << 10);
-/// Largest number of headers of all records of one batch. An empty header takes two bytes in a
-/// batch and 56 in memory.
-pub const HEADERS_MAX: u64 = 1_000_000;
-/// Size of a batch's header, which precedes its records.
-const HEADER_BYTES: usize = 61;
-/// Smallest size of a record: its length and six fields of one byte each.
-const RECORD_BYTES_MIN: usize = 7;
-/// Smallest size of a record's header: two lengths of one byte each.
-const RECORD_HEADER_BYTES_MIN: usize = 2;
-/// Attribute of a batch whose largest timestamp is its append time, and applies to all records.
-const APPEND_TIME: u8 = 0b1000;
 
 pub use check::{Checked, check_records};
 pub use decompressed_size::DecompressedSize;
@@ -44,74 +28,15 @@ pub use encoder::{
     Builder, batch_bytes_max, encode, encoded_bytes_max, of_encoded, seal, with_max_timestamp,
     with_stamp,
 };
+pub use format::{Compression, DECOMPRESSED_BYTES_MAX, HEADERS_MAX, READ_BYTES_MAX, Record, Stamp};
 pub use framing::{Framing, NotRepacked, framing, repack, repacked_bytes_max};
 pub use keyed::{Keyed, KeyedRecord, is_compacted, is_emptied, retain};
+pub use open::{
+    DecodedMax, Undecodable, decoded_max, decompressed_size, decompression_bytes_max,
+    is_too_large_decompressed,
+};
 pub use partitioner::{hash_of, partition_of};
 pub use reserved::{ineffective_header_warning, is_ineffective_header};
-
-/// One record.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Record {
-    /// Key. An empty key differs from `None`.
-    pub key: Option<Bytes>,
-    /// Value; `None` is a tombstone.
-    pub value: Option<Bytes>,
-    /// Headers in order. Names may repeat, and a header may have no value.
-    pub headers: Vec<(String, Option<Bytes>)>,
-    /// Time of the event, in ms since the epoch. A topic may replace it by the append time.
-    pub timestamp_ms: i64,
-}
-
-impl Record {
-    /// Returns the value of the last header with this name, as Kafka's `lastHeader` does, or `None`
-    /// if that header has no value.
-    pub fn header(&self, name: &str) -> Option<&Bytes> {
-        self.headers.iter().rfind(|(n, _)| n == name).and_then(|(_, value)| value.as_ref())
-    }
-
-    /// Replaces all headers with this name by one, which is placed last.
-    pub fn set_header(&mut self, name: &str, value: impl Into<Bytes>) {
-        self.headers.retain(|(n, _)| n != name);
-        self.headers.push((name.to_owned(), Some(value.into())));
-    }
-}
-
-/// Compression of the records of a batch.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Compression {
-    /// No compression.
-    #[default]
-    None,
-    /// gzip.
-    Gzip,
-    /// Snappy.
-    Snappy,
-    /// LZ4 frames.
-    Lz4,
-    /// Zstandard.
-    Zstd,
-}
-
-impl Compression {
-    /// Returns the compression that a batch's attributes name, or `None` if the batch is cut off or
-    /// its codec is unknown.
-    pub fn of_batch(batch: &[u8]) -> Option<Self> {
-        [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd]
-            .get(usize::from(batch.get(22)? & 0b111))
-            .copied()
-    }
-}
-
-/// Identifies a batch of an idempotent producer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stamp {
-    /// Producer id.
-    pub id: i64,
-    /// Epoch of the producer id.
-    pub epoch: i16,
-    /// Sequence number of the first record.
-    pub sequence: i32,
-}
 
 /// Decodes the records of one batch, in order. Keys and values are slices of the batch or of its
 /// decompressed form. A batch is decoded as a whole or not at all: a single record that is
@@ -148,134 +73,13 @@ pub fn decode_within_as<T>(
     decode_all(batch, bytes_max, headers_max.min(HEADERS_MAX), make)
 }
 
-/// Reason why the records of a batch cannot be decoded.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Undecodable {
-    /// The batch has more headers than the caller allowed.
-    Headers,
-    /// Any other reason, as a text.
-    Malformed(String),
-}
-
-impl std::fmt::Display for Undecodable {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Headers => f.write_str("the batch has too many headers"),
-            Self::Malformed(why) => f.write_str(why),
-        }
-    }
-}
-
-impl From<String> for Undecodable {
-    fn from(why: String) -> Self {
-        Self::Malformed(why)
-    }
-}
-
-/// Upper bounds for the decoded form of a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DecodedMax {
-    /// Memory for decompression, in bytes. It is 0 for an uncompressed batch, whose decoded records
-    /// are slices of the batch.
-    pub decompression_bytes: usize,
-    /// Number of records.
-    pub records: usize,
-    /// Number of headers of all records.
-    pub headers: usize,
-}
-
-/// Returns upper bounds for the decoded form of a batch. They follow from the size of its records,
-/// because any number of records can be declared.
-pub fn decoded_max(batch: &Bytes) -> DecodedMax {
-    let size = decompressed_size(batch).map_or(0, DecompressedSize::bytes_max);
-    let bytes = size.min(READ_BYTES_MAX);
-    let declared = batch.get(57..61).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")));
-    let declared = declared.and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
-    let records = declared.min(bytes / RECORD_BYTES_MIN);
-    let headers = (bytes - records * RECORD_BYTES_MIN) / RECORD_HEADER_BYTES_MIN;
-    let is_compressed = encoded_records(batch).is_some_and(|(_, codec)| codec != 0);
-    DecodedMax {
-        decompression_bytes: if is_compressed { bytes } else { 0 },
-        records,
-        headers: headers.min(HEADERS_MAX as usize),
-    }
-}
-
-/// Returns the encoded records of a batch, which may be compressed, and the number of their codec.
-fn encoded_records(batch: &Bytes) -> Option<(&[u8], u8)> {
-    Some((batch.get(HEADER_BYTES..)?, batch.get(22)? & 0b111))
-}
-
-/// Returns the decompressed size of a batch's records, which is read from their compressed form.
-/// `None` means that the batch cannot be decoded.
-pub fn decompressed_size(batch: &Bytes) -> Option<DecompressedSize> {
-    let (bytes, codec) = encoded_records(batch)?;
-    decompressed_size::of(bytes, codec)
-}
-
-/// Returns [`DecodedMax::decompression_bytes`] of a batch.
-pub fn decompression_bytes_max(batch: &Bytes) -> usize {
-    decoded_max(batch).decompression_bytes
-}
-
-/// Returns true if a batch decompresses to more than [`DECOMPRESSED_BYTES_MAX`]. If the compressed
-/// form states only an upper bound above the limit, the batch is decompressed and the output is
-/// counted and discarded.
-pub fn is_too_large_decompressed(batch: &Bytes) -> bool {
-    let Some((bytes, codec)) = encoded_records(batch) else { return false };
-    match decompressed_size::of(bytes, codec) {
-        None => false,
-        Some(DecompressedSize::Exactly(bytes)) => bytes > DECOMPRESSED_BYTES_MAX,
-        Some(DecompressedSize::AtMost(most)) => {
-            most > DECOMPRESSED_BYTES_MAX
-                && compression::decompresses_beyond(bytes, codec, DECOMPRESSED_BYTES_MAX)
-        }
-    }
-}
-
-/// Checks a batch and decompresses its records. Returns them with their number.
-#[inline(always)] // called for each batch
-fn open(batch: &Bytes, decompressed_bytes_max: usize) -> Result<(Bytes, usize), Undecodable> {
-    let number = |at: usize| {
-        batch.get(at..at + 4).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")))
-    };
-    let (Some(count), Some(&magic)) = (number(57), batch.get(16)) else {
-        return Err(format!(
-            "the batch has {} bytes, fewer than the {HEADER_BYTES} of a header",
-            batch.len()
-        )
-        .into());
-    };
-    if magic != 2 {
-        return Err(format!("record batch magic {magic} is not supported").into());
-    }
-    if number(17) != Some(crc32c::crc32c(&batch[21..]) as i32) {
-        return Err("the CRC-32C of the batch does not match".to_owned().into());
-    }
-    let encoded = batch.slice(HEADER_BYTES..);
-    let records = match batch[22] & 0b111 {
-        0 => encoded,
-        codec => compression::decompress(&encoded, codec, decompressed_bytes_max)
-            .map_err(|e| e.to_string())?,
-    };
-    let count =
-        usize::try_from(count).map_err(|_| format!("the batch declares {count} records"))?;
-    // Nothing is decoded if the batch declares more records than it can have, so that decoding
-    // takes no more memory than [`decoded_max`] states.
-    if count > records.len() / RECORD_BYTES_MIN {
-        let bytes = records.len();
-        return Err(format!("the batch declares {count} records in {bytes} bytes").into());
-    }
-    Ok((records, count))
-}
-
 fn decode_all<T>(
     batch: &Bytes,
     decompressed_bytes_max: usize,
     headers_max: u64,
     mut make: impl FnMut(usize, Record) -> T,
 ) -> Result<Vec<T>, Undecodable> {
-    let (records, count) = open(batch, decompressed_bytes_max)?;
+    let (records, count) = open::open(batch, decompressed_bytes_max)?;
     if is_compacted(batch) || batch[22] & APPEND_TIME != 0 {
         return decode_rewritten(batch, (&records, count), headers_max, &mut make);
     }
@@ -342,6 +146,7 @@ pub fn now_ms() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::encoder::{put_varint, varint_bytes};
+    use super::format::HEADER_BYTES;
     use super::*;
     use proptest::prelude::*;
     use weir_core::batch::{BatchHeader, ProducerStamp};
@@ -532,7 +337,7 @@ mod tests {
             known: bool,
         ) {
             let magics: [&[u8]; 5] = [
-                &[], &[0x1f, 0x8b], &compression::SNAPPY_HEADER[..],
+                &[], &[0x1f, 0x8b], &snappy::SNAPPY_HEADER[..],
                 &[4, 0x22, 0x4d, 0x18], &[0x28, 0xb5, 0x2f, 0xfd],
             ];
             if known {

@@ -1,7 +1,7 @@
 //! The one walk over the decompressed records of a batch. Decoding, compaction and the check of
 //! published batches all use it, so they agree on what a record is. It allocates nothing.
 
-use crate::RECORD_HEADER_BYTES_MIN;
+use crate::format::RECORD_HEADER_BYTES_MIN;
 use std::ops::Range;
 
 /// Longest encoding of a number of 64 bits, in bytes.

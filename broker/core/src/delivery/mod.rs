@@ -25,9 +25,9 @@ mod window;
 pub use consumers::{ConsumerId, ExclusiveConflict, Lease, Outstanding};
 pub use demand::Stall;
 pub use policy::{
-    EXHAUSTED_MAX, Mode, OLDEST_EVERY, PRIORITY_AHEAD, PRIORITY_MAX, Policy, WAIT_MS_MAX,
+    Arrival, EXHAUSTED_MAX, Mode, OLDEST_EVERY, PRIORITY_AHEAD, PRIORITY_MAX, Policy, WAIT_MS_MAX,
 };
-pub use removal::{Bound, Cause, SCANNED_MAX};
+pub use removal::{Bound, SCANNED_MAX};
 pub use window::NEVER;
 
 use crate::machine::partition::cursor::{Cursor, Failed, OffsetRange, Rejected};
@@ -36,6 +36,7 @@ use lanes::Lanes;
 use parked::Parked;
 use pool::Pool;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use window::{Slot, State, Window};
 
 /// Lease of a message to a consumer.
@@ -49,17 +50,17 @@ pub struct Grant {
     pub delivery_attempt: u32,
 }
 
-/// Properties of a message that decide about its delivery.
-#[derive(Clone, Copy, Debug)]
-pub struct Arrival {
-    /// Identifies its key in [`Mode::KeyShared`]; 0 if it has none.
-    pub key_hash: u64,
-    /// 0 to [`PRIORITY_MAX`]; ignored unless the policy has priorities.
-    pub priority: u8,
-    /// Its size, for [`Outstanding::bytes`].
-    pub bytes: u32,
-    /// Log time from which it is not delivered, ms since the epoch, or [`NEVER`].
-    pub expires_ms: u64,
+/// Reason for which a message is not delivered again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Its delivery attempts are exhausted.
+    Exhausted,
+    /// A consumer has rejected it with this text.
+    Rejected(Arc<str>),
+    /// Its lifetime is over.
+    Expired,
+    /// It was the oldest message of a full backlog.
+    Overflowed,
 }
 
 /// How the lease of an unacknowledged message ends.
@@ -467,6 +468,40 @@ impl Delivery {
             ranges.get(at).filter(|(range, _)| range.start <= offset).map(|(_, how)| *how)
         };
         self.end_leases(positions, chosen, now_ms);
+    }
+}
+
+/// Long lanes.
+impl Delivery {
+    /// Returns true if the next message of a lane is parked.
+    fn parks(&self, lane: u64) -> bool {
+        let is_long = || {
+            self.window.ready() >= self.policy.ready_max
+                && self.lanes.ready(lane) >= self.policy.lane_ready_min()
+        };
+        self.policy.mode == Mode::KeyShared && (self.parked.contains(lane) || is_long())
+    }
+
+    /// Returns true if [`Self::unpark`] has something to do.
+    fn can_unpark(&self) -> bool {
+        !self.parked.drained.is_empty() && self.exhausted.len() < EXHAUSTED_MAX
+    }
+
+    /// Moves parked messages into the window, for lanes with too few ready ones. This changes the
+    /// positions of the window.
+    fn unpark(&mut self) {
+        while self.can_unpark()
+            && let Some(lane) = self.parked.drained.pop_first()
+        {
+            while self.lanes.ready(lane) < self.policy.lane_ready_min()
+                && let Some((offset, arrival)) = self.parked.pop(lane)
+            {
+                // retention may have removed it
+                if !self.cursor.is_acked(offset) {
+                    self.admit(offset, arrival);
+                }
+            }
+        }
     }
 }
 

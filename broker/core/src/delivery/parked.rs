@@ -4,7 +4,7 @@
 //! A message is three varints: the distance from the offset before it, its size, and its expiry
 //! XOR the expiry before it.
 
-use super::{Arrival, Delivery, EXHAUSTED_MAX, Mode, NEVER};
+use super::{Arrival, NEVER};
 use prost::encoding::{decode_varint, encode_varint};
 use std::collections::{BTreeSet, HashMap};
 
@@ -73,7 +73,7 @@ impl Queue {
 pub(super) struct Parked {
     by_lane: HashMap<u64, Queue>,
     /// Lanes with parked messages that may have too few ready ones.
-    drained: BTreeSet<u64>,
+    pub(super) drained: BTreeSet<u64>,
     messages: u64,
     bytes: usize,
 }
@@ -88,6 +88,10 @@ impl Parked {
         self.bytes >= PARKED_BYTES_MAX
     }
 
+    pub(super) fn contains(&self, lane: u64) -> bool {
+        self.by_lane.contains_key(&lane)
+    }
+
     /// Offset of the oldest parked message.
     pub(super) fn first_offset(&self) -> Option<u64> {
         self.by_lane.values().map(Queue::first_offset).min()
@@ -95,7 +99,7 @@ impl Parked {
 
     /// Notes that a lane has lost a ready message.
     pub(super) fn note_drained(&mut self, lane: u64) {
-        if self.by_lane.contains_key(&lane) {
+        if self.contains(lane) {
             self.drained.insert(lane);
         }
     }
@@ -108,7 +112,7 @@ impl Parked {
         self.messages += 1;
     }
 
-    fn pop(&mut self, lane: u64) -> Option<(u64, Arrival)> {
+    pub(super) fn pop(&mut self, lane: u64) -> Option<(u64, Arrival)> {
         let queue = self.by_lane.get_mut(&lane)?;
         self.bytes -= queue.unread().len();
         let first = queue.pop(lane);
@@ -118,40 +122,6 @@ impl Parked {
             self.by_lane.remove(&lane);
         }
         Some(first)
-    }
-}
-
-impl Delivery {
-    /// Returns true if the next message of a lane is parked.
-    pub(super) fn parks(&self, lane: u64) -> bool {
-        let is_long = || {
-            self.window.ready() >= self.policy.ready_max
-                && self.lanes.ready(lane) >= self.policy.lane_ready_min()
-        };
-        self.policy.mode == Mode::KeyShared
-            && (self.parked.by_lane.contains_key(&lane) || is_long())
-    }
-
-    /// Returns true if [`Self::unpark`] has something to do.
-    pub(super) fn can_unpark(&self) -> bool {
-        !self.parked.drained.is_empty() && self.exhausted.len() < EXHAUSTED_MAX
-    }
-
-    /// Moves parked messages into the window, for lanes with too few ready ones. This changes the
-    /// positions of the window.
-    pub(super) fn unpark(&mut self) {
-        while self.can_unpark()
-            && let Some(lane) = self.parked.drained.pop_first()
-        {
-            while self.lanes.ready(lane) < self.policy.lane_ready_min()
-                && let Some((offset, arrival)) = self.parked.pop(lane)
-            {
-                // retention may have removed it
-                if !self.cursor.is_acked(offset) {
-                    self.admit(offset, arrival);
-                }
-            }
-        }
     }
 }
 

@@ -150,3 +150,16 @@ impl SubscriptionSpec {
         }
     }
 }
+
+/// Properties of a message that decide about its delivery.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival {
+    /// Identifies its key in [`Mode::KeyShared`]; 0 if it has none.
+    pub key_hash: u64,
+    /// 0 to [`PRIORITY_MAX`]; ignored unless the policy has priorities.
+    pub priority: u8,
+    /// Its size, for [`Outstanding::bytes`](super::Outstanding::bytes).
+    pub bytes: u32,
+    /// Log time from which it is not delivered, ms since the epoch, or [`super::NEVER`].
+    pub expires_ms: u64,
+}

@@ -2,26 +2,12 @@
 //! rejected ones, expired ones, and those beyond the bound of the backlog. They wait with the
 //! [exhausted](Delivery::exhausted) messages until they are dead letters.
 
-use super::Delivery;
 use super::window::State;
+use super::{Cause, Delivery};
 use crate::machine::partition::cursor::{OffsetRange, REASONS_MAX, Rejected};
-use std::sync::Arc;
 
 /// Number of messages up to which the window is filled without credit. They take about 3 MB.
 pub const SCANNED_MAX: u64 = 20_000;
-
-/// Reason for which a message is not delivered again.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Cause {
-    /// Its delivery attempts are exhausted.
-    Exhausted,
-    /// A consumer has rejected it with this text.
-    Rejected(Arc<str>),
-    /// Its lifetime is over.
-    Expired,
-    /// It was the oldest message of a full backlog.
-    Overflowed,
-}
 
 /// Bound of a backlog.
 #[derive(Clone, Copy, Debug)]

@@ -2,6 +2,7 @@
 //! replica. Only this file and `kind.rs` list all machines.
 
 pub mod coordinator;
+mod interface;
 mod kind;
 pub mod metadata;
 pub mod partition;
@@ -14,38 +15,10 @@ use crate::machine::metadata::state::MetadataState;
 use crate::machine::partition::PartitionState;
 use crate::storage::{Checkpoint, StoreError};
 use bytes::Bytes;
+pub use interface::StateMachine;
 pub use kind::{MachineKind, MachineProfile};
 use raft::eraftpb::Entry;
 use std::sync::Arc;
-
-/// A deterministic state machine: its state depends on nothing but the entries that it applied.
-pub trait StateMachine: Sized {
-    /// Result of an entry for its proposer.
-    type Answer;
-
-    /// Applies one committed entry. Entries without a context change nothing.
-    ///
-    /// # Errors
-    /// [`UnknownRecord`] if a broker that supports levels up to `supported` cannot apply the entry.
-    /// The broker must stop then.
-    fn apply(
-        &mut self,
-        entry: &Entry,
-        supported: FeatureLevel,
-    ) -> Result<Self::Answer, UnknownRecord>;
-
-    /// Highest feature level of the records that led to the state.
-    fn level(&self) -> FeatureLevel;
-
-    /// Encodes the state for [`Checkpoint::state`].
-    fn encode(&self) -> Bytes;
-
-    /// Restores the state from two fields of a [`Checkpoint`]. No bytes give the initial state.
-    ///
-    /// # Errors
-    /// If `state` is not an encoded state of this machine.
-    fn decode(state: &Bytes, next_offset: u64) -> Result<Self, prost::DecodeError>;
-}
 
 /// Replicated state of a Raft group.
 pub enum Machine {

@@ -10,7 +10,7 @@
 //! | `quiescence.rs` | which replicas take part in ticks |
 //! | `disk_pressure.rs` | free space |
 //! | `catch_up.rs`, `pace.rs` | followers that are behind |
-//! | `cleaner.rs` | compaction of topics |
+//! | `cleaner.rs`, `compaction.rs` | compaction of topics |
 //! | `controller.rs` | what the metadata leader proposes on its own |
 //! | `coordinators.rs` | requests and deadlines of consumer groups |
 //! | `incarnation.rs` | the guard against rolled-back volumes |
@@ -22,6 +22,7 @@
 mod catch_up;
 mod cleaner;
 mod clocks;
+mod compaction;
 mod controller;
 mod coordinators;
 mod disk_pressure;

@@ -5,7 +5,7 @@ use crate::effects::Asleep;
 use crate::ids::{BrokerId, RaftGroupId};
 use crate::limits::Limits;
 use crate::replica::Replica;
-use crate::replica::quiescence::Sleep;
+use crate::replica::timers::Sleep;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Replicas that start in one tick after their creation, or after that of the process. The

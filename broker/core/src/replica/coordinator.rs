@@ -8,7 +8,7 @@ use crate::ids::Ticket;
 use crate::machine::coordinator::leader::{Coordinator, GroupSummary, Output};
 use crate::machine::coordinator::requests::{GroupAnswer, GroupError, GroupOutcome, GroupRequest};
 use crate::replica::Replica;
-use crate::replica::leader::Waiter;
+use crate::replica::leader_state::Waiter;
 use bytes::Bytes;
 use prost::Message as _;
 

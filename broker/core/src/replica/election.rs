@@ -16,21 +16,6 @@ const FAST_ELECTION_TICKS: usize = 3;
 /// Terms without a leader that have the ordinary timeout. The first may end in a split vote.
 const PROMPT_TERMS: u32 = 2;
 
-/// Deviations from the ordinary election timeout.
-#[derive(Default)]
-pub(super) struct Election {
-    /// The leader's broker is known to have ended, so the election timeout is shorter.
-    pub(super) is_fast: bool,
-    /// Ticks by which the election that is due was postponed.
-    postponed_ticks: u32,
-    /// Raft term at the last tick.
-    term: u64,
-    /// Terms that have begun since this replica last knew a leader.
-    leaderless_terms: u32,
-    /// Ticks since the last one that counted for the election timeout.
-    skipped_ticks: u32,
-}
-
 impl Replica {
     /// Starts an election at once. A group with a single replica need not wait for the timeout.
     pub fn campaign(&mut self) {

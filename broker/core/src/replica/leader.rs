@@ -5,96 +5,13 @@ use crate::effects::{Effects, Fetch, LeaderAnnouncement, Refusal, Reply};
 use crate::entry::{Control, EntryContext, EntryKind};
 use crate::features::Unsupported;
 use crate::ids::Ticket;
-use crate::machine::coordinator::leader::Coordinator;
-use crate::machine::coordinator::requests::GroupOutcome;
 use crate::machine::metadata::command::Command;
 use crate::replica::Replica;
-use crate::replica::partition::PartitionLeader;
+use crate::replica::leader_state::{LeaderState, Waiter};
 use crate::storage::StoreError;
 use bytes::Bytes;
 use raft::Progress;
 use raft::eraftpb::{Entry, Message, MessageType};
-use std::collections::BTreeMap;
-
-/// A leader's view of the end of its log, including entries that are not committed yet.
-pub(super) struct LeaderState {
-    pub(super) term: u64,
-    /// Index of the first entry of this term. Every entry that was committed in an earlier term has
-    /// a lower index.
-    term_start_index: u64,
-    /// Append time of the last entry, ms since the epoch. Append times never decrease.
-    append_time_ms: u64,
-    /// Whether the node was notified that this leader serves.
-    serves: bool,
-    /// Index of the first entry that was proposed after the current membership was applied; 0 if
-    /// there is no such entry.
-    pub(super) membership_barrier: u64,
-    /// `None` if the group is not a partition.
-    pub(super) partition: Option<PartitionLeader>,
-    /// `None` if the group is not a coordinator, and until that has started.
-    pub(super) coordinator: Option<Box<Coordinator>>,
-}
-
-impl LeaderState {
-    /// Context of the next entry.
-    pub(super) fn context(&self, kind: EntryKind, count: u32, now_ms: u64) -> EntryContext {
-        EntryContext {
-            kind,
-            base_offset: self.partition.as_ref().map_or(0, |p| p.next_offset),
-            count,
-            append_time_ms: now_ms.max(self.append_time_ms),
-        }
-    }
-}
-
-/// A request whose entry is proposed and not applied yet.
-pub(super) enum Waiter {
-    Publish { ticket: Ticket, base_offset: u64, append_time_ms: u64 },
-    Done { ticket: Ticket },
-    Group { ticket: Ticket, outcome: Box<GroupOutcome> },
-}
-
-impl Waiter {
-    fn ticket(&self) -> Ticket {
-        match self {
-            Self::Publish { ticket, .. } | Self::Done { ticket } | Self::Group { ticket, .. } => {
-                *ticket
-            }
-        }
-    }
-}
-
-/// Unanswered requests, by the index of their entry.
-#[derive(Default)]
-pub(super) struct Waiters(BTreeMap<u64, Vec<Waiter>>);
-
-impl Waiters {
-    pub(super) fn add(&mut self, index: u64, waiter: Waiter) {
-        self.0.entry(index).or_default().push(waiter);
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Returns true if a request can be answered once `applied` is applied.
-    pub(super) fn has_answerable(&self, applied: u64) -> bool {
-        self.0.first_key_value().is_some_and(|(index, _)| *index <= applied)
-    }
-
-    /// Removes the requests of the lowest index, if that is not above `applied`.
-    fn take_answerable(&mut self, applied: u64) -> Option<Vec<Waiter>> {
-        self.0.first_entry().filter(|e| *e.key() <= applied).map(|e| e.remove())
-    }
-
-    /// Removes the requests of one metadata command and answers them.
-    pub(super) fn answer_command(&mut self, index: u64, reply: &Reply, out: &mut Effects) {
-        for waiter in self.0.remove(&index).unwrap_or_default() {
-            let Waiter::Done { ticket } = waiter else { continue };
-            out.replies.push((ticket, reply.clone()));
-        }
-    }
-}
 
 /// Leadership and the progress of followers.
 impl Replica {
@@ -270,8 +187,7 @@ impl Replica {
 
     /// Refuses all unanswered requests, because leadership was lost.
     pub(crate) fn fail_waiters(&mut self, out: &mut Effects) {
-        let waiters = std::mem::take(&mut self.waiters).0.into_values().flatten();
-        for ticket in waiters.map(|waiter| waiter.ticket()).chain(self.end_coordinator()) {
+        for ticket in self.waiters.take_all().chain(self.end_coordinator()) {
             out.replies.push((ticket, Reply::Refused(Refusal::LeadershipLost)));
         }
     }

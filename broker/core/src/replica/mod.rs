@@ -3,15 +3,17 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `leader.rs` | what only a leader knows: proposals, answers, progress of followers |
+//! | `leader.rs`, `leader_state.rs` | what only a leader knows: proposals, answers, followers |
 //! | `partition.rs`, `coordinator.rs` | what only the leader of such a machine knows |
 //! | `election.rs` | election timeouts |
-//! | `checkpoint.rs` | the applied state and its checkpoints |
+//! | `applied.rs`, `checkpoint.rs` | the applied state and its checkpoints |
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
 //! | `retention.rs`, `compaction.rs` | removal of old entries, and of superseded records |
 //! | `membership.rs`, `conf_change.rs` | steps to a new membership, and how each is applied |
 //! | `quiescence.rs` | idle groups without heartbeats |
+//! | `timers.rs` | what elections, quiescence, checkpoints and producers count |
 
+mod applied;
 mod backlog;
 mod checkpoint;
 mod compaction;
@@ -19,12 +21,14 @@ mod conf_change;
 mod coordinator;
 mod election;
 mod leader;
+mod leader_state;
 pub mod log;
 pub mod membership;
 mod partition;
 pub mod quiescence;
 pub mod retention;
 pub mod tail;
+pub(crate) mod timers;
 
 use crate::effects::{Effects, Envelope, Reply};
 use crate::entry::disk_bytes;
@@ -32,11 +36,10 @@ use crate::features::{UnknownRecord, Unsupported};
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
 use crate::machine::{Machine, MachineProfile};
-use crate::replica::checkpoint::{AppliedState, UnansweredCheckpoints};
-use crate::replica::election::Election;
-use crate::replica::leader::{LeaderState, Waiters};
+use crate::replica::applied::AppliedState;
+use crate::replica::leader_state::{LeaderState, Waiters};
 use crate::replica::log::GroupLog;
-use crate::replica::quiescence::Sleep;
+use crate::replica::timers::{AgeMarks, Election, Sleep, UnansweredCheckpoints};
 use crate::storage::{HardState, Store, StoreError, StoredGroup, WriteOp};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 use raft::{Config, RawNode, StateRole};
@@ -97,7 +100,7 @@ pub struct Replica {
     pub(crate) retention_bytes: u64,
     /// Whether the timestamps of the topic's records are their append times.
     pub(crate) sets_append_time: bool,
-    age_marks: partition::AgeMarks,
+    age_marks: AgeMarks,
     pub(crate) sleep: Sleep,
 }
 

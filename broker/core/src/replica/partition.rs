@@ -8,50 +8,13 @@ use crate::features::Unsupported;
 use crate::ids::Ticket;
 use crate::machine::StateMachine as _;
 use crate::machine::partition::PartitionState;
-use crate::machine::partition::producer::{ProducerTable, Verdict};
+use crate::machine::partition::producer::Verdict;
 use crate::replica::Replica;
-use crate::replica::leader::Waiter;
+use crate::replica::leader_state::{PartitionLeader, Waiter};
+use crate::replica::timers::AgeMarks;
 use bytes::Bytes;
 use raft::eraftpb::Entry;
 use std::collections::VecDeque;
-
-/// The end of a partition's log as its leader sees it, including entries that are not committed.
-pub(super) struct PartitionLeader {
-    pub(super) next_offset: u64,
-    producers: ProducerTable,
-    /// Index up to which the newest proposed cut removes entries.
-    cut: u64,
-    /// Last index at which a change of a cursor may have been proposed. The cursors are complete
-    /// once it is applied.
-    cursors_from: u64,
-    /// End offset, index and bytes of each batch that is proposed and not applied yet.
-    in_flight: VecDeque<(u64, u64, u64)>,
-}
-
-/// Two earlier ends of the applied log, by which a replica knows the age of producers. They follow
-/// its monotonic clock, so no wrong wall clock makes it forget one. They are not stored.
-#[derive(Clone, Copy, Default)]
-pub(super) struct AgeMarks {
-    /// The batches before this offset are older than `Limits::producer_idle_ms`.
-    idle_offset: u64,
-    /// The end of the log at `since_ms`.
-    next_offset: u64,
-    since_ms: u64,
-}
-
-impl PartitionLeader {
-    /// Bytes of the batches that are proposed and not applied yet.
-    pub(super) fn bytes_in_flight(&self) -> u64 {
-        self.in_flight.iter().map(|(.., bytes)| bytes).sum()
-    }
-
-    /// Forgets batches up to and including index `applied`.
-    pub(super) fn remove_applied(&mut self, applied: u64) {
-        while self.in_flight.front().is_some_and(|(_, index, _)| *index <= applied) {
-            self.in_flight.pop_front();
-        }
-    }
-}
 
 impl Replica {
     /// Proposes a batch whose header was validated. The reply follows once the batch is committed

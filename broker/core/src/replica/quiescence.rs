@@ -23,20 +23,6 @@ use crate::replica::Replica;
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
-/// Quiescence of one replica.
-#[derive(Default)]
-pub(crate) struct Sleep {
-    /// Whether the replica is quiescent.
-    pub(crate) asleep: bool,
-    /// Ticks for which a leader's group has been idle.
-    pub(crate) idle: u32,
-    /// Tick in which the leader's broker last confirmed that it leads the group.
-    pub(crate) named: u64,
-    /// The newest announcement that a follower has not acted on yet, and the broker that sent it.
-    /// The follower becomes quiescent as soon as its log matches.
-    pub(crate) announced: Option<(BrokerId, Asleep)>,
-}
-
 impl Replica {
     /// Returns true if this replica is quiescent.
     pub fn is_asleep(&self) -> bool {

@@ -3,6 +3,7 @@
 
 mod consumers;
 mod owners;
+mod sessions;
 
 use super::CoordinatorState;
 use super::classic::{Classic, Step};
@@ -14,6 +15,7 @@ use super::shares::Shares;
 use crate::hash::mix;
 use crate::ids::{Now, Ticket};
 use crate::limits::GroupLimits;
+use owners::Members;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,7 +71,7 @@ pub(crate) struct Coordinator {
     state: CoordinatorState,
     active: BTreeMap<String, Active>,
     /// Groups of the consumer protocol that have members. They are never in `active`.
-    consumers: BTreeMap<String, consumers::Sessions>,
+    consumers: BTreeMap<String, sessions::Sessions>,
     /// Deadlines of `active`, and those of `consumers`.
     active_deadlines: Deadlines,
     consumer_deadlines: Deadlines,
@@ -142,10 +144,12 @@ impl Coordinator {
         out: &mut Output,
     ) {
         let done = |()| Some(GroupAnswer::Done);
-        let has_consumers = self.with_consumers(name).is_some();
+        let members =
+            Members { classic: self.with_members(name), consumers: self.with_consumers(name) };
+        let has_consumers = members.consumers.is_some();
         let outcome = match request {
             GroupRequest::Leave(all) if all.len() > MEMBERS_MAX => Err(GroupError::TooManyMembers),
-            _ if self.names_foreign_member(name, &request) => Err(GroupError::OtherPrincipal),
+            _ if members.names_foreign_member(&request) => Err(GroupError::OtherPrincipal),
             GroupRequest::Beat(beat) => self.beat(name, &beat, now, out).map(Some),
             GroupRequest::Join(_) if has_consumers => Err(GroupError::InconsistentProtocol),
             GroupRequest::Sync(_) if has_consumers => Err(GroupError::UnknownMember),

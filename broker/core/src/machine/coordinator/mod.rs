@@ -8,6 +8,7 @@
 //! | `requests.rs` | requests of clients, their answers, and their limits |
 //! | `leader.rs` | what only the leader knows; commits, retention and the size of the shard |
 //! | `leader/owners.rs` | to which principal a member belongs |
+//! | `leader/consumers.rs`, `leader/sessions.rs` | heartbeats of the consumer protocol |
 //! | `shares.rs` | how namespaces divide the size of the shard |
 //! | `deadlines.rs` | which groups are due at a tick |
 //! | `classic.rs` | one group of Kafka's classic protocol: joins, rebalances and sessions |

@@ -1,13 +1,11 @@
 //! Commands to the metadata group. The leader chooses brokers for new replicas before it proposes a
 //! command (see [`super::placement`]), so that all versions of the program apply it alike.
 
-use super::check::check;
 use super::names;
 use super::placement::PlacementError;
 use super::security::*;
 use super::state::*;
 use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, UnknownRecord};
-use crate::machine::partition::producer::OWN_PRODUCERS;
 use bytes::Bytes;
 use prost::Message as _;
 use thiserror::Error;
@@ -392,86 +390,5 @@ pub(super) fn check_owner(name: &str, owner: &str, uid: &str) -> Result<(), Meta
 impl From<CommandKind> for Command {
     fn from(kind: CommandKind) -> Self {
         Self { kind: Some(kind), level: 0, expected_id: None, expected_spec: None }
-    }
-}
-
-impl MetadataState {
-    /// Applies a command. After an error, only the version has changed.
-    pub fn apply(&mut self, command: &Command) -> Result<Answer, MetadataError> {
-        let before = self.version;
-        let answer = match &command.kind {
-            None => Err(MetadataError::Invalid("the command is empty".to_owned())),
-            Some(kind) if command.expected_id.is_some_and(|id| id != self.applied_id(kind)) => {
-                Err(MetadataError::Stale)
-            }
-            Some(CommandKind::ApplyTopic(c))
-                if command.expected_spec.as_ref().is_some_and(|s| !self.has_spec(&c.name, s)) =>
-            {
-                Err(MetadataError::Stale)
-            }
-            Some(kind) => check(kind).and_then(|()| self.execute(kind)),
-        };
-        self.version = before + 1;
-        answer
-    }
-
-    /// Returns true if the topic with a full name exists and has this spec.
-    pub fn has_spec(&self, topic: &str, spec: &TopicSpec) -> bool {
-        self.topics.get(topic).is_some_and(|topic| topic.spec == *spec)
-    }
-
-    /// Id of the topic or the subscription that a command applies; 0 if it does not exist.
-    fn applied_id(&self, kind: &CommandKind) -> u64 {
-        match kind {
-            CommandKind::ApplyTopic(c) => self.topics.get(&c.name).map_or(0, |t| t.id),
-            CommandKind::ApplySubscription(c) => {
-                self.subscriptions.get(&c.name).map_or(0, |s| s.id)
-            }
-            _ => 0,
-        }
-    }
-
-    fn execute(&mut self, kind: &CommandKind) -> Result<Answer, MetadataError> {
-        match kind {
-            CommandKind::Register(b) => self.register(b),
-            CommandKind::UpdateBroker(b) => self.update_broker(b),
-            CommandKind::Expect(b) => self.expect(b),
-            CommandKind::SetPhase(c) => self.set_phase(c),
-            CommandKind::ApplyTopic(c) => self.apply_topic(c),
-            CommandKind::CreateCoordinators(c) => self.create_coordinators(c),
-            CommandKind::DeleteTopic(c) => self.delete_topic(c),
-            CommandKind::ApplySubscription(c) => self.apply_subscription(c),
-            CommandKind::DeleteSubscription(c) => self.delete_subscription(c),
-            CommandKind::RecordUse(c) => Ok(self.record_use(c)),
-            CommandKind::ExpireSubscription(c) => self.expire_subscription(c),
-            CommandKind::TakeSnapshot(c) => self.take_snapshot(c),
-            CommandKind::SetIncarnation(c) => self.set_incarnation(c),
-            CommandKind::OpenRedrive(c) => self.open_redrive(c),
-            CommandKind::RaiseFirstTerm(term) => Ok(self.raise_first_term(*term)),
-            CommandKind::Reassign(c) => self.reassign(c),
-            CommandKind::Settled(c) => self.settle(c),
-            CommandKind::AllocateProducers(count) => self.allocate_producers(*count),
-            CommandKind::RaiseFeatureLevel(c) => self.raise_feature_level(FeatureLevel::new(c.to)),
-            CommandKind::ApplyPolicy(c) => self.security.apply_owned(c),
-            CommandKind::DeletePolicy(c) => self.security.delete_owned::<Policy>(c),
-            CommandKind::ApplyUser(c) => self.security.apply_owned(c),
-            CommandKind::DeleteUser(c) => self.security.delete_owned::<User>(c),
-            CommandKind::ApplyIssuer(c) => self.security.apply_issuer(c),
-            CommandKind::DeleteIssuer(name) => self.security.delete_issuer(name),
-            CommandKind::BeginKeyFetch(c) => self.security.begin_key_fetch(c),
-            CommandKind::SetIssuerKeys(c) => self.security.set_issuer_keys(c),
-            CommandKind::Revoke(c) => Ok(self.security.revoke(c)),
-            CommandKind::SetClusterKey(c) => Ok(self.security.set_cluster_key(c)),
-        }
-    }
-
-    fn allocate_producers(&mut self, count: u32) -> Result<Answer, MetadataError> {
-        let first = self.next_producer_id;
-        let next = first.saturating_add(u64::from(count.max(1)));
-        if next > OWN_PRODUCERS {
-            return Err(MetadataError::Invalid("all producer ids are given".to_owned()));
-        }
-        self.next_producer_id = next;
-        Ok(Answer::Producers(first))
     }
 }

@@ -6,6 +6,7 @@
 //! | `security/` | the part of the state with policies, users, issuers and revocations |
 //! | `machine.rs`, `encoding.rs` | the entries of the log, and the state in checkpoints |
 //! | `command.rs`, `check.rs` | commands, and what is wrong with a command in any state |
+//! | `apply.rs` | the way of a command from its checks to its effect |
 //! | `levels.rs` | the feature level of each command |
 //! | `brokers.rs`, `topics.rs`, `subscriptions.rs`, `access.rs` | the effects of commands |
 //! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
@@ -15,6 +16,7 @@
 //! | `names.rs` | names of internal objects |
 
 mod access;
+mod apply;
 mod brokers;
 mod check;
 pub mod command;

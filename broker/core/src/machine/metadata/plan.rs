@@ -4,12 +4,10 @@
 use super::command::{Command, CommandKind, Reassign, SetPhase};
 use super::names::COORDINATORS;
 use super::placement::{candidates, lead_step, next_broker, rebalance_step};
-use super::state::{Assignment, MetadataState, Phase};
+use super::state::{Assignment, METADATA_VOTERS_MAX, MetadataState, Phase};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use std::collections::BTreeMap;
 
-/// Limit of the voters of the metadata group. The other brokers are learners.
-pub const METADATA_VOTERS_MAX: usize = 5;
 /// Limit of the groups that change their replicas at one time, which protects live traffic.
 pub const MOVES_MAX: usize = 4;
 

@@ -20,6 +20,9 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use std::collections::BTreeSet;
 
+/// Limit of the voters of the metadata group. The other brokers are learners.
+pub const METADATA_VOTERS_MAX: usize = 5;
+
 /// Phase in the life of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
@@ -125,6 +128,18 @@ pub struct TopicSpec {
     /// Settings that only the listener reads which declared the topic; feature level 4.
     #[prost(bytes = "bytes", tag = "45")]
     pub annotation: bytes::Bytes,
+}
+
+impl TopicSpec {
+    /// The settings of compaction, if the topic is compacted.
+    pub fn compaction(&self) -> Option<Cleanup> {
+        self.cleanup.filter(|cleanup| cleanup.policy() != CleanupPolicy::Delete)
+    }
+
+    /// Returns true if the start of the topic's logs may move, by retention or on request.
+    pub fn has_retention(&self) -> bool {
+        self.cleanup.is_none_or(|cleanup| cleanup.policy() != CleanupPolicy::Compact)
+    }
 }
 
 /// A topic.
@@ -424,7 +439,7 @@ impl MetadataState {
             .map(|(at, b)| ReplicaRecord {
                 id: b.id,
                 broker: b.id,
-                learner: at >= crate::machine::metadata::plan::METADATA_VOTERS_MAX,
+                learner: at >= METADATA_VOTERS_MAX,
             })
             .collect();
         Self {

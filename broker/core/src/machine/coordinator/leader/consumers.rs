@@ -1,53 +1,15 @@
 //! The leader's part of the consumer protocol: heartbeats, deadlines and limits. The next leader
 //! gives every member a full session, and its full time to revoke.
 
+use super::sessions::{Session, Sessions};
 use super::{ACTIVE_BYTES_MAX, Coordinator, Output, STATE_BYTES_MAX};
 use crate::ids::Now;
 use crate::machine::coordinator::consumer::{Draft, reserved_bytes};
 use crate::machine::coordinator::records::*;
 use crate::machine::coordinator::requests::*;
-use std::collections::BTreeMap;
 
 /// A member that is not at its target sends this many times more heartbeats.
 const HURRY: u32 = 3;
-
-/// What only the leader knows about a member. Times are monotonic ms.
-#[derive(Clone, Copy)]
-struct Session {
-    expires_ms: u64,
-    /// Time by which it must have revoked partitions.
-    revokes_by_ms: Option<u64>,
-    /// Versions for which its topics were resolved.
-    resolved: Option<Versions>,
-    /// Whether it has reported exactly its assignment. Until then, each answer repeats that.
-    has_confirmed: bool,
-}
-
-impl Session {
-    fn new(member: &MemberRecord, now_ms: u64, session_ms: u32) -> Self {
-        let revokes_by_ms = now_ms + u64::from(member.rebalance_ms);
-        Self {
-            expires_ms: now_ms + u64::from(session_ms),
-            revokes_by_ms: member.state().is_revoking().then_some(revokes_by_ms),
-            resolved: None,
-            has_confirmed: true,
-        }
-    }
-
-    fn deadline_ms(&self) -> u64 {
-        self.expires_ms.min(self.revokes_by_ms.unwrap_or(u64::MAX))
-    }
-}
-
-/// The sessions of a group that has members.
-#[derive(Default)]
-pub(super) struct Sessions {
-    by_member: BTreeMap<String, Session>,
-    /// Size of the group.
-    bytes: usize,
-    /// No session ends before this time.
-    deadline_ms: u64,
-}
 
 impl Coordinator {
     /// Starts the sessions of a replicated group.

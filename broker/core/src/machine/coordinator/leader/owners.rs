@@ -5,7 +5,7 @@
 //! [`MemberRecord::client_host`]. Brokers of every version replicate that text unchanged, so it
 //! needs no feature level. A member without an owner accepts requests of any principal.
 
-use super::Coordinator;
+use crate::machine::coordinator::classic::Classic;
 use crate::machine::coordinator::records::{MemberRecord, Membership};
 use crate::machine::coordinator::requests::{Caller, GroupRequest};
 
@@ -49,16 +49,21 @@ impl GroupRequest {
     }
 }
 
-impl Coordinator {
+/// The members of a group, by their protocol.
+pub(super) struct Members<'a> {
+    pub(super) classic: Option<&'a Classic>,
+    pub(super) consumers: Option<&'a Membership>,
+}
+
+impl Members<'_> {
     /// Returns true if a request names a member of another principal than its own.
-    pub(super) fn names_foreign_member(&self, name: &str, request: &GroupRequest) -> bool {
-        let is_foreign = |by: &Caller| {
-            self.is_foreign(name, &by.member_id, by.instance_id.as_deref(), by.principal)
-        };
+    pub(super) fn names_foreign_member(&self, request: &GroupRequest) -> bool {
+        let is_foreign =
+            |by: &Caller| self.is_foreign(&by.member_id, by.instance_id.as_deref(), by.principal);
         match request {
             GroupRequest::Join(join) => {
                 let MemberRecord { id, instance_id, .. } = &join.member;
-                self.is_foreign(name, id, instance_id.as_deref(), join.principal)
+                self.is_foreign(id, instance_id.as_deref(), join.principal)
             }
             GroupRequest::Sync(sync) => is_foreign(&sync.caller),
             GroupRequest::Beat(beat) => is_foreign(&beat.caller),
@@ -71,16 +76,9 @@ impl Coordinator {
         }
     }
 
-    fn is_foreign(
-        &self,
-        name: &str,
-        id: &str,
-        instance_id: Option<&str>,
-        principal: Option<u64>,
-    ) -> bool {
+    fn is_foreign(&self, id: &str, instance_id: Option<&str>, principal: Option<u64>) -> bool {
         let Some(principal) = principal else { return false };
-        let classic = self.with_members(name);
-        let consumers = self.with_consumers(name);
+        let Self { classic, consumers } = *self;
         let by_id = classic.and_then(|group| group.member(id)).or_else(|| consumers?.member(id));
         let is_holder = |member: &&MemberRecord| member.instance_id.as_deref() == instance_id;
         // The heartbeat of a member names its own instance, and so needs no search.

@@ -36,15 +36,3 @@ pub struct Cleanup {
     #[prost(uint32, optional, tag = "5")]
     pub dirty_percent: Option<u32>,
 }
-
-impl super::TopicSpec {
-    /// The settings of compaction, if the topic is compacted.
-    pub fn compaction(&self) -> Option<Cleanup> {
-        self.cleanup.filter(|cleanup| cleanup.policy() != CleanupPolicy::Delete)
-    }
-
-    /// Returns true if the start of the topic's logs may move, by retention or on request.
-    pub fn has_retention(&self) -> bool {
-        self.cleanup.is_none_or(|cleanup| cleanup.policy() != CleanupPolicy::Compact)
-    }
-}

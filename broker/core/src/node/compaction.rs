@@ -1,0 +1,153 @@
+//! Compaction in a node: the decisions of its leaders, the reports of its followers, and the writes
+//! of passes. One pass runs at a time. See [`crate::compaction`].
+
+use crate::compaction::{PassPlan, Situation, Step, decide};
+use crate::effects::{CleanedReplica, PeerMessage};
+use crate::entry::{Control, disk_bytes};
+use crate::ids::{BrokerId, RaftGroupId, Ticket, TopicId};
+use crate::node::Node;
+use crate::node::cleaner::Compacted;
+use crate::node::maintenance::{exempt_subscriptions, needed_from};
+use crate::replica::Replica;
+use crate::storage::WriteOp;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Decisions about compaction for which a replica waits after a failed read.
+const FAILED_PAUSE_DECISIONS: u64 = 60;
+
+/// Passes.
+impl Node {
+    /// Returns the next pass that is due, if the writes of the last one are synced.
+    pub fn plan_pass(&mut self) -> Option<PassPlan> {
+        self.record_finished_pass();
+        if self.awaits_rewrites() || self.disk.is_full() || !self.takes_part() {
+            return None;
+        }
+        let (groups, last) = (&self.cleaner.groups, self.cleaner.last_group);
+        let in_turn = groups.range(RaftGroupId(last.0 + 1)..).chain(groups.range(..=last));
+        let mut ready = in_turn.filter(|(_, compacted)| compacted.paused_until <= self.ticks);
+        let plan = ready.find_map(|(id, _)| self.groups.get_mut(id)?.plan_pass(&mut self.ops))?;
+        self.cleaner.last_group = plan.group;
+        Some(plan)
+    }
+
+    /// Returns true while writes of a pass are not synced. Its next step should wait, so that
+    /// publishers do not wait behind many of them.
+    pub fn awaits_rewrites(&self) -> bool {
+        !self.rounds.is_synced(self.cleaner.round)
+    }
+
+    /// Writes the result of a step. Returns the first index of the log if the pass continues.
+    pub fn rewrite(&mut self, step: Step) -> Option<u64> {
+        let Step { group: id, replica, first_index, entries, cleaned, .. } = step;
+        let compacted = self.cleaner.groups.get_mut(&id)?;
+        let start = self.groups.get(&id).filter(|g| g.replica() == replica)?.first_index();
+        let mut entries = match entries {
+            Ok(entries) => entries,
+            Err(_) if first_index < start => return Some(start),
+            Err(error) => {
+                let pause = FAILED_PAUSE_DECISIONS * self.limits.compaction_ticks;
+                compacted.paused_until = self.ticks + pause;
+                self.found_damage(id, error);
+                return None;
+            }
+        };
+        // Retention, or a checkpoint of the leader, may have removed entries since they were read.
+        entries.retain(|entry| entry.index >= start);
+        // The old entries are freed only later. A disk that is low may need the pass to recover.
+        let is_admitted = self.disk.admit_bytes(disk_bytes(&entries));
+        self.react_to_disk();
+        if !is_admitted {
+            return None;
+        }
+        // The last step syncs in any case: entries that it has read may not be synced yet.
+        if !entries.is_empty() || cleaned.is_some() {
+            self.ops.push(WriteOp::Rewrite { group: id, entries });
+            self.cleaner.round = self.rounds.next_id();
+        }
+        let Some(cleaned) = cleaned else { return Some(start) };
+        self.cleaner.finished = Some((id, replica, cleaned));
+        None
+    }
+
+    fn record_finished_pass(&mut self) {
+        if !self.awaits_rewrites()
+            && let Some((id, replica, cleaned)) = self.cleaner.finished.take()
+            && let Some(group) = self.groups.get_mut(&id).filter(|g| g.replica() == replica)
+        {
+            group.set_cleaned(cleaned, &mut self.ops);
+        }
+    }
+}
+
+/// Decisions and reports.
+impl Node {
+    /// Decides about the compacted partitions led here, and reports the progress of the others.
+    pub(super) fn maintain_compaction(&mut self) {
+        self.cleaner.groups.retain(|id, _| self.groups.contains_key(id));
+        if self.cleaner.groups.is_empty() || !self.takes_part() {
+            return;
+        }
+        let exempt = exempt_subscriptions(&self.meta);
+        let mut reports: BTreeMap<BrokerId, Vec<CleanedReplica>> = BTreeMap::new();
+        for id in self.cleaner.groups.keys().copied().collect::<Vec<_>>() {
+            self.decide_compaction(id, &exempt);
+            if let Some((leader, report)) = self.groups.get(&id).and_then(report_of) {
+                reports.entry(leader).or_default().push(report);
+            }
+        }
+        let reports = reports.into_iter().map(|(to, list)| (to, PeerMessage::Cleaned(list)));
+        self.out.direct.extend(reports);
+    }
+
+    /// Handles the report of a replica on the broker `from`.
+    pub(super) fn take_cleaned(&mut self, from: BrokerId, report: &CleanedReplica) {
+        let CleanedReplica { group: id, replica, offset } = *report;
+        let Some(group) = self.groups.get(&id) else { return };
+        let Some(compacted) = self.cleaner.groups.get_mut(&id) else { return };
+        if group.brokers.get(&replica.0) == Some(&from) {
+            compacted.reports.insert(replica.0, offset);
+            compacted.reports.retain(|id, _| group.raft.raft.prs().get(*id).is_some());
+        }
+    }
+
+    fn decide_compaction(&mut self, id: RaftGroupId, exempt: &BTreeSet<u64>) -> Option<()> {
+        let decides = |g: &&Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
+        let (group, topic) = (self.groups.get(&id).filter(decides)?, self.meta.topic_of(id)?);
+        let Compacted { reports, proposed: (term, index), .. } = self.cleaner.groups.get(&id)?;
+        if *term == group.term() && *index > group.applied() {
+            return None;
+        }
+        // Raft sends entries only to these replicas. One that is added later receives them from
+        // these, and so without the records that they have removed.
+        let cleaned = group.raft.raft.prs().iter().map(|(member, _)| {
+            let reported = reports.get(member).copied().unwrap_or(0);
+            if *member == group.replica().0 { group.cleaned_offset() } else { reported }
+        });
+        let (state, limits) = (group.machine().partition()?, group.compaction_limits());
+        let situation = Situation {
+            limits,
+            now_ms: self.clocks.confirmed_ms(self.now.log_ms)?,
+            end_offset: state.next_offset,
+            kept_bytes: group.kept_bytes(),
+            dirty_bytes: group.bytes_from(limits.records.offset),
+            cleaned_offset: cleaned.min()?,
+            position: needed_from(&self.meta, TopicId(topic.id), state, exempt),
+        };
+        let compaction = Some(decide(&topic.spec.compaction()?, &situation)?);
+        self.control(Ticket::NO_REPLY, id, &Control { compaction, ..Default::default() });
+        let group = self.groups.get(&id)?;
+        self.cleaner.groups.get_mut(&id)?.proposed = (group.term(), group.last_index());
+        Some(())
+    }
+}
+
+/// The report of a follower with the broker of its leader, as long as the leader may need it.
+fn report_of(group: &Replica) -> Option<(BrokerId, CleanedReplica)> {
+    let leader = group.leader().filter(|leader| *leader != group.replica())?;
+    let (tombstones, offset) = (group.compaction_limits().tombstones, group.cleaned_offset());
+    let useful = offset.min(group.machine().next_offset().saturating_sub(1));
+    let is_needed = tombstones.next_offset == tombstones.offset && useful > tombstones.offset;
+    let report = CleanedReplica { group: group.id(), replica: group.replica(), offset };
+    is_needed.then_some((*group.brokers.get(&leader.0)?, report))
+}

@@ -71,7 +71,7 @@ mutate "vote not synced" $core/replica/mod.rs 'sync |= !self.ack_on_write || vot
 mutate "a checkpoint has a wrong index" $core/replica/applied.rs '            index: self.index,
             term,' '            index: self.index - 1,
             term,'
-mutate "producer table missing from a checkpoint" $core/machine/partition/mod.rs '(self.producers.to_records(), self.cursors.to_records())' '(Vec::new(), self.cursors.to_records())'
+mutate "producer table missing from a checkpoint" $core/machine/partition/mod.rs 'self.producers.to_records()' 'Vec::new()'
 mutate "a broker with an empty disk votes under its previous id" $core/machine/metadata/brokers.rs '        let id = self.take_id();
         self.brokers.insert(id, Broker { id, phase: phase.into(), rack, incarnation: 0, ..broker.clone() });' '        let id = old.id;
         self.brokers.insert(id, Broker { id, phase: phase.into(), rack, ..broker.clone() });'
@@ -145,7 +145,7 @@ mutate "a record has the leader's time instead of its append time" $core/replica
 mutate "a settled replica remains a joining one" $core/machine/metadata/topics.rs 'assignment.joining_from = 0;' ''
 mutate "a producer that resumes is not checked for repetitions" $core/replica/partition.rs '|| partition.producers.contains(stamp.id)' ''
 mutate "a consumer group is answered before its records are committed" $core/replica/coordinator.rs 'self.answer_after(self.last_index(), answers);' 'self.answer_after(0, answers);'
-mutate "a replaced coordinator reports the offsets of a consumer group" $core/replica/coordinator.rs 'matches!(request.1, GroupRequest::Read)' 'false'
+mutate "a replaced coordinator reports the offsets of a consumer group" $core/replica/coordinator.rs 'matches!(request, GroupRequest::Read)' 'false'
 mutate "an old generation of a consumer group commits" $core/machine/coordinator/classic.rs 'caller.generation != self.head.generation' 'caller.generation > self.head.generation'
 mutate "consumer protocol: a replaced coordinator assigns partitions" $core/replica/coordinator.rs 'out.answers.iter().any(assigns)' 'out.answers.iter().take(0).any(assigns)'
 mutate "consumer protocol: a partition is assigned before it is revoked" $core/machine/coordinator/consumer.rs 'free.remove(&held.partition);' 'if !held.is_revoked { free.remove(&held.partition); }'

@@ -172,7 +172,7 @@ pub enum Refusal {
     /// Too much is under way.
     #[error("too much is waiting to be replicated")]
     Overloaded,
-    /// No majority of the partition's replicas has room on its disk.
+    /// No majority of the partition's replicas has space on its disk.
     #[error(
         "the disks of a majority of the partition's replicas are full; \
          make room, or give them larger volumes"

@@ -36,7 +36,8 @@ impl Bucket {
     /// Changes the rate and the burst from now on. A debt remains.
     pub fn set_rate(&mut self, per_second: u64, burst: u64, now_ms: u64) {
         self.available(now_ms);
-        (self.per_second, self.burst) = (per_second, burst.max(1));
+        self.per_second = per_second;
+        self.burst = burst.max(1);
     }
 
     /// Returns the number of tokens that must be repaid.

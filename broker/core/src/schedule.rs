@@ -19,8 +19,8 @@ impl Schedule {
         Self { due: BTreeSet::new(), max: max.max(1), beyond_ms: u64::MAX }
     }
 
-    /// Takes up a message that was read in the log; one that is due later than what there is room
-    /// for is left there.
+    /// Takes up a message that was read in the log; one that is due later than those that fit is
+    /// left there.
     pub fn add(&mut self, due_ms: u64, offset: u64) {
         if due_ms >= self.beyond_ms {
             return;
@@ -35,7 +35,7 @@ impl Schedule {
                 self.due.pop_last();
             }
             if self.due.is_empty() {
-                // more at one moment than there is room for: as many of them as there is
+                // more at one moment than fit: as many of them as do
                 self.beyond_ms = latest.saturating_add(1);
                 self.due.insert((latest, offset));
             }

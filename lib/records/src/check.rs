@@ -23,13 +23,15 @@ pub struct Checked {
 /// the checksum is not verified. It takes no memory beside [`decompression_bytes_max`].
 pub fn check_records(batch: &Bytes) -> Result<Checked, String> {
     let count = batch.get(57..).and_then(<[u8]>::first_chunk).ok_or("the batch is cut off")?;
-    let (count, encoded) = (u32::from_be_bytes(*count) as usize, batch.slice(HEADER_BYTES..));
+    let count = u32::from_be_bytes(*count) as usize;
+    let encoded = batch.slice(HEADER_BYTES..);
     let records = match batch[22] & 0b111 {
         0 => encoded,
         codec => compression::decompress(&encoded, codec, decompression_bytes_max(batch))
             .map_err(|error| error.to_string())?,
     };
-    let (mut walker, mut first_keyless) = (Walker::<true>::new(&records, HEADERS_MAX), None);
+    let mut walker = Walker::<true>::new(&records, HEADERS_MAX);
+    let mut first_keyless = None;
     let base_timestamp = i64::from_be_bytes(batch[27..35].try_into().expect("eight bytes"));
     let mut max_timestamp_ms = i64::MIN;
     let mut ineffective_header = None;

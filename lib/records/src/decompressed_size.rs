@@ -85,8 +85,9 @@ fn lz4(bytes: &[u8]) -> Option<DecompressedSize> {
         7 => 4 << 20,
         _ => return None,
     };
-    let (has_size, has_dictionary, has_block_checksums) =
-        (flags & 8 != 0, flags & 1 != 0, flags & 16 != 0);
+    let has_size = flags & 8 != 0;
+    let has_dictionary = flags & 1 != 0;
+    let has_block_checksums = flags & 16 != 0;
     if has_size {
         let size = little_endian(rest.get(2..10)?);
         return (size / LZ4_RATIO_MAX <= bytes.len()).then_some(DecompressedSize::Exactly(size));
@@ -96,7 +97,8 @@ fn lz4(bytes: &[u8]) -> Option<DecompressedSize> {
     loop {
         let size = little_endian(bytes.get(at..at + 4)?);
         at += 4;
-        let (is_plain, size) = (size >> 31 == 1, size & 0x7fff_ffff);
+        let is_plain = size >> 31 == 1;
+        let size = size & 0x7fff_ffff;
         if size == 0 {
             return Some(DecompressedSize::AtMost(sum));
         }
@@ -112,7 +114,9 @@ fn lz4(bytes: &[u8]) -> Option<DecompressedSize> {
 
 /// RFC 8878, section 3.1.
 fn zstd(bytes: &[u8]) -> Option<DecompressedSize> {
-    let (mut at, mut sum, mut exact) = (0, 0usize, true);
+    let mut at = 0;
+    let mut sum = 0usize;
+    let mut exact = true;
     while at < bytes.len() {
         let magic = little_endian(bytes.get(at..at + 4)?);
         at += 4;
@@ -134,7 +138,9 @@ fn zstd(bytes: &[u8]) -> Option<DecompressedSize> {
         loop {
             let header = little_endian(bytes.get(at..at + 3)?);
             at += 3;
-            let (last, kind, size) = (header & 1 == 1, (header >> 1) & 3, header >> 3);
+            let last = header & 1 == 1;
+            let kind = (header >> 1) & 3;
+            let size = header >> 3;
             let (taken, decompressed) = match kind {
                 0 => (size, size),
                 1 => (1, size),

@@ -45,7 +45,8 @@ impl Builder {
     pub fn push(&mut self, record: &Record) {
         let time = record.timestamp_ms;
         if self.count == 0 {
-            (self.base_timestamp, self.max_timestamp) = (time, time);
+            self.base_timestamp = time;
+            self.max_timestamp = time;
         }
         self.max_timestamp = self.max_timestamp.max(time);
         put_record(

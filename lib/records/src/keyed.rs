@@ -36,8 +36,8 @@ fn number_at(batch: &[u8], at: usize) -> Option<i32> {
 /// follow from their places. Brokers accept no such batch from a publisher.
 #[inline]
 pub fn is_compacted(batch: &[u8]) -> bool {
-    let (last_delta, count) = (number_at(batch, 23), number_at(batch, 57));
-    last_delta.zip(count).is_some_and(|(last_delta, count)| count <= last_delta)
+    let numbers = number_at(batch, 23).zip(number_at(batch, 57));
+    numbers.is_some_and(|(last_delta, count)| count <= last_delta)
 }
 
 /// Returns true if compaction has removed all records of a batch.
@@ -62,7 +62,8 @@ pub fn retain(
     if kept.len() == keyed.count {
         return Ok(None);
     }
-    let (header, plain) = (&batch[..HEADER_BYTES], kept.concat());
+    let header = &batch[..HEADER_BYTES];
+    let plain = kept.concat();
     let codec = Compression::of_batch(batch).filter(|codec| *codec != Compression::None);
     let compressed = codec.filter(|_| !plain.is_empty());
     let compressed =
@@ -94,12 +95,14 @@ impl Keyed {
     pub(crate) fn check(batch: &Bytes, records: Bytes, count: usize) -> Result<Self, String> {
         let keyed = Self { records, count };
         let last_delta = number_at(batch, 23).unwrap_or(-1);
-        let (mut found, mut next) = (0, 0);
+        let mut found = 0;
+        let mut next = 0;
         for record in keyed.records() {
             if !(next..=i64::from(last_delta)).contains(&record.offset_delta.into()) {
                 return Err(format!("record {found} has the offset delta {}", record.offset_delta));
             }
-            (found, next) = (found + 1, i64::from(record.offset_delta) + 1);
+            found += 1;
+            next = i64::from(record.offset_delta) + 1;
         }
         if found < count {
             return Err(malformed(found, count));

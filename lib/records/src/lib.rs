@@ -81,9 +81,9 @@ fn decode_all<T>(
 ) -> Result<Vec<T>, Undecodable> {
     let (records, count) = open::open(batch, decompressed_bytes_max)?;
     if is_compacted(batch) || batch[22] & APPEND_TIME != 0 {
-        return decode_rewritten(batch, (&records, count), headers_max, &mut make);
+        return decode_rewritten(batch, &records, count, headers_max, &mut make);
     }
-    decode_records(batch, (&records, count), headers_max, make)
+    decode_records(batch, &records, count, headers_max, make)
 }
 
 /// Decodes a batch that brokers have compacted or given its append time.
@@ -91,7 +91,8 @@ fn decode_all<T>(
 #[inline(never)] // keeps the decoding of other batches short
 fn decode_rewritten<T>(
     batch: &Bytes,
-    (records, count): (&Bytes, usize),
+    records: &Bytes,
+    count: usize,
     headers_max: u64,
     make: &mut dyn FnMut(usize, Record) -> T,
 ) -> Result<Vec<T>, Undecodable> {
@@ -104,13 +105,14 @@ fn decode_rewritten<T>(
         let timestamp_ms = append_time_ms.unwrap_or(record.timestamp_ms);
         make(deltas.next().unwrap_or(index), Record { timestamp_ms, ..record })
     };
-    decode_records(batch, (records, count), headers_max, make)
+    decode_records(batch, records, count, headers_max, make)
 }
 
 #[inline(always)] // called for each batch
 fn decode_records<T>(
     batch: &Bytes,
-    (records, count): (&Bytes, usize),
+    records: &Bytes,
+    count: usize,
     headers_max: u64,
     mut make: impl FnMut(usize, Record) -> T,
 ) -> Result<Vec<T>, Undecodable> {

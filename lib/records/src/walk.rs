@@ -64,7 +64,8 @@ impl<'a, const EXACT: bool> Walker<'a, EXACT> {
         self.at += 1; // attributes
         let timestamp_delta = self.varint(LONG_BYTES_MAX)?;
         let offset_delta = self.varint(Self::INT_BYTES_MAX)?;
-        let (key, value) = (self.part()?, self.part()?);
+        let key = self.part()?;
+        let value = self.part()?;
         let count = u64::try_from(self.varint(Self::INT_BYTES_MAX)?).ok()?;
         if count > self.headers_left {
             // A record that declares more headers than its bytes can hold is merely malformed.

@@ -33,9 +33,11 @@ pub fn connector(
 ) -> Connector {
     Connector::new(tower::service_fn(move |uri: Uri| {
         let host = || uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let (config, name) = (config(), server_name.clone().unwrap_or_else(host));
+        let config = config();
+        let name = server_name.clone().unwrap_or_else(host);
         async move {
-            let (config, mut tcp) = (config?, HttpConnector::new());
+            let config = config?;
+            let mut tcp = HttpConnector::new();
             tcp.set_nodelay(true);
             let tcp = tcp.oneshot(uri).await?.into_inner();
             let stream: Box<dyn Stream> = match config {

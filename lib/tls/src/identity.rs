@@ -98,8 +98,8 @@ impl Identity {
     /// Checks that the chain ends at a CA of the PEM `bundle`, and that the certificate outlives
     /// none of its issuers. Returns that CA.
     pub fn check_issuer(&self, bundle: &str) -> Result<Certificate, Error> {
-        let (chain, bundle) =
-            (Certificate::parse_all(&self.chain)?, Certificate::parse_all(bundle)?);
+        let chain = Certificate::parse_all(&self.chain)?;
+        let bundle = Certificate::parse_all(bundle)?;
         let mut current = &chain[0];
         for _ in &chain {
             let root = current.issuer_in(&bundle);

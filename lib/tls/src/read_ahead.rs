@@ -42,7 +42,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
             buffer.clear();
             buffer.reserve(BUFFER_BYTES);
             if pin!(stream.read_buf(buffer)).poll(cx)?.is_pending() {
-                (*buffer, *is_busy) = (Vec::new(), false);
+                *buffer = Vec::new();
+                *is_busy = false;
                 return Poll::Pending;
             }
         }

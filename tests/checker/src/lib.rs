@@ -20,9 +20,9 @@ pub struct RecordPosition {
     pub offset: u64,
 }
 
-/// Lease of a message by a consumer of a subscription.
+/// The message of a subscription that a consumer leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Lease {
+pub struct LeaseKey {
     /// The subscription.
     pub subscription: u64,
     /// Position of the message.
@@ -46,9 +46,9 @@ pub enum Event<V> {
     /// A client moved the position of a subscription.
     Sought { subscription: u64, partition: u32, offset: u64 },
     /// A consumer received a message with a lease until `until_ms`. All events use the same clock.
-    Leased { lease: Lease, consumer: u64, now_ms: u64, until_ms: u64 },
+    Leased { lease: LeaseKey, consumer: u64, now_ms: u64, until_ms: u64 },
     /// The consumer returned or acknowledged the message.
-    Released { lease: Lease, consumer: u64 },
+    Released { lease: LeaseKey, consumer: u64 },
     /// The producer received an acknowledgement without a position.
     Stored { value: V },
     /// A consumer processes a message. Only [`History::check_deliveries`] uses this event and the
@@ -107,7 +107,7 @@ pub enum Verdict<V> {
     /// The position of a subscription moved back without a seek.
     WentBack { subscription: u64, partition: u32, from: u64, to: u64 },
     /// Two consumers had a lease of the same message at the same time.
-    HeldTwice { lease: Lease, consumers: (u64, u64) },
+    HeldTwice { lease: LeaseKey, consumers: (u64, u64) },
     /// A record that was acknowledged without a position, or delivered, is not in the final log.
     NotStored { value: V },
     /// No consumer processed a stored record.
@@ -286,7 +286,7 @@ impl<V: Clone + Ord + Debug> History<V> {
     }
 
     fn check_leases(&self, out: &mut Vec<Verdict<V>>) {
-        let mut held: BTreeMap<Lease, (u64, u64)> = BTreeMap::new();
+        let mut held: BTreeMap<LeaseKey, (u64, u64)> = BTreeMap::new();
         for event in &self.0 {
             match *event {
                 Event::Leased { lease, consumer, now_ms, until_ms } => {

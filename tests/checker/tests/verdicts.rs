@@ -1,7 +1,7 @@
 //! Tests of the checker: one violating history for each verdict, and correct histories that it must
 //! accept.
 
-use weir_checker::{Event, History, Lease, Log, RecordPosition, Report, Verdict};
+use weir_checker::{Event, History, LeaseKey, Log, RecordPosition, Report, Verdict};
 
 fn at(offset: u64) -> RecordPosition {
     RecordPosition { partition: 0, offset }
@@ -105,7 +105,7 @@ fn a_position_that_moves_back_without_a_seek_is_found() {
 
 #[test]
 fn a_message_leased_by_two_consumers_at_one_time_is_found() {
-    let lease = Lease { subscription: 5, at: at(0) };
+    let lease = LeaseKey { subscription: 5, at: at(0) };
     let taken = |consumer, now_ms| Event::Leased { lease, consumer, now_ms, until_ms: now_ms + 10 };
     let report = check(&[taken(1, 0), taken(2, 9)], &[log("a", &[1])]);
     assert_eq!(report.0, [Verdict::HeldTwice { lease, consumers: (1, 2) }]);

@@ -9,22 +9,22 @@ pub(super) struct KeyMap<S> {
     /// The hash and the offset plus one of a key, or zeros.
     slots: Vec<[u64; 3]>,
     /// Number of further keys that are accepted.
-    room: usize,
+    free: usize,
 }
 
 impl<S: BuildHasher> KeyMap<S> {
     /// Creates a table for `keys_max` keys, but at least one. A quarter of it remains empty.
     pub(super) fn new(hasher: S, keys_max: usize) -> Self {
-        let room = keys_max.max(1);
-        Self { hasher, slots: vec![[0; 3]; room + room / 3 + 1], room }
+        let free = keys_max.max(1);
+        Self { hasher, slots: vec![[0; 3]; free + free / 3 + 1], free }
     }
 
     /// Sets the offset of a key. Returns false if the key is new and the table is full.
     pub(super) fn insert(&mut self, key: &[u8], offset: u64) -> bool {
         let (at, [high, low]) = self.find(key);
         if self.slots[at][2] == 0 {
-            let Some(room) = self.room.checked_sub(1) else { return false };
-            self.room = room;
+            let Some(free) = self.free.checked_sub(1) else { return false };
+            self.free = free;
         }
         self.slots[at] = [high, low, offset + 1];
         true

@@ -116,7 +116,8 @@ impl<S: BuildHasher> Pass<S> {
     /// Reads and handles the next entries. After an error, the next step reads them again.
     pub fn step(&mut self, store: &dyn Store) -> Step {
         let PassPlan { group, replica, step_bytes, .. } = self.plan;
-        let (first_index, end) = (self.next, self.end_index());
+        let first_index = self.next;
+        let end = self.end_index();
         let mut counts = Counts::default();
         let read = if first_index < end {
             store.entries(group, first_index, end, step_bytes)
@@ -164,7 +165,8 @@ impl<S: BuildHasher> Pass<S> {
     /// Returns the first offset that is not scanned, if the scan ends in this entry.
     fn scan_entry(&mut self, entry: &Entry) -> Option<u64> {
         let context = batch_context(entry)?;
-        let (start, mut end) = (self.plan.cleaned.offset, self.plan.records_end);
+        let start = self.plan.cleaned.offset;
+        let mut end = self.plan.records_end;
         // The sweep counts a batch that cannot be read.
         let _ = (self.retain)(&entry.data, &mut |delta, key, _| {
             let offset = context.base_offset + u64::from(delta);
@@ -216,7 +218,8 @@ impl<S: BuildHasher> Pass<S> {
     fn with_sizes(&self, cleaned: Cleaned) -> Cleaned {
         let parts = self.plan.checkpoints.windows(2).zip(&self.stored_bytes[1..]);
         let removed = parts.map(|(ends, stored)| {
-            let ((_, before), (index, after)) = (ends[0], ends[1]);
+            let (_, before) = ends[0];
+            let (index, after) = ends[1];
             (index, after.saturating_sub(before).saturating_sub(*stored))
         });
         Cleaned { removed_bytes: removed.filter(|(_, bytes)| *bytes > 0).collect(), ..cleaned }

@@ -41,7 +41,7 @@ pub struct Outstanding {
 
 /// An attached consumer.
 #[derive(Debug)]
-pub(super) struct Consumer {
+pub(super) struct AttachedConsumer {
     name: String,
     /// Number of further messages that the consumer accepts.
     pub(super) credit: u64,
@@ -67,7 +67,7 @@ pub(super) struct Consumer {
     pub(super) lanes: VecDeque<(u64, u64)>,
 }
 
-impl Consumer {
+impl AttachedConsumer {
     pub(super) fn outstanding(&self) -> Outstanding {
         Outstanding { messages: self.leased, bytes: self.leased_bytes }
     }
@@ -77,7 +77,7 @@ impl Consumer {
     }
 
     /// Number of messages that can be leased to the consumer now.
-    pub(super) fn room(&self) -> u64 {
+    pub(super) fn capacity(&self) -> u64 {
         if self.paused || self.leased_bytes >= self.leased_bytes_max {
             return 0;
         }
@@ -91,7 +91,7 @@ pub(super) struct Consumers {
     mode: Mode,
     leased_max: u64,
     ack_deadline_ms: u64,
-    by_id: BTreeMap<ConsumerId, Consumer>,
+    by_id: BTreeMap<ConsumerId, AttachedConsumer>,
     /// The consumer that received the last message.
     last_served: ConsumerId,
 }
@@ -108,7 +108,7 @@ impl Consumers {
     }
 
     pub(super) fn insert(&mut self, id: ConsumerId, name: &str) {
-        let consumer = Consumer {
+        let consumer = AttachedConsumer {
             name: name.to_owned(),
             credit: 0,
             paused: false,
@@ -126,7 +126,7 @@ impl Consumers {
         self.by_id.insert(id, consumer);
     }
 
-    pub(super) fn remove(&mut self, id: ConsumerId) -> Option<Consumer> {
+    pub(super) fn remove(&mut self, id: ConsumerId) -> Option<AttachedConsumer> {
         self.by_id.remove(&id)
     }
 
@@ -156,11 +156,11 @@ impl Consumers {
         self.get(id).is_some_and(|consumer| matches!(consumer.lease, Lease::WhileAttached { .. }))
     }
 
-    pub(super) fn get(&self, id: ConsumerId) -> Option<&Consumer> {
+    pub(super) fn get(&self, id: ConsumerId) -> Option<&AttachedConsumer> {
         self.by_id.get(&id)
     }
 
-    pub(super) fn get_mut(&mut self, id: ConsumerId) -> Option<&mut Consumer> {
+    pub(super) fn get_mut(&mut self, id: ConsumerId) -> Option<&mut AttachedConsumer> {
         self.by_id.get_mut(&id)
     }
 
@@ -176,13 +176,13 @@ impl Consumers {
     }
 
     /// Number of messages that can be leased now, all consumers together.
-    pub(super) fn room(&self) -> u64 {
+    pub(super) fn capacity(&self) -> u64 {
         match self.mode {
             Mode::Failover | Mode::Exclusive => {
-                self.by_id.first_key_value().map_or(0, |(_, active)| active.room())
+                self.by_id.first_key_value().map_or(0, |(_, active)| active.capacity())
             }
             Mode::Shared | Mode::KeyShared => {
-                self.by_id.values().map(Consumer::room).fold(0, u64::saturating_add)
+                self.by_id.values().map(AttachedConsumer::capacity).fold(0, u64::saturating_add)
             }
         }
     }
@@ -199,14 +199,14 @@ impl Consumers {
 
     /// All consumers, starting after the one that received the last message. A rate limit admits
     /// only a few messages at a time, and each consumer must receive its share of them.
-    pub(super) fn in_turn(&self) -> impl Iterator<Item = (ConsumerId, &Consumer)> {
+    pub(super) fn in_turn(&self) -> impl Iterator<Item = (ConsumerId, &AttachedConsumer)> {
         let later = self.by_id.range(self.last_served + 1..);
         later.chain(self.by_id.range(..=self.last_served)).map(|(id, consumer)| (*id, consumer))
     }
 
     /// Removes the first entry from the queue of a consumer that can hold another message.
     pub(super) fn next_lane(&mut self, id: ConsumerId) -> Option<(u64, u64)> {
-        self.by_id.get_mut(&id).filter(|consumer| consumer.room() > 0)?.lanes.pop_front()
+        self.by_id.get_mut(&id).filter(|consumer| consumer.capacity() > 0)?.lanes.pop_front()
     }
 
     /// Counts a message that is leased to a consumer. Returns the duration of the lease, ms.

@@ -30,19 +30,19 @@ impl Delivery {
         if self.exhausted.len() >= EXHAUSTED_MAX {
             return Some(Stall::DeadLetters);
         }
-        if self.window_room() > 0 && !self.parked.is_full() {
+        if self.window_capacity() > 0 && !self.parked.is_full() {
             return None;
         }
         let is_idle = self.consumers.in_turn().any(|(_, consumer)| !self.has_ready_for(consumer));
         is_idle.then_some(Stall::Waiting)
     }
 
-    fn window_room(&self) -> u64 {
+    fn window_capacity(&self) -> u64 {
         self.policy.window_max().saturating_sub(self.window.len())
     }
 
     fn wants_for_consumers(&self) -> u64 {
-        let credit = self.consumers.room().saturating_add(self.probes);
+        let credit = self.consumers.capacity().saturating_add(self.probes);
         let demand = credit.min(self.policy.leased_max.saturating_sub(self.window.leased()));
         let ready = self.window.ready();
         let wanted = if self.policy.priorities && demand > 0 {
@@ -56,13 +56,13 @@ impl Delivery {
         } else {
             0
         };
-        wanted.min(self.window_room())
+        wanted.min(self.window_capacity())
     }
 
     /// Returns true if a consumer may be asking for messages, and none is ready for it.
     fn has_starved_consumer(&self) -> bool {
         self.consumers.in_turn().any(|(_, consumer)| {
-            (consumer.room() > 0 || self.probes > 0) && !self.has_ready_for(consumer)
+            (consumer.capacity() > 0 || self.probes > 0) && !self.has_ready_for(consumer)
         })
     }
 }

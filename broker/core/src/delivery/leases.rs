@@ -1,7 +1,7 @@
 //! Leases of messages: their start, their end, and the backoff before a redelivery. All changes of
 //! a message's state pass through this file, so that window, lanes, pool and consumers agree.
 
-use super::consumers::{Consumer, ConsumerId, Lease, Outstanding};
+use super::consumers::{AttachedConsumer, ConsumerId, Lease, Outstanding};
 use super::policy::WAIT_MS_MAX;
 use super::window::{Slot, State};
 use super::{Cause, Delivery, Grant, Return};
@@ -54,7 +54,7 @@ impl Delivery {
     }
 
     /// As [`Self::is_ready_for`], regardless of any limits.
-    pub(super) fn has_ready_for(&self, consumer: &Consumer) -> bool {
+    pub(super) fn has_ready_for(&self, consumer: &AttachedConsumer) -> bool {
         let has_first = |(lane, ticket): &(u64, u64)| self.lanes.has_first(*lane, *ticket);
         if self.is_shared() { self.has_ready() } else { consumer.lanes.iter().any(has_first) }
     }
@@ -67,13 +67,13 @@ impl Delivery {
     /// Leases one message in each round to each consumer that can hold another one.
     fn grants_from_pool(&mut self, now_ms: u64, max: usize) -> Vec<Grant> {
         let mut out = Vec::new();
-        let consumers = self.consumers.in_turn().filter(|(_, consumer)| consumer.room() > 0);
+        let consumers = self.consumers.in_turn().filter(|(_, consumer)| consumer.capacity() > 0);
         let mut round: VecDeque<ConsumerId> = consumers.map(|(id, _)| id).collect();
         while out.len() < max && self.window.leased() < self.policy.leased_max {
             let Some(id) = round.pop_front() else { break };
             let Some(offset) = self.pool.take() else { break };
             out.push(self.lease(id, offset, now_ms));
-            if self.consumers.get(id).is_some_and(|consumer| consumer.room() > 0) {
+            if self.consumers.get(id).is_some_and(|consumer| consumer.capacity() > 0) {
                 round.push_back(id);
             }
         }
@@ -167,7 +167,7 @@ impl Delivery {
         }
     }
 
-    /// Replaces the credit of a consumer by limits. The end of any of its leases then makes room.
+    /// Replaces the credit of a consumer by limits. The end of any of its leases frees capacity.
     pub fn set_outstanding(&mut self, id: ConsumerId, limits: Outstanding) {
         self.consumers.set_outstanding(id, limits);
     }

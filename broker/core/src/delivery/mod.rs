@@ -290,7 +290,8 @@ impl Delivery {
 
     /// Adds a message to the window, unless it is to become a dead letter.
     fn admit(&mut self, offset: u64, Arrival { key_hash, priority, bytes, expires_ms }: Arrival) {
-        let (lane, rank) = (self.policy.lane(offset, key_hash), self.policy.rank(priority));
+        let lane = self.policy.lane(offset, key_hash);
+        let rank = self.policy.rank(priority);
         let failures = self.cursor.deliveries(offset);
         let rejected = self.cursor.rejection(offset).map(|reason| Cause::Rejected(reason.into()));
         if rejected.is_some() || self.policy.is_exhausted(failures) {

@@ -1,5 +1,5 @@
 //! Parked messages: the ends of long lanes, which are kept outside the window in a few bytes each.
-//! The window then has room for other keys, however many messages follow one that waits.
+//! The window then has space for other keys, however many messages follow one that waits.
 //!
 //! A message is three varints: the distance from the offset before it, its size, and its expiry
 //! XOR the expiry before it.

@@ -102,12 +102,12 @@ impl Delivery {
     }
 
     /// Number of further messages that the window takes without credit.
-    pub fn scan_room(&self) -> u64 {
+    pub fn scan_capacity(&self) -> u64 {
         SCANNED_MAX.saturating_sub(self.window.len() - self.leased())
     }
 
     pub(super) fn wants_for_scan(&self) -> u64 {
-        self.scan_end.saturating_sub(self.next()).min(self.scan_room())
+        self.scan_end.saturating_sub(self.next()).min(self.scan_capacity())
     }
 
     pub(super) fn remove_message(&mut self, offset: u64, cause: Cause) {

@@ -92,7 +92,8 @@ fn difference(theirs_ms: u64, mine_ms: u64) -> i64 {
 fn median_ms(others: impl IntoIterator<Item = i64>, within_ms: u64) -> Option<i64> {
     let mut all: Vec<i64> = others.into_iter().chain([0]).collect();
     all.sort_unstable();
-    let (low, high) = (all[(all.len() - 1) / 2], all[all.len() / 2]);
+    let low = all[(all.len() - 1) / 2];
+    let high = all[all.len() / 2];
     if low.abs_diff(high) > within_ms {
         return None;
     }

@@ -23,7 +23,8 @@ impl Node {
         if self.awaits_rewrites() || self.disk.is_full() || !self.takes_part() {
             return None;
         }
-        let (groups, last) = (&self.cleaner.groups, self.cleaner.last_group);
+        let groups = &self.cleaner.groups;
+        let last = self.cleaner.last_group;
         let in_turn = groups.range(RaftGroupId(last.0 + 1)..).chain(groups.range(..=last));
         let mut ready = in_turn.filter(|(_, compacted)| compacted.paused_until <= self.ticks);
         let plan = ready.find_map(|(id, _)| self.groups.get_mut(id)?.plan_pass(&mut self.ops))?;
@@ -113,7 +114,8 @@ impl Node {
 
     fn decide_compaction(&mut self, id: RaftGroupId, exempt: &BTreeSet<u64>) -> Option<()> {
         let decides = |g: &&Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
-        let (group, topic) = (self.groups.get(&id).filter(decides)?, self.meta.topic_of(id)?);
+        let group = self.groups.get(&id).filter(decides)?;
+        let topic = self.meta.topic_of(id)?;
         let Compacted { reports, proposed: (term, index), .. } = self.cleaner.groups.get(&id)?;
         if *term == group.term() && *index > group.applied() {
             return None;
@@ -124,7 +126,8 @@ impl Node {
             let reported = reports.get(member).copied().unwrap_or(0);
             if *member == group.replica().0 { group.cleaned_offset() } else { reported }
         });
-        let (state, limits) = (group.machine().partition()?, group.compaction_limits());
+        let state = group.machine().partition()?;
+        let limits = group.compaction_limits();
         let situation = Situation {
             limits,
             now_ms: self.clocks.confirmed_ms(self.now.log_ms)?,
@@ -145,7 +148,8 @@ impl Node {
 /// The report of a follower with the broker of its leader, as long as the leader may need it.
 fn report_of(group: &Replica) -> Option<(BrokerId, CleanedReplica)> {
     let leader = group.leader().filter(|leader| *leader != group.replica())?;
-    let (tombstones, offset) = (group.compaction_limits().tombstones, group.cleaned_offset());
+    let tombstones = group.compaction_limits().tombstones;
+    let offset = group.cleaned_offset();
     let useful = offset.min(group.machine().next_offset().saturating_sub(1));
     let is_needed = tombstones.next_offset == tombstones.offset && useful > tombstones.offset;
     let report = CleanedReplica { group: group.id(), replica: group.replica(), offset };

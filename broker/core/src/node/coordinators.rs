@@ -12,7 +12,8 @@ const RETENTION_TICKS: u64 = 1_200;
 impl Node {
     /// Passes a request about the consumer group with a full name to its coordinator `id`.
     pub fn coordinate(&mut self, ticket: Ticket, id: RaftGroupId, name: &str, ask: GroupRequest) {
-        let (now, seed) = (self.stamped_now(), self.seed);
+        let now = self.stamped_now();
+        let seed = self.seed;
         if matches!(ask, GroupRequest::Beat(_)) && self.meta.feature_level() < LEVEL_ASSIGNORS {
             let level = self.meta.feature_level().number();
             return self.with_group(ticket, id, |_| Err(Refusal::FeatureNotEnabled { level }));
@@ -21,12 +22,13 @@ impl Node {
         if replica.is_some_and(|replica| replica.needs_space_for(name, &ask)) {
             return self.with_group(ticket, id, |_| Err(Refusal::DiskFull));
         }
-        self.with_group(ticket, id, |replica| replica.coordinate(ticket, (name, ask), now, seed));
+        self.with_group(ticket, id, |replica| replica.coordinate(ticket, name, ask, now, seed));
     }
 
     /// Ends overdue sessions and rebalances, also in quiescent Raft groups, and removes offsets.
     pub(super) fn run_coordinators(&mut self) {
-        let (now, meta) = (self.stamped_now(), &self.meta);
+        let now = self.stamped_now();
+        let meta = &self.meta;
         // Outdated metadata may lack the subscription that has adopted a group.
         let confirmed_ms = self.clocks.confirmed_ms(self.now.log_ms).filter(|_| !self.is_outdated);
         let is_adopted = |group: &str, topic| {

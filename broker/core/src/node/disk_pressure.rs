@@ -13,7 +13,7 @@ pub(super) struct DiskPressure {
     me: BrokerId,
     space: DiskSpace,
     /// Bytes of batches that may be written before the free space is measured again.
-    room: u64,
+    writable: u64,
     /// The value of [`Self::is_low`] that [`Self::take_change`] returned last.
     reported_low: bool,
     /// Other brokers that reported a low disk.
@@ -25,15 +25,16 @@ impl DiskPressure {
         Self {
             me,
             space: DiskSpace::Available,
-            room: u64::MAX,
+            writable: u64::MAX,
             reported_low: false,
             low_others: BTreeSet::new(),
         }
     }
 
-    /// Records a measurement: `room` bytes of batches may be written before the next one.
-    pub(super) fn measured(&mut self, space: DiskSpace, room: u64) {
-        (self.space, self.room) = (space, room);
+    /// Records a measurement: `writable` bytes of batches may be written before the next one.
+    pub(super) fn measured(&mut self, space: DiskSpace, writable: u64) {
+        self.space = space;
+        self.writable = writable;
     }
 
     /// Returns true if publishers' batches are refused here.
@@ -82,18 +83,18 @@ impl DiskPressure {
         self.is_low().then_some(Refusal::NotLeader)
     }
 
-    /// Counts the disk as low if a new batch of `bytes` exceeds the room.
+    /// Counts the disk as low if a new batch of `bytes` exceeds `writable`.
     pub(super) fn expect_batch(&mut self, bytes: u64) {
         self.raise_if_exceeded(bytes, DiskSpace::Low);
     }
 
-    /// Subtracts a batch that was appended from the room.
+    /// Subtracts a batch that was appended from `writable`.
     pub(super) fn appended_batch(&mut self, bytes: u64) {
-        self.room = self.room.saturating_sub(bytes);
+        self.writable = self.writable.saturating_sub(bytes);
     }
 
     /// Returns true if the disk has space for a message of a partition's leader, and subtracts it
-    /// from the room. A follower accepts batches longer than a leader, because its leader has
+    /// from `writable`. A follower accepts batches longer than a leader, because its leader has
     /// accepted them already.
     pub(super) fn admit(&mut self, message: &Message) -> bool {
         if needs_space(message) && !self.admit_bytes(disk_bytes(&message.entries)) {
@@ -102,13 +103,13 @@ impl DiskPressure {
         self.space < DiskSpace::Exhausted || message.entries.iter().all(frees_space)
     }
 
-    /// Returns true if the disk is not full with further batches, and subtracts them from the room.
+    /// Returns true if the disk is not full with further batches, and subtracts them from `writable`.
     pub(super) fn admit_bytes(&mut self, bytes: u64) -> bool {
         self.raise_if_exceeded(bytes, DiskSpace::Full);
         if self.is_full() {
             return false;
         }
-        self.room -= bytes;
+        self.writable -= bytes;
         true
     }
 
@@ -118,7 +119,7 @@ impl DiskPressure {
     }
 
     fn raise_if_exceeded(&mut self, bytes: u64, space: DiskSpace) {
-        if bytes > self.room {
+        if bytes > self.writable {
             self.space = self.space.max(space);
         }
     }

@@ -64,7 +64,8 @@ fn judge(
     let from = |counts: fn(&IncarnationAnswer) -> bool| {
         others.iter().filter(|b| answers.get(b).is_some_and(counts)).count()
     };
-    let (all, running) = (from(|_| true), from(|a| a.takes_part));
+    let all = from(|_| true);
+    let running = from(|a| a.takes_part);
     if all == others.len() || running >= majority || waited && all >= majority {
         return Judgement::Newest;
     }

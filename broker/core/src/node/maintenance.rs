@@ -132,8 +132,11 @@ impl Node {
             let members = group.conf().voters.iter().chain(&group.conf().learners);
             let others = members.filter(|id| **id != group.replica().0 && runs(id));
             let behind = others.map(|id| group.bytes_of(group.lag(*id).unwrap_or(0))).max();
-            let (total_bytes, behind_bytes) = (group.total_bytes(), behind.unwrap_or(0));
-            Lag { group: group.id(), total_bytes, behind_bytes }
+            Lag {
+                group: group.id(),
+                total_bytes: group.total_bytes(),
+                behind_bytes: behind.unwrap_or(0),
+            }
         };
         let led: Vec<Lag> = led.map(lag).collect();
         let changed = self.catch_up.adjust_paces(&led, self.limits.behind_bytes_min);
@@ -374,7 +377,8 @@ impl Node {
         let Some(group) = self.groups.get_mut(&id).filter(decides) else { return };
         let Some(state) = group.machine().partition() else { return };
         let keep = needed_from(&self.meta, TopicId(topic.id), state, exempt);
-        let (points, sized) = (group.log().checkpoints(), group.sized_checkpoints());
+        let points = group.log().checkpoints();
+        let sized = group.sized_checkpoints();
         let found = retention::cut(sized, &topic.spec, group.total_bytes(), now_ms, keep);
         // Records before the start of the log were deleted on request, and still take space.
         let deleted = points.iter().rfind(|c| c.next_offset <= state.cut.offset);

@@ -67,9 +67,9 @@ impl Node {
     }
 
     fn answer_query(&mut self, from: BrokerId, query: IncarnationQuery) {
-        let (rebuild, log_ms) = (self.may_rebuild(from), self.now.log_ms);
+        let rebuild = self.may_rebuild(from);
         let answer = self.guard.answer(from, query, &self.meta, &mut self.out);
-        let answer = IncarnationAnswer { rebuild, log_ms, ..answer };
+        let answer = IncarnationAnswer { rebuild, log_ms: self.now.log_ms, ..answer };
         self.out.direct.push((from, PeerMessage::IncarnationAnswer(answer)));
     }
 

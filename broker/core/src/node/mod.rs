@@ -250,7 +250,8 @@ impl Node {
     }
 
     fn tick_replicas(&mut self) {
-        let (salt, holds_back) = (self.salt(), self.holds_back());
+        let salt = self.salt();
+        let holds_back = self.holds_back();
         if !self.takes_part() {
             return;
         }
@@ -266,7 +267,8 @@ impl Node {
     /// Makes followers quiescent whose leaders' brokers run; wakes groups, and forgets leaders,
     /// whose brokers are silent.
     fn react_to_silence(&mut self) {
-        let (tick, silence) = (self.ticks, self.limits.silence_ticks);
+        let tick = self.ticks;
+        let silence = self.limits.silence_ticks;
         let runs = |broker| self.liveness.has_recent_contact(broker, tick);
         self.quiescence.follow_leaders(&mut self.groups, runs);
         for broker in self.liveness.silent_for(silence, tick) {

@@ -27,7 +27,8 @@ const RATE_PART: u64 = 64;
 /// of each partition that a broker leads. If their sum reaches `least`, each partition counts from
 /// its share of `least`.
 pub(super) fn least_each(least: u64, behind: impl Iterator<Item = u64>, slowed: bool) -> u64 {
-    let (mut count, mut sum) = (0, 0_u64);
+    let mut count = 0;
+    let mut sum = 0_u64;
     for bytes in behind.filter(|bytes| *bytes > 0) {
         count += 1;
         sum = sum.saturating_add(bytes);

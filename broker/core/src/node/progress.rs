@@ -19,7 +19,8 @@ impl Progress {
     pub(super) fn observe<'a>(&mut self, groups: impl Iterator<Item = &'a Replica>, now_ms: u64) {
         let before = std::mem::take(&mut self.0);
         let pending = groups.filter(|g| g.is_leader() && g.unapplied() > 0).map(|group| {
-            let (id, applied) = (group.id(), group.applied());
+            let id = group.id();
+            let applied = group.applied();
             let known = before.get(&id).filter(|p| p.applied == applied);
             (id, Pending { applied, since_ms: known.map_or(now_ms, |p| p.since_ms) })
         });

@@ -189,7 +189,8 @@ impl Quiescence {
     /// Keeps the recent entries of all replicas within the limit: busy replicas have equal shares
     /// of what the quiescent ones leave.
     pub(super) fn trim_memory(&self, replicas: &mut Replicas) {
-        let (mut total, mut busy) = (0, 0);
+        let mut total = 0;
+        let mut busy = 0;
         for bytes in self.awake(replicas).map(|r| r.log().tail().bytes()) {
             total += bytes;
             busy += u64::from(bytes > BUSY_BYTES);

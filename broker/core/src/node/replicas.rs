@@ -157,7 +157,8 @@ impl Node {
         for id in &changed {
             if let Some(assignment) = meta.assignment(*id) {
                 // An initial replica is needed even if it is leaving: the group may wait for it.
-                let (all, broker) = (assignment.initial_replicas().iter(), self.broker.0);
+                let all = assignment.initial_replicas().iter();
+                let broker = self.broker.0;
                 for mine in all.chain(&assignment.replicas).filter(|r| r.broker == broker) {
                     self.ensure_replica(*id, ReplicaId(mine.id), assignment);
                 }

@@ -11,13 +11,13 @@ use crate::replica::Replica;
 use bytes::Bytes;
 
 impl Node {
-    /// Reports the free space of this broker's disk. `room` is the number of bytes of batches that
+    /// Reports the free space of this broker's disk. `writable` is the number of bytes of batches that
     /// may be written until the next report; the disk counts as low, or full, as soon as they are
     /// exceeded. The measurement does not contain later writes, nor entries that are not written
     /// yet: `stored_before` is [`Self::stored_bytes`] from before the disk was measured.
-    pub fn set_disk(&mut self, space: DiskSpace, room: u64, stored_before: u64) {
+    pub fn set_disk(&mut self, space: DiskSpace, writable: u64, stored_before: u64) {
         let since = self.stored_bytes() - stored_before;
-        self.disk.measured(space, room.saturating_sub(since + self.unwritten_bytes()));
+        self.disk.measured(space, writable.saturating_sub(since + self.unwritten_bytes()));
         self.react_to_disk();
     }
 
@@ -47,10 +47,12 @@ impl Node {
         self.disk.refuse_batch(voters.iter().map(|v| assignment.broker_of(ReplicaId(*v))))
     }
 
-    /// Refuses a batch, given as its records and bytes, for which a subscription has no room.
-    fn refuse_for_backlog(&self, id: RaftGroupId, batch: (u32, u64)) -> Option<Refusal> {
+    /// Refuses a batch of `count` records that would exceed the quota of a backlog.
+    fn refuse_for_backlog(&self, id: RaftGroupId, count: u32, bytes: u64) -> Option<Refusal> {
         let is_full = self.meta.any_refusing(id, |subscription, quota| {
-            self.groups.get(&id).is_some_and(|group| group.exceeds(subscription, quota, batch))
+            self.groups
+                .get(&id)
+                .is_some_and(|group| group.exceeds(subscription, quota, count, bytes))
         });
         is_full.then_some(Refusal::BacklogFull)
     }
@@ -64,12 +66,12 @@ impl Node {
             return self.with_group(ticket, id, |_| Err(Refusal::FeatureNotEnabled { level }));
         }
         let log_ms = self.clocks.stamp_ms(self.now.log_ms);
-        let (bytes, mut appended) = (data.len() as u64, false);
+        let bytes = data.len() as u64;
+        let mut appended = false;
         self.disk.expect_batch(bytes + ENTRY_BYTES_MORE);
         self.react_to_disk();
-        let space_refusal = self
-            .refuse_for_space(id)
-            .or_else(|| self.refuse_for_backlog(id, (header.count, bytes)));
+        let space_refusal =
+            self.refuse_for_space(id).or_else(|| self.refuse_for_backlog(id, header.count, bytes));
         self.with_group(ticket, id, |g| {
             let before = g.last_index();
             let result = g.publish(ticket, data, header, log_ms, space_refusal);
@@ -112,7 +114,8 @@ impl Node {
 
     /// Proposes a metadata command, if this broker leads the metadata group.
     pub fn command(&mut self, ticket: Ticket, command: &Command) {
-        let (log_ms, level) = (self.clocks.stamp_ms(self.now.log_ms), self.meta.feature_level());
+        let log_ms = self.clocks.stamp_ms(self.now.log_ms);
+        let level = self.meta.feature_level();
         self.with_group(ticket, METADATA_GROUP, |g| {
             if !command.is_enabled(level) {
                 // Only a leader that has applied everything knows the level.

@@ -48,7 +48,8 @@ impl Replica {
         &self,
         subscription: SubscriptionId,
         quota: &BacklogQuota,
-        (count, bytes): (u32, u64),
+        count: u32,
+        bytes: u64,
     ) -> bool {
         let cursor = self.machine().partition().and_then(|state| state.cursors.get(subscription.0));
         let (Some(cursor), Some(lead)) = (cursor, self.partition_lead()) else { return false };

@@ -17,22 +17,23 @@ impl Replica {
     pub(crate) fn coordinate(
         &mut self,
         ticket: Ticket,
-        request: (&str, GroupRequest),
+        name: &str,
+        request: GroupRequest,
         now: Now,
         seed: u64,
     ) -> Result<(), Refusal> {
         if !self.may_coordinate() {
             return Err(Refusal::NotLeader);
         }
-        let is_heartbeat = matches!(request.1, GroupRequest::Heartbeat(_));
-        if matches!(request.1, GroupRequest::Read) && self.coordinator(now, seed).is_some() {
+        let is_heartbeat = matches!(request, GroupRequest::Heartbeat(_));
+        if matches!(request, GroupRequest::Read) && self.coordinator(now, seed).is_some() {
             // A leader that was replaced without its knowledge cannot commit this record, and so
             // never answers with outdated offsets.
             self.propose_in_order(EntryKind::Control, Control::default().to_bytes(), now)?;
         }
         let mut out = Output::default();
         match self.coordinator(now, seed) {
-            Some(coordinator) => coordinator.handle(ticket, request, now, &mut out),
+            Some(coordinator) => coordinator.handle(ticket, name, request, now, &mut out),
             None => out.answers.push((ticket, Err(GroupError::Starting))),
         }
         let assigns = |(_, outcome): &(_, GroupOutcome)| match outcome {

@@ -35,7 +35,8 @@ impl Replica {
     /// doubles them. An election needs a sync at the candidate and then one at a voter; if these
     /// take longer than a fixed timeout, every candidate gives up before its votes arrive.
     pub(super) fn counts_tick(&mut self) -> bool {
-        let (term, has_leader) = (self.term(), self.leader().is_some());
+        let term = self.term();
+        let has_leader = self.leader().is_some();
         let election = &mut self.election;
         let is_new_term = std::mem::replace(&mut election.term, term) != term;
         if has_leader {

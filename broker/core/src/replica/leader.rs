@@ -98,7 +98,8 @@ impl Replica {
     /// Builds a new leader's view of the end of its log from the applied state and from the entries
     /// that are not applied yet.
     fn build_leader_state(&self, term: u64) -> Result<LeaderState, Unsupported> {
-        let (applied, last) = (self.applied.index, self.last_index());
+        let applied = self.applied.index;
+        let last = self.last_index();
         let pending =
             (last > applied).then(|| self.log().tail().entries(applied + 1, last + 1, u64::MAX));
         let pending = pending.flatten().unwrap_or_default();
@@ -198,7 +199,8 @@ impl Replica {
     /// Removes and returns the reads that followers wait for.
     pub(crate) fn take_fetches(&self) -> impl Iterator<Item = Fetch> + '_ {
         let high = self.log().tail().first_index();
-        let (group, bytes_max) = (self.id, self.limits.fetch_bytes);
+        let group = self.id;
+        let bytes_max = self.limits.fetch_bytes;
         self.log().take_wanted().into_iter().filter(move |low| *low < high).map(move |low| Fetch {
             group,
             low,

@@ -262,10 +262,10 @@ impl GroupLog {
         let bytes = |from: usize, to: usize| all[to].log_bytes.abs_diff(all[from].log_bytes);
         let millionths = |part, of: u64| u128::from(part) * 1_000_000 / u128::from(of.max(1));
         let gap = |at: &usize| -> u128 {
-            let (from, to) = (at - 1, at + 1);
-            millionths(bytes(from, to), bytes(0, last))
-                + millionths(ms(from, to), ms(0, last))
-                + millionths(bytes(from, to), bytes(from, last)) / NEAR_END_DIVISOR
+            let span = bytes(at - 1, at + 1);
+            millionths(span, bytes(0, last))
+                + millionths(ms(at - 1, at + 1), ms(0, last))
+                + millionths(span, bytes(at - 1, last)) / NEAR_END_DIVISOR
         };
         let at = (1..last).min_by_key(gap)?;
         self.checkpoints.remove(at).map(|dropped| dropped.index)

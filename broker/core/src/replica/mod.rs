@@ -244,7 +244,8 @@ impl Replica {
 
     /// Estimated bytes of `entries` entries, from the average size of an entry.
     pub(crate) fn bytes_of(&self, entries: u64) -> u64 {
-        let (first, last) = (self.log().oldest().map_or(0, |c| c.index), self.last_index());
+        let first = self.log().oldest().map_or(0, |c| c.index);
+        let last = self.last_index();
         let average = self.kept_bytes() / last.saturating_sub(first).max(1);
         entries.saturating_mul(average).min(self.kept_bytes())
     }

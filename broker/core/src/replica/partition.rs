@@ -85,12 +85,14 @@ impl Replica {
     /// Notes how far the log has come. A leader also proposes to forget the producers that have
     /// been idle for long; it then returns true.
     pub(crate) fn forget_idle_producers(&mut self, mono_ms: u64, now_ms: u64) -> bool {
-        let (marks, end) = (self.age_marks, self.machine().next_offset());
+        let marks = self.age_marks;
+        let end = self.machine().next_offset();
         if mono_ms.saturating_sub(marks.since_ms) >= self.limits.producer_idle_ms {
             self.age_marks =
                 AgeMarks { idle_offset: marks.next_offset, next_offset: end, since_ms: mono_ms };
         }
-        let (offset, kept) = (self.age_marks.idle_offset, self.limits.idle_producers_kept);
+        let offset = self.age_marks.idle_offset;
+        let kept = self.limits.idle_producers_kept;
         let idle = self.partition_lead().and_then(|lead| lead.producers.idle_before(offset, kept));
         let Some(forget_producers_before) = idle else { return false };
         let control = Control { forget_producers_before, ..Default::default() };
@@ -123,7 +125,8 @@ impl Replica {
         pending: &[Entry],
     ) -> Result<Option<PartitionLeader>, Unsupported> {
         let Some(applied) = self.machine().partition() else { return Ok(None) };
-        let (producers, next_offset) = (applied.producers.clone(), applied.next_offset);
+        let producers = applied.producers.clone();
+        let next_offset = applied.next_offset;
         let mut end = PartitionState { producers, next_offset, ..Default::default() };
         let mut in_flight = VecDeque::new();
         for entry in pending {

@@ -53,8 +53,11 @@ impl Replica {
     pub(crate) fn remove_cut(&mut self, ops: &mut Vec<WriteOp>) -> Result<(), StoreError> {
         let Some(index) = self.cut_point() else { return Ok(()) };
         if let Some(info) = self.raft.mut_store().truncate(index)? {
-            let (index, offset) = (info.index, info.next_offset);
-            ops.push(WriteOp::Truncate { group: self.id, index, offset });
+            ops.push(WriteOp::Truncate {
+                group: self.id,
+                index: info.index,
+                offset: info.next_offset,
+            });
         }
         Ok(())
     }

@@ -279,7 +279,8 @@ impl Tail {
     /// Bytes of the committed batches from the one that contains `offset`, but at most `bytes_max`.
     /// Batches before the entries held count as `bytes_max`.
     pub fn bytes_from(&self, offset: u64, bytes_max: usize) -> usize {
-        let (limit, inner) = (self.stable_offset(), self.read());
+        let limit = self.stable_offset();
+        let inner = self.read();
         if inner.held.front().map_or(inner.end_offset, |h| h.base_offset) > offset {
             return bytes_max;
         }
@@ -304,7 +305,8 @@ impl Tail {
         offset: u64,
         bytes_max: usize,
     ) -> Result<Vec<LogBatch>, StoreError> {
-        let (high, limit) = (self.first_index(), self.stable_offset());
+        let high = self.first_index();
+        let limit = self.stable_offset();
         let low = store.locate_offset(group, offset)?.filter(|low| *low < high);
         let batches = match low {
             Some(low) => {

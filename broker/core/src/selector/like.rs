@@ -20,7 +20,8 @@ pub(super) struct Like {
 
 impl Like {
     pub(super) fn new(pattern: &str, escape: Option<char>) -> Result<Self, String> {
-        let (mut like, mut chars) = (Self { end: 1, ..Self::default() }, pattern.chars());
+        let mut like = Self { end: 1, ..Self::default() };
+        let mut chars = pattern.chars();
         while let Some(next) = chars.next() {
             let states = match next {
                 _ if Some(next) == escape => {

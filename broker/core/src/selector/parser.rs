@@ -118,7 +118,8 @@ impl Parser {
             let right = self.sum()?;
             return self.count(Node::Compare([left, right].into(), holds));
         }
-        let (tests_null, is_negated) = (self.take("IS"), self.take("NOT"));
+        let tests_null = self.take("IS");
+        let is_negated = self.take("NOT");
         let node = if tests_null {
             self.expect("NULL")?;
             Node::IsNull(left.into())
@@ -168,7 +169,8 @@ impl Parser {
     }
 
     fn chain(&mut self, operators: &[(&'static str, Operator)], rule: Rule) -> Parsed {
-        let (first, mut rest) = (rule(self)?, Vec::new());
+        let first = rule(self)?;
+        let mut rest = Vec::new();
         while let Some(operator) = self.take_one_of(operators) {
             rest.push((operator, rule(self)?));
         }

@@ -34,7 +34,8 @@ pub(super) enum Token {
 
 /// Returns the tokens with their columns. The last one is [`Token::End`].
 pub(super) fn split(mut text: &str) -> Result<Vec<(Token, usize)>, SelectorError> {
-    let (mut tokens, mut column) = (Vec::new(), 1);
+    let mut tokens = Vec::new();
+    let mut column = 1;
     while let Some(first) = text.chars().next() {
         let mut rest = text.trim_start();
         if !first.is_whitespace() {

@@ -56,8 +56,8 @@ impl Node {
             Self::Compare(nodes, holds) => of(&nodes[0]).compare(of(&nodes[1])).map(holds),
             Self::Between(nodes) => {
                 let [value, low, high] = nodes.each_ref().map(of);
-                let (low, high) = (value.compare(low), value.compare(high));
-                combine(false, [low.map(Ordering::is_ge), high.map(Ordering::is_le)])
+                let above = value.compare(low).map(Ordering::is_ge);
+                combine(false, [above, value.compare(high).map(Ordering::is_le)])
             }
             Self::In(node, list) => {
                 let value = of(node);

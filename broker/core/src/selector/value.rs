@@ -76,7 +76,8 @@ impl Number {
             };
             return result.map(Self::Exact);
         }
-        let (left, right) = (self.rounded(), other.rounded());
+        let left = self.rounded();
+        let right = other.rounded();
         Self::finite(match operator {
             Operator::Add => left + right,
             Operator::Subtract => left - right,

@@ -73,7 +73,7 @@ impl Model {
         self.offsets(|is| matches!(is, Is::Leased(holder, _) if *holder == id))
     }
 
-    fn has_room(&self, id: ConsumerId) -> bool {
+    fn has_capacity(&self, id: ConsumerId) -> bool {
         let (held, limits) = (self.held(id).len() as u64, self.consumers[&id].1);
         held < limits.messages && (limits.bytes == 0 || held * BYTES < limits.bytes)
     }
@@ -232,7 +232,7 @@ impl Model {
         for Grant { consumer, offset, delivery_attempt } in self.d.grants(now, 1_000) {
             assert_eq!(self.offsets(is_ready).first(), Some(&offset));
             assert_eq!(delivery_attempt, self.messages[offset as usize].failures + 1);
-            assert!(self.has_room(consumer));
+            assert!(self.has_capacity(consumer));
             let deadline = match self.consumers[&consumer].0 {
                 Lease::WhileAttached { max_ms: 0 } => u64::MAX,
                 Lease::Deadline { ms }
@@ -244,7 +244,7 @@ impl Model {
         }
         assert!(
             self.offsets(is_ready).is_empty()
-                || !self.consumers.keys().any(|id| self.has_room(*id))
+                || !self.consumers.keys().any(|id| self.has_capacity(*id))
         );
         for (offset, Message { is, leases, .. }) in (0..).zip(&self.messages) {
             assert_eq!(self.d.lease_of(offset), matches!(is, Is::Leased(..)).then_some(*leases));

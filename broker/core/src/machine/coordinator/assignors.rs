@@ -51,7 +51,8 @@ impl<'a> Demand<'a> {
     pub(super) fn range(&self) -> Vec<Vec<TopicPartition>> {
         let mut shares = vec![Vec::new(); self.members.len()];
         for (&topic, (size, subscribers)) in &self.topics {
-            let (size, count) = (*size as usize, subscribers.len());
+            let size = *size as usize;
+            let count = subscribers.len();
             let mut partitions = (0..).map(|index| TopicPartition { topic, index });
             for (rank, &at) in subscribers.iter().enumerate() {
                 let length = size / count + usize::from(rank < size % count);
@@ -134,15 +135,16 @@ impl Share {
     }
 
     fn take(&mut self, mut is_wanted: impl FnMut(u64) -> bool) -> Option<TopicPartition> {
-        let (later, earlier) =
-            (self.by_topic.range(self.next_topic..), self.by_topic.range(..self.next_topic));
+        let later = self.by_topic.range(self.next_topic..);
+        let earlier = self.by_topic.range(..self.next_topic);
         let topic = later.chain(earlier).map(|(topic, _)| *topic).find(|id| is_wanted(*id))?;
         let indexes = self.by_topic.get_mut(&topic)?;
         let index = indexes.pop()?;
         if indexes.is_empty() {
             self.by_topic.remove(&topic);
         }
-        (self.load, self.next_topic) = (self.load - 1, topic + 1);
+        self.load -= 1;
+        self.next_topic = topic + 1;
         Some(TopicPartition { topic, index })
     }
 

@@ -32,7 +32,7 @@ pub(super) struct Step<'a> {
     pub(super) now_ms: u64,
     pub(super) limits: GroupLimits,
     /// Bytes by which the group may grow.
-    pub(super) room: usize,
+    pub(super) growth_max: usize,
     pub(super) answers: &'a mut Vec<(Ticket, GroupOutcome)>,
     /// Whether the membership must be replicated before the answers are sent.
     pub(super) is_changed: bool,
@@ -200,7 +200,7 @@ impl Classic {
             instance_id.clone_from(&self.seat(id).member.instance_id);
             Some(id.clone())
         };
-        self.check_join(&join, previous.as_deref(), step.room)?;
+        self.check_join(&join, previous.as_deref(), step.growth_max)?;
         if !has_id && join.asks_for_id && join.member.instance_id.is_none() {
             if self.pending.len() >= MEMBERS_MAX {
                 return Err(GroupError::TooManyMembers);
@@ -222,7 +222,7 @@ impl Classic {
         &self,
         join: &Join,
         previous: Option<&str>,
-        room: usize,
+        growth_max: usize,
     ) -> Result<(), GroupError> {
         let others = || self.members().filter(|other| Some(other.id.as_str()) != previous);
         let names = || join.member.protocols.iter().map(|protocol| &protocol.name);
@@ -235,12 +235,12 @@ impl Classic {
             return Err(GroupError::InconsistentProtocol);
         }
         let size = |member: &MemberRecord| member.bytes() - member.assignment.len();
-        let (bytes, had) =
-            (size(&join.member), previous.map_or(0, |id| size(&self.seats[id].member)));
-        let has_room = others().count() < MEMBERS_MAX
+        let bytes = size(&join.member);
+        let had = previous.map_or(0, |id| size(&self.seats[id].member));
+        let has_space = others().count() < MEMBERS_MAX
             && others().map(size).sum::<usize>() + bytes <= MEMBERSHIP_BYTES_MAX
-            && bytes.saturating_sub(had) <= room;
-        if has_room { Ok(()) } else { Err(GroupError::TooManyMembers) }
+            && bytes.saturating_sub(had) <= growth_max;
+        if has_space { Ok(()) } else { Err(GroupError::TooManyMembers) }
     }
 
     fn add(&mut self, ticket: Ticket, join: Join, step: &mut Step<'_>) {
@@ -250,7 +250,8 @@ impl Classic {
         }
         self.head.protocol_type = protocol_type;
         self.pending.remove(&member.id);
-        let (id, expires_ms) = (member.id.clone(), step.now_ms + FIRST_JOIN_MS_MAX);
+        let id = member.id.clone();
+        let expires_ms = step.now_ms + FIRST_JOIN_MS_MAX;
         self.seats.insert(id.clone(), Seat { member, expires_ms, waiting: None, is_new: true });
         self.rebalance(step);
         self.seat(&id).waiting = Some(ticket);
@@ -260,7 +261,8 @@ impl Classic {
     fn rejoin(&mut self, ticket: Ticket, join: Join, previous: &str, step: &mut Step<'_>) {
         let mut seat = self.seats.remove(previous).expect("the member was checked");
         let id = join.member.id.clone();
-        let (is_restart, is_leader) = (id != previous, self.head.leader == previous);
+        let is_restart = id != previous;
+        let is_leader = self.head.leader == previous;
         let is_same = seat.member.protocols == join.member.protocols;
         let error = if is_restart { GroupError::FencedInstance } else { GroupError::Rebalancing };
         step.answer(seat.waiting.take(), Err(error));
@@ -371,7 +373,8 @@ impl Classic {
         let phase =
             if leader.is_some() { GroupPhase::CompletingRebalance } else { GroupPhase::Empty };
         self.head.generation = self.head.generation.saturating_add(1);
-        (self.head.leader, self.head.protocol) = (leader.unwrap_or_default(), self.vote());
+        self.head.leader = leader.unwrap_or_default();
+        self.head.protocol = self.vote();
         self.seats.values_mut().for_each(|seat| seat.member.assignment = Bytes::new());
         self.enter(phase, step.now_ms);
         step.is_changed = true;
@@ -398,7 +401,7 @@ impl Classic {
         if phase == GroupPhase::CompletingRebalance && caller.member_id == self.head.leader {
             let bytes: usize = assignments.iter().map(|(_, assignment)| assignment.len()).sum();
             // Small assignments always fit, so that a full coordinator breaks no running group.
-            if bytes > MEMBERSHIP_BYTES_MAX.min(step.room + self.seats.len() * MEMBER_BYTES) {
+            if bytes > MEMBERSHIP_BYTES_MAX.min(step.growth_max + self.seats.len() * MEMBER_BYTES) {
                 return Err(GroupError::TooManyMembers);
             }
             for (id, assignment) in assignments {

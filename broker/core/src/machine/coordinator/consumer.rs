@@ -24,17 +24,17 @@ const TARGET_BYTES: usize = size_of::<TopicPartition>();
 const HOLDING_BYTES: usize = size_of::<Holding>();
 
 impl MemberRecord {
-    pub(super) fn state(&self) -> &Consumer {
+    pub(super) fn state(&self) -> &ConsumerState {
         self.consumer.as_deref().expect("the group has the consumer protocol")
     }
 
-    fn state_mut(&mut self) -> &mut Consumer {
+    fn state_mut(&mut self) -> &mut ConsumerState {
         self.consumer.get_or_insert_default()
     }
 
     /// Estimated size in memory, at least the encoded one. Approaching the target never raises it.
     fn reserved_bytes(&self) -> usize {
-        let Consumer { selection, topics, target, held, rack, .. } = self.state();
+        let ConsumerState { selection, topics, target, held, rack, .. } = self.state();
         let instance_id = self.instance_id.iter();
         let texts = [&self.id, &self.client_id, &self.client_host, rack, &selection.pattern];
         let texts = texts.into_iter().chain(instance_id).chain(&selection.names);
@@ -46,7 +46,7 @@ impl MemberRecord {
     }
 }
 
-impl Consumer {
+impl ConsumerState {
     /// The partitions that the member may read.
     pub fn assigned(&self) -> impl Iterator<Item = TopicPartition> {
         self.held.iter().filter(|held| !held.is_revoked).map(|held| held.partition)
@@ -79,7 +79,8 @@ impl Consumer {
 
     fn enter(&mut self, epoch: i32) {
         if epoch != self.epoch {
-            (self.previous_epoch, self.epoch) = (self.epoch, epoch);
+            self.previous_epoch = self.epoch;
+            self.epoch = epoch;
         }
     }
 
@@ -121,7 +122,8 @@ impl<'a> Draft<'a> {
     /// Begins with a group of the consumer protocol, or with any group without members.
     pub(super) fn new(stored: &'a Membership) -> Self {
         let members = stored.members.iter().map(Cow::Borrowed).collect();
-        let (epoch, assignor) = (stored.generation, &*stored.protocol);
+        let epoch = stored.generation;
+        let assignor = &*stored.protocol;
         Self { stored, members, removed: Vec::new(), epoch, assignor, is_outdated: false }
     }
 
@@ -149,7 +151,7 @@ impl<'a> Draft<'a> {
     pub(super) fn admit(&mut self, caller: &Caller) -> Result<usize, GroupError> {
         if caller.generation != JOIN_EPOCH {
             let at = self.find(caller)?;
-            let Consumer { epoch, previous_epoch, .. } = self.members[at].state();
+            let ConsumerState { epoch, previous_epoch, .. } = self.members[at].state();
             let is_known = [*epoch, *previous_epoch].contains(&caller.generation);
             return if is_known { Ok(at) } else { Err(GroupError::FencedEpoch) };
         }
@@ -167,8 +169,8 @@ impl<'a> Draft<'a> {
             }
             (_, None) => {
                 self.is_outdated = true;
-                let (instance_id, consumer) = (caller.instance_id.clone(), Some(Box::default()));
-                MemberRecord { instance_id, consumer, ..Default::default() }
+                let instance_id = caller.instance_id.clone();
+                MemberRecord { instance_id, consumer: Some(Box::default()), ..Default::default() }
             }
         };
         member.id.clone_from(&caller.member_id);
@@ -192,7 +194,9 @@ impl<'a> Draft<'a> {
         let at = self.find(caller)?;
         if caller.generation == AWAY_EPOCH && self.members[at].instance_id.is_some() {
             let state = self.members[at].to_mut().state_mut();
-            (state.epoch, state.previous_epoch, state.held) = (AWAY_EPOCH, AWAY_EPOCH, Vec::new());
+            state.epoch = AWAY_EPOCH;
+            state.previous_epoch = AWAY_EPOCH;
+            state.held = Vec::new();
         } else {
             self.remove(at);
         }
@@ -287,7 +291,8 @@ impl<'a> Draft<'a> {
         for held in self.members.iter().flat_map(|member| &member.state().held) {
             free.remove(&held.partition);
         }
-        let (since_epoch, state) = (self.epoch, self.members[at].to_mut().state_mut());
+        let since_epoch = self.epoch;
+        let state = self.members[at].to_mut().state_mut();
         let hold = |partition| Holding { partition, since_epoch, is_revoked: false };
         state.held.extend(free.into_iter().map(hold));
         state.held.sort_by_key(|held| held.partition);

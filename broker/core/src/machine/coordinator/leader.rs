@@ -84,15 +84,13 @@ pub(crate) struct Coordinator {
 impl Coordinator {
     /// Continues from a state that contains the whole log. Each leader needs another `seed`.
     pub(crate) fn new(state: CoordinatorState, limits: GroupLimits, seed: u64, now: Now) -> Self {
-        let (active, consumers, active_deadlines, consumer_deadlines, active_bytes) =
-            Default::default();
         let mut new = Self {
             state,
-            active,
-            consumers,
-            active_deadlines,
-            consumer_deadlines,
-            active_bytes,
+            active: BTreeMap::new(),
+            consumers: BTreeMap::new(),
+            active_deadlines: Deadlines::default(),
+            consumer_deadlines: Deadlines::default(),
+            active_bytes: Shares::default(),
             limits,
             seed,
         };
@@ -116,7 +114,8 @@ impl Coordinator {
         let new = self.active.keys().filter(|name| self.state.group(name).is_none());
         let names = self.state.groups.keys().chain(new).filter(move |n| n.starts_with(prefix));
         names.filter_map(|name| {
-            let (stored, active) = (self.state.group(name), self.with_members(name));
+            let stored = self.state.group(name);
+            let active = self.with_members(name);
             let head = active.map(Classic::head).or(stored.map(|group| &group.membership))?;
             Some(GroupSummary {
                 name: name.clone(),
@@ -139,7 +138,8 @@ impl Coordinator {
     pub(crate) fn handle(
         &mut self,
         ticket: Ticket,
-        (name, request): (&str, GroupRequest),
+        name: &str,
+        request: GroupRequest,
         now: Now,
         out: &mut Output,
     ) {
@@ -209,7 +209,8 @@ impl Coordinator {
         if !group.is_idle() {
             // Members that have left remain in the state until the next generation.
             let stored = self.state.group(&name).map_or(0, |g| g.membership.encoded_len());
-            let (bytes, deadline_ms) = (group.bytes().max(stored), group.deadline_ms());
+            let bytes = group.bytes().max(stored);
+            let deadline_ms = group.deadline_ms();
             self.active_bytes.replace(&name, 0, bytes);
             self.active_deadlines.insert(&name, deadline_ms);
             self.active.insert(name, Active { group, bytes, deadline_ms });
@@ -232,13 +233,14 @@ impl Coordinator {
         out: &mut Output,
         change: impl FnOnce(&mut Classic, &mut Step<'_>) -> T,
     ) -> T {
-        let room = self.active_bytes.room(name, ACTIVE_BYTES_MAX);
+        let growth_max = self.active_bytes.growth_max(name, ACTIVE_BYTES_MAX);
         let mut group = self.take(name).unwrap_or_else(|| {
             let stored = self.state.group(name).map(|group| &group.membership);
             Classic::restore(stored.unwrap_or(&Membership::default()), now.mono_ms)
         });
-        let (now_ms, limits, answers) = (now.mono_ms, self.limits, &mut out.answers);
-        let mut step = Step { now_ms, limits, room, answers, is_changed: false };
+        let now_ms = now.mono_ms;
+        let answers = &mut out.answers;
+        let mut step = Step { now_ms, limits: self.limits, growth_max, answers, is_changed: false };
         let result = change(&mut group, &mut step);
         if step.is_changed {
             let membership = Membership { changed_ms: now.log_ms, ..group.membership() };
@@ -256,7 +258,9 @@ impl Coordinator {
         now: Now,
         out: &mut Output,
     ) -> Result<(), GroupError> {
-        if self.state.bytes.room(name, STATE_BYTES_MAX) == 0 && self.state.group(name).is_none() {
+        if self.state.bytes.growth_max(name, STATE_BYTES_MAX) == 0
+            && self.state.group(name).is_none()
+        {
             return Err(GroupError::TooManyMembers);
         }
         // Assignors sort by id, so that of a static member begins with its instance id.
@@ -316,7 +320,7 @@ impl Coordinator {
         let growth = records::bytes_of(&offsets).saturating_sub(replaced.map(Offset::bytes).sum());
         let had = || stored.map_or(0, |group| records::bytes_of(&group.offsets));
         if growth > 0
-            && (growth > self.state.bytes.room(name, STATE_BYTES_MAX)
+            && (growth > self.state.bytes.growth_max(name, STATE_BYTES_MAX)
                 || had() + growth > OFFSETS_BYTES_MAX)
         {
             return Err(GroupError::TooManyOffsets);
@@ -334,7 +338,8 @@ impl Coordinator {
         topics: &[NamedPartitions],
         out: &mut Output,
     ) -> GroupOutcome {
-        let (stored, active) = (self.state.group(name), self.with_members(name));
+        let stored = self.state.group(name);
+        let active = self.with_members(name);
         if active.is_some_and(|group| group.head().protocol_type != CONSUMER) {
             return Err(GroupError::NotEmpty);
         }

@@ -108,7 +108,8 @@ impl CoordinatorState {
 
 /// Adds offsets to a sorted list; a later one of a partition wins. Returns the replaced bytes.
 fn put(sorted: &mut Vec<Offset>, offsets: &[Offset]) -> usize {
-    let (mut added, mut bytes) = (BTreeMap::new(), 0);
+    let mut added = BTreeMap::new();
+    let mut bytes = 0;
     for offset in offsets {
         let replaced = match sorted.binary_search_by_key(&offset.key(), Offset::key) {
             Ok(at) => Some(std::mem::replace(&mut sorted[at], offset.clone())),

@@ -131,7 +131,7 @@ pub struct Holding {
 
 /// The state of a member of the consumer protocol. All lists are sorted.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Consumer {
+pub struct ConsumerState {
     /// Its epoch, at most that of the group; -2 while a static member is away.
     #[prost(sint32, tag = "1")]
     pub epoch: i32,
@@ -201,7 +201,7 @@ pub struct MemberRecord {
     pub assignment: Bytes,
     /// Set in a group of the consumer protocol, where it replaces the two fields above.
     #[prost(message, optional, boxed, tag = "9")]
-    pub consumer: Option<Box<Consumer>>,
+    pub consumer: Option<Box<ConsumerState>>,
 }
 
 impl MemberRecord {

@@ -1,5 +1,5 @@
 //! Bytes that the namespaces use of a limit. A namespace may use as much as remains free, so one
-//! alone takes half of the limit, and it never leaves the others without room.
+//! alone takes half of the limit, and it never leaves the others without space.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ impl Shares {
     }
 
     /// Bytes by which the group with a full name may grow.
-    pub(super) fn room(&self, group: &str, bytes_max: usize) -> usize {
+    pub(super) fn growth_max(&self, group: &str, bytes_max: usize) -> usize {
         let own = self.by_namespace.get(namespace(group)).copied().unwrap_or(0);
         bytes_max.saturating_sub(self.total + own) / 2
     }

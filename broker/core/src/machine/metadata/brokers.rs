@@ -127,7 +127,8 @@ impl MetadataState {
 
     /// Refuses a broker whose program is older than the cluster's feature level.
     fn check_supported_level(&self, broker: &Broker) -> Result<(), MetadataError> {
-        let (level, supported) = (self.feature_level(), broker.supported_level());
+        let level = self.feature_level();
+        let supported = broker.supported_level();
         if supported >= level {
             return Ok(());
         }

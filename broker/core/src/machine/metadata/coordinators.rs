@@ -30,7 +30,7 @@ impl MetadataState {
     /// Chooses brokers for `count` coordinators.
     ///
     /// # Errors
-    /// If the brokers have no room for their replicas.
+    /// If the brokers have no capacity for their replicas.
     pub fn place_coordinators(&self, count: u32) -> Result<CreateCoordinators, PlacementError> {
         let placed =
             placement::place(placement::candidates(self), count, self.coordinator_replicas())?;

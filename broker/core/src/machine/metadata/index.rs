@@ -116,7 +116,8 @@ impl Index {
 
     /// Adds or removes a subscription whose topic or pattern is in the index.
     fn set_subscription(&mut self, subscription: &Subscription, is_present: bool) {
-        let (id, pattern) = (subscription.id, subscription.spec.topic.as_str());
+        let id = subscription.id;
+        let pattern = subscription.spec.topic.as_str();
         let mut topics = vec![subscription.topic_id];
         if let Some(matched) = self.patterns.get_mut(pattern).map(Arc::make_mut) {
             matched.readers.set(id, is_present);
@@ -150,7 +151,8 @@ fn replaced<'a, V: PartialEq, I: PartialEq>(
     new: &'a OrdMap<String, V>,
     identity: impl Fn(&'a V) -> I,
 ) -> (Vec<&'a V>, Vec<&'a V>) {
-    let (mut removed, mut added) = (Vec::new(), Vec::new());
+    let mut removed = Vec::new();
+    let mut added = Vec::new();
     for change in old.diff(new) {
         match change {
             DiffItem::Add(_, value) => added.push(value),

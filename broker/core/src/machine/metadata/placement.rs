@@ -83,16 +83,16 @@ pub fn check_drain(meta: &MetadataState, broker: u64) -> Result<(), PlacementErr
     let topics = meta.topics.values().filter(|t| !super::names::is_internal(&t.name));
     match topics.max_by_key(|t| t.spec.replicas) {
         Some(topic) if topic.spec.replicas > left => {
-            let (topic, replicas) = (topic.name.clone(), topic.spec.replicas);
-            Err(PlacementError::NeededBroker { broker, topic, replicas, left })
+            let replicas = topic.spec.replicas;
+            Err(PlacementError::NeededBroker { broker, topic: topic.name.clone(), replicas, left })
         }
         _ => Ok(()),
     }
 }
 
 /// Chooses brokers for the partitions that a topic lacks. The replicas that its existing partitions
-/// lack, and those of its scheduled messages, are placed later (see [`super::plan`]), but must have
-/// room, too.
+/// lack, and those of its scheduled messages, are placed later (see [`super::plan`]), but must
+/// fit, too.
 pub fn place_topic(
     meta: &MetadataState,
     name: &str,
@@ -262,7 +262,7 @@ mod tests {
         let name = "default/t".to_owned();
         let topic = ApplyTopic { name, spec, placements, ..Default::default() };
         meta.apply(&CommandKind::ApplyTopic(topic).into()).unwrap();
-        // One third of the room is left: for half as many partitions of two replicas.
+        // One third of the capacity is left: for half as many partitions of two replicas.
         let more = REPLICAS_MAX / 2;
         assert!(place_topic(&meta, "default/t", REPLICAS_MAX + more, 2).is_ok());
         assert_eq!(place_topic(&meta, "default/t", REPLICAS_MAX + more + 1, 2), too_many);

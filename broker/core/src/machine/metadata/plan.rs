@@ -134,7 +134,8 @@ fn changed_brokers(
     brokers.truncate(replicas); // keeps the preferred leader, which is the first
     let mut before: Vec<u64> = assignment.replicas.iter().map(|r| r.broker).collect();
     let after: Vec<u64> = brokers.iter().map(|b| b.0).collect();
-    let (mut sorted, _) = (after.clone(), before.sort_unstable());
+    let mut sorted = after.clone();
+    before.sort_unstable();
     sorted.sort_unstable();
     (sorted != before).then_some(after)
 }
@@ -194,7 +195,7 @@ mod tests {
         state
     }
 
-    /// Found by a seed: a change never ended if the broker that it added lost its disk again.
+    /// A change must end even if the broker that it adds loses its disk again.
     #[test]
     fn a_broker_lost_before_it_caught_up_is_replaced() {
         let mut state = cluster(3, 2);
@@ -276,8 +277,7 @@ mod tests {
 
     #[test]
     fn brokers_added_in_two_of_three_racks_take_their_share_of_those_racks() {
-        // Found by an end-to-end test: the broker with most replicas was the only one of its rack,
-        // and nothing moved.
+        // Replicas move even if the broker with most of them is the only one of its rack.
         for alone in ["a", "b", "c"] {
             let mut state = cluster(3, 12);
             let racks = |at: usize| ["a", "b", "c"][at];

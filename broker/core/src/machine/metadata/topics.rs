@@ -36,7 +36,8 @@ impl MetadataState {
         let existing = self.topics.get(&change.name).cloned();
         if let Some(topic) = &existing {
             check_owner(&change.name, &topic.owner_uid, &change.owner_uid)?;
-            let (had, wanted) = (topic.spec.partitions, change.spec.partitions);
+            let had = topic.spec.partitions;
+            let wanted = change.spec.partitions;
             if wanted < had {
                 let text =
                     format!("{} has {had} partitions; they cannot shrink to {wanted}", change.name);
@@ -124,7 +125,8 @@ impl MetadataState {
             start: Start::Earliest.into(),
             ..Default::default()
         };
-        let (id, name) = (self.take_id(), schedule.name.clone());
+        let id = self.take_id();
+        let name = schedule.name.clone();
         let position = Subscription { id, name, spec, topic_id: schedule.id, ..Default::default() };
         self.subscriptions.insert(schedule.name.clone(), position);
     }
@@ -216,7 +218,8 @@ impl MetadataState {
 /// Returns true if a change concerns the scheduled messages of a topic, and has the replicas and
 /// the durability of the topic. A drain considers only the topic.
 fn is_schedule_of(topic: &Topic, change: &ApplyTopic) -> bool {
-    let (of, spec) = (&topic.spec, &change.spec);
+    let of = &topic.spec;
+    let spec = &change.spec;
     change.name == names::scheduled(topic.id)
         && (of.replicas, of.quorum_memory) == (spec.replicas, spec.quorum_memory)
 }

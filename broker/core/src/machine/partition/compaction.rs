@@ -6,7 +6,8 @@ impl DelayedLimit {
     fn advance(&mut self, to: &Self, offset_max: u64) {
         self.offset = self.offset.max(to.offset.min(self.next_offset));
         if to.next_offset.min(offset_max) > self.next_offset {
-            (self.next_offset, self.since_ms) = (to.next_offset.min(offset_max), to.since_ms);
+            self.next_offset = to.next_offset.min(offset_max);
+            self.since_ms = to.since_ms;
         }
     }
 }

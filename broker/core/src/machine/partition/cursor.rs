@@ -74,7 +74,8 @@ impl Cursor {
 
     /// Acknowledges a range, and advances the position to the next offset that is not acknowledged.
     pub fn ack(&mut self, range: OffsetRange) {
-        let (start, end) = (range.start.max(self.position), range.end);
+        let start = range.start.max(self.position);
+        let end = range.end;
         if start >= end {
             return;
         }

@@ -81,12 +81,10 @@ impl StateMachine for PartitionState {
     }
 
     fn encode(&self) -> Bytes {
-        let (producers, cursors) = (self.producers.to_records(), self.cursors.to_records());
-        let message_ids = self.producers.message_ids.to_records();
         let encoded = Encoded {
-            producers,
-            message_ids,
-            cursors,
+            producers: self.producers.to_records(),
+            message_ids: self.producers.message_ids.to_records(),
+            cursors: self.cursors.to_records(),
             cut: Some(self.cut),
             compaction: Some(self.compaction).filter(|c| *c != CompactionLimits::default()),
             level: self.level,

@@ -14,11 +14,12 @@ const HURRY: u32 = 3;
 impl Coordinator {
     /// Starts the sessions of a replicated group.
     pub(super) fn restore_consumers(&mut self, group: &Group, now: Now) {
-        let (members, session_ms) = (&group.membership.members, self.limits.consumer_session_ms);
+        let members = &group.membership.members;
+        let session_ms = self.limits.consumer_session_ms;
         if !members.is_empty() {
             let start = |m: &MemberRecord| (m.id.clone(), Session::new(m, now.mono_ms, session_ms));
-            let (by_member, bytes) =
-                (members.iter().map(start).collect(), reserved_bytes(members.iter()));
+            let by_member = members.iter().map(start).collect();
+            let bytes = reserved_bytes(members.iter());
             self.keep_sessions(&group.name, Sessions { by_member, bytes, deadline_ms: 0 });
         }
     }
@@ -69,21 +70,24 @@ impl Coordinator {
         if self.with_members(name).is_some() {
             return Err(GroupError::ClassicMembers);
         }
-        let (stored, new) = (self.state.group(name), Membership::default());
-        if stored.is_none() && self.state.bytes.room(name, STATE_BYTES_MAX) == 0 {
+        let stored = self.state.group(name);
+        let new = Membership::default();
+        if stored.is_none() && self.state.bytes.growth_max(name, STATE_BYTES_MAX) == 0 {
             return Err(GroupError::TooManyMembers);
         }
         let mut draft = Draft::new(stored.map_or(&new, |group| &group.membership));
         let at = draft.admit(&beat.caller)?;
         let session = self.consumers.get(name).and_then(|all| all.by_member.get(member_id));
-        let (before, selection) = (draft.member(at).state(), draft.selection(at, beat));
+        let before = draft.member(at).state();
+        let selection = draft.selection(at, beat);
         let is_resolved = *epoch != JOIN_EPOCH
             && selection == before.selection
             && session.is_some_and(|session| session.resolved == Some(beat.versions));
         if beat.topics.is_none() && !is_resolved {
             return Ok(GroupAnswer::Unresolved(selection));
         }
-        let (had_epoch, had): (_, Vec<_>) = (before.epoch, before.assigned().collect());
+        let had_epoch = before.epoch;
+        let had: Vec<_> = before.assigned().collect();
         draft.update(at, beat, selection);
         draft.assign()?;
         // A heartbeat of the previous epoch is older than an answer, which is only repeated.
@@ -94,27 +98,29 @@ impl Coordinator {
         }
         if let Some((update, bytes)) = draft.finish(now.log_ms) {
             let growth = bytes.saturating_sub(self.consumers.get(name).map_or(0, |all| all.bytes));
-            let room = self.active_bytes.room(name, ACTIVE_BYTES_MAX);
-            if growth > room || growth > 0 && bytes > CONSUMERS_BYTES_MAX {
+            let growth_max = self.active_bytes.growth_max(name, ACTIVE_BYTES_MAX);
+            if growth > growth_max || growth > 0 && bytes > CONSUMERS_BYTES_MAX {
                 return Err(GroupError::TooManyMembers);
             }
-            self.store(name, (update, bytes), out);
+            self.store(name, update, bytes, out);
         }
-        Ok(GroupAnswer::Beaten(self.answer(name, beat, (had_epoch, &had), now)))
+        Ok(GroupAnswer::Beaten(self.respond(name, beat, had_epoch, &had, now)))
     }
 
     /// Answers an accepted heartbeat of a member that had this epoch and this assignment before.
-    fn answer(
+    fn respond(
         &mut self,
         name: &str,
         beat: &ConsumerBeat,
-        (had_epoch, had): (i32, &[TopicPartition]),
+        had_epoch: i32,
+        had: &[TopicPartition],
         now: Now,
     ) -> Beaten {
         let member_id = beat.caller.member_id.clone();
         let group = self.with_consumers(name).expect("the member was admitted");
         let state = group.member(&member_id).expect("the member was admitted").state();
-        let (epoch, assigned): (_, Vec<_>) = (state.epoch, state.assigned().collect());
+        let epoch = state.epoch;
+        let assigned: Vec<_> = state.assigned().collect();
         let pace = if state.is_settled(group.generation) { 1 } else { HURRY };
         let mut has_confirmed = false;
         self.renew(name, &member_id, now, |new, old| {
@@ -126,7 +132,8 @@ impl Coordinator {
                 Some(owned) => *owned == assigned,
                 None => assigned == had && old.is_some_and(|old| old.has_confirmed),
             };
-            (new.resolved, new.has_confirmed) = (Some(beat.versions), has_confirmed);
+            new.resolved = Some(beat.versions);
+            new.has_confirmed = has_confirmed;
         });
         // A client states its timeout only when it joins, and after an error.
         let is_news =
@@ -152,7 +159,7 @@ impl Coordinator {
         all.by_member.insert(id.to_owned(), session);
     }
 
-    fn store(&mut self, name: &str, (update, bytes): (Update, usize), out: &mut Output) {
+    fn store(&mut self, name: &str, update: Update, bytes: usize, out: &mut Output) {
         // Ids that wait for a classic join belong to the group as it was.
         self.take(name);
         let mut all = self.take_sessions(name).unwrap_or_default();
@@ -176,8 +183,8 @@ impl Coordinator {
         let mut draft = Draft::new(self.with_consumers(name).expect("the group has members"));
         let result = change(&mut draft);
         draft.assign().expect("fewer members read no more partitions");
-        if let Some(update) = draft.finish(now.log_ms) {
-            self.store(name, update, out);
+        if let Some((update, bytes)) = draft.finish(now.log_ms) {
+            self.store(name, update, bytes, out);
         }
         result
     }

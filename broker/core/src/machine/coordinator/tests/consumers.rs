@@ -81,7 +81,7 @@ fn a_partition_moves_only_after_its_holder_has_revoked_it() {
     assert_eq!(shard.describe().phase(), GroupPhase::Stable);
     let quiet = GroupRequest::Beat(Box::new(beat("b", 2)));
     shard.act(|leader, now, out| {
-        leader.handle(Ticket(0), (GROUP, quiet), now, out);
+        leader.handle(Ticket(0), GROUP, quiet, now, out);
         assert_eq!(out.records, []);
     });
 }
@@ -219,7 +219,7 @@ fn a_broker_of_level_5_stops_at_the_records_and_checkpoints_of_the_consumer_prot
     let mut shard = Shard::new();
     assert_eq!(shard.follower.level(), LEVEL_KAFKA);
     shard.act(|leader, now, out| {
-        leader.handle(Ticket(0), (GROUP, GroupRequest::Beat(Box::new(beat("a", 0)))), now, out);
+        leader.handle(Ticket(0), GROUP, GroupRequest::Beat(Box::new(beat("a", 0))), now, out);
         let entry = entry(EntryKind::Coordinator, out.records[0].encode_to_vec());
         let refusal = UnknownRecord::Level { needed: 6, supported: 5 };
         assert_eq!(CoordinatorState::default().apply(&entry, LEVEL_KAFKA), Err(refusal));

@@ -26,7 +26,7 @@ fn the_first_rebalance_gathers_members_and_each_receives_its_assignment() {
         );
     }
     assert_eq!(shard.heartbeat(&ids[0], 0), Some(IllegalGeneration));
-    assert_eq!(shard.heartbeat("stranger", 1), Some(UnknownMember));
+    assert_eq!(shard.heartbeat("unknown", 1), Some(UnknownMember));
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn joins_that_do_not_fit_are_refused_and_disturb_nobody() {
             changed(|join| join.member.protocols[0].metadata = vec![0; 1 << 20].into()),
             TooManyMembers,
         ),
-        (dynamic("stranger"), UnknownMember),
+        (dynamic("unknown"), UnknownMember),
     ];
     for (join, error) in cases {
         let ticket = shard.join(join);
@@ -166,7 +166,7 @@ fn a_static_member_restarts_without_a_rebalance_and_fences_its_predecessor() {
     let joined = shard.joined(ticket);
     assert!(joined.skips_assignment && joined.membership.leader == joined.member_id);
     let by_instance = Caller { instance_id: Some("a".into()), ..caller("", -1) };
-    let left = shard.ask(GroupRequest::Leave(vec![by_instance, caller("stranger", -1)]));
+    let left = shard.ask(GroupRequest::Leave(vec![by_instance, caller("unknown", -1)]));
     assert_eq!(left, Ok(GroupAnswer::Each(vec![Ok(()), Err(UnknownMember)])));
     assert_eq!(shard.heartbeat(&ids[1], 1), Some(Rebalancing));
 }
@@ -208,7 +208,7 @@ fn takes_large_member(shard: &mut Shard, group: &str) -> bool {
 }
 
 #[test]
-fn the_members_of_a_namespace_are_limited_and_leave_room_for_others() {
+fn the_members_of_a_namespace_are_limited_and_leave_space_for_others() {
     let mut shard = Shard::new();
     let ids = shard.form([dynamic("")]);
     let taken = (0..20).filter(|n| takes_large_member(&mut shard, &format!("default/{n}")));

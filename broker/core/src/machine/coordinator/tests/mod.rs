@@ -77,7 +77,7 @@ impl Shard {
     fn send_to(&mut self, group: &str, request: GroupRequest) -> Ticket {
         self.tickets += 1;
         let ticket = Ticket(self.tickets);
-        self.act(|leader, now, out| leader.handle(ticket, (group, request), now, out));
+        self.act(|leader, now, out| leader.handle(ticket, group, request, now, out));
         ticket
     }
 

@@ -76,7 +76,7 @@ fn what_members_use_is_not_deleted() {
 }
 
 #[test]
-fn a_full_group_or_namespace_accepts_only_commits_that_need_no_more_room() {
+fn a_full_group_or_namespace_accepts_only_commits_that_need_no_more_space() {
     let mut shard = Shard::new();
     let mut commit = |group: &str, topic: u64| {
         let metadata = "x".repeat(3 << 20);

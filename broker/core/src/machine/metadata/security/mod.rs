@@ -39,7 +39,7 @@ pub struct Security {
     pub issuers: OrdMap<String, Arc<Issuer>>,
     /// Beginning of the last fetch from an issuer's current URL, ms since the epoch, by its name.
     pub key_fetches: OrdMap<String, u64>,
-    /// Revocations. Expired ones remain until their room is needed.
+    /// Revocations. Expired ones remain until their space is needed.
     pub revocations: OrdMap<Revoked, Revocation>,
     /// Number of revocations that were removed before their end because the list was full.
     pub revocations_dropped: u64,
@@ -49,7 +49,7 @@ pub struct Security {
     pub owned_bytes: usize,
 }
 
-/// The room that the policies and users of a namespace take.
+/// The space that the policies and users of a namespace take.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
     /// Their number.

@@ -3,15 +3,14 @@
 use crate::engine::Appended;
 use crate::error::{Error, ErrorKind};
 use crate::facade::broker::Broker;
-use crate::names::check_not_internal;
-use crate::publish::Batch;
+use crate::publish::{Appender, Batch, Encoding, warn_of_header};
 use futures::future::BoxFuture;
 use ring::digest::{Context, SHA256};
 use weir_core::batch::ProducerStamp;
 use weir_core::effects::Refusal;
 use weir_core::features::LEVEL_REACH;
 use weir_records::{self as records, Compression, Record, Stamp};
-use weir_security::{Action, Principal, Resource, Session};
+use weir_security::{Principal, Session};
 
 /// Longest message id, in bytes.
 pub const MESSAGE_ID_BYTES_MAX: usize = 1_024;
@@ -56,10 +55,10 @@ impl Broker {
     ) -> BoxFuture<'a, Result<Appended, Error>> {
         Box::pin(async move {
             let Messages { topic, topic_id, partition, records, due_ms, identity } = messages;
-            check_not_internal(&topic)?;
-            self.engine.authorize(session, Action::Publish, Resource::Topic(&topic))?;
+            let mut appender = Appender::of_call(&self.engine, Encoding::Own);
+            appender.authorize(session, &topic)?;
             if let Some(name) = ineffective_header(&records) {
-                self.engine.warn_of_header(&topic, name);
+                warn_of_header(&self.engine, &topic, name);
             }
             let stamp = match identity {
                 Identity::None => None,
@@ -81,9 +80,7 @@ impl Broker {
                 let data = records::encode(&records, Compression::None, stamp);
                 let data = data.map_err(|e| Error::new(ErrorKind::InvalidRecords, e))?;
                 drop(records); // the call may wait below
-                return self
-                    .publish_authorized(session, Batch { topic, topic_id, partition, data })
-                    .await;
+                return appender.publish(session, Batch { topic, topic_id, partition, data }).await;
             }
             if due_ms.len() != records.len() {
                 let text = "a delivery time must be set for all messages of a call or for none";

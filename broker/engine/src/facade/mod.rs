@@ -7,4 +7,5 @@ pub mod fetch;
 pub mod log;
 pub(crate) mod lookup;
 pub(crate) mod messages;
+mod publish;
 pub(crate) mod routes;

@@ -2,21 +2,19 @@
 //! messages) to the leader of their partition. Each has a producer id that is derived from its
 //! origin, so that a repetition after a failover is recognized as a duplicate.
 
-use crate::engine::{Engine, Found, check_bytes};
+use super::check::{Batch, Checked};
+use super::commit::{self, Memory};
+use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::runtime::remote::Forwarded;
 pub use crate::runtime::remote::Limit;
 use bytes::Bytes;
-use std::time::{Duration, Instant};
-use weir_core::batch::BatchHeader;
+use std::time::Duration;
 use weir_core::hash::mix;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::partition::producer::OWN_PRODUCERS;
 use weir_records::{self as records, Compression, Record, Stamp};
 
-/// Largest batch that moves messages from one topic to another, in bytes: the largest that any
-/// topic accepts, and the headers that brokers add.
-const CARRIED_BYTES_MAX: usize = records::DECOMPRESSED_BYTES_MAX + (2 << 20);
 /// Timeout of a publish at another broker; the caller retries.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -99,7 +97,8 @@ pub async fn publish(
     }
 }
 
-/// Appends a batch to a partition led here; returns its base offset.
+/// Appends a batch to a partition led here; returns its base offset. A broker has encoded it, and
+/// has no session to authorize or charge. The caller holds the memory.
 pub async fn append(
     engine: &Engine,
     topic: &str,
@@ -107,22 +106,9 @@ pub async fn append(
     batch: Bytes,
     limit: Limit,
 ) -> Result<u64, Error> {
-    let started = Instant::now();
-    let Found { group, batch_bytes_max, topic, .. } = engine.find_partition(topic, partition)?;
-    let bytes = batch.len();
-    let most = match limit {
-        Limit::Topic => batch_bytes_max as usize,
-        Limit::Carried => CARRIED_BYTES_MAX,
-    };
-    check_bytes(&topic, bytes, most)?;
-    let header = BatchHeader::validate(&batch)?;
-    if !engine.view.leads(group) {
-        return Err(engine.view.not_leader(group));
-    }
-    let permit = engine.reserve_window(group, bytes).await;
-    let base_offset = engine.driver.append_one(group, batch, header, permit).await?;
-    engine.metrics.published(&topic, header.count, bytes, started);
-    Ok(base_offset)
+    let batch = Batch { topic: topic.to_owned(), topic_id: 0, partition, data: batch };
+    let batch = Checked::new(engine, batch, limit)?;
+    Ok(commit::one(engine, batch, Memory::Held).await?.base_offset)
 }
 
 /// Publishes a batch at the leader of a partition; returns its base offset. Does not retry.

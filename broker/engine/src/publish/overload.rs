@@ -15,12 +15,15 @@ use weir_security::Session;
 
 const BATCH_BYTES: usize = 1_000_000;
 
+fn batch(bytes: usize) -> Batch {
+    let record = Record { value: Some(vec![0; bytes].into()), ..Default::default() };
+    let data = weir_records::encode(&[record], Compression::None, None).unwrap();
+    Batch { topic: "default/t".to_owned(), topic_id: 0, partition: 0, data }
+}
+
 /// Batches for one partition that together exceed what the core accepts.
 fn flood() -> Vec<Batch> {
-    let record = Record { value: Some(vec![0; BATCH_BYTES].into()), ..Default::default() };
-    let data = weir_records::encode(&[record], Compression::None, None).unwrap();
-    let batch = Batch { topic: "default/t".to_owned(), topic_id: 0, partition: 0, data };
-    vec![batch; Limits::default().uncommitted_bytes_max as usize / BATCH_BYTES + 2]
+    vec![batch(BATCH_BYTES); Limits::default().uncommitted_bytes_max as usize / BATCH_BYTES + 2]
 }
 
 async fn start() -> (Engine, Broker) {
@@ -104,6 +107,19 @@ async fn the_records_of_brokers_wait_for_a_partition_that_cannot_keep_up() {
     let (engine, _) = start().await;
     let call = |batch: Batch| forward::append(&engine, "default/t", 0, batch.data, Limit::Carried);
     is_slowed(&engine, sorted(flood().into_iter().map(call))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_publisher_that_is_slowed_holds_no_memory() {
+    let (engine, broker) = start().await;
+    let group = engine.find_partition("default/t", 0).unwrap().group;
+    engine.view.set_pace(group, Some(1), engine.view.now().mono_ms);
+    engine.view.keep_pace(group, 1 << 20).await;
+    let session = Session::default();
+    let _stalled = stall(&engine).await;
+    let mut slowed = Box::pin(unconstrained(broker.publish(&session, batch(1))));
+    assert!((&mut slowed).now_or_never().is_none());
+    assert!(engine.budget.publishes.try_take(PUBLISHES_BYTES_MAX).is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]

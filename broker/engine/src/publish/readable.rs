@@ -1,7 +1,8 @@
 //! Batches that not every client reads or finds, when they are published and when they are already
 //! stored. The broker of these tests has no Kafka listener.
 
-use super::Batch;
+use super::check::{Batch, Checked};
+use super::commit::{self, Memory};
 use crate::error::{Error, ErrorKind};
 use crate::facade::fetch::TopicPartition;
 use crate::facade::log::OpenLog;
@@ -47,10 +48,9 @@ impl Topic {
     /// Stores a batch without any check.
     async fn store(&self, data: Bytes) {
         let engine = &self.broker.engine;
-        let group = engine.find_partition("default/t", 0).unwrap().group;
+        let partition = engine.find_partition("default/t", 0).unwrap();
         let header = BatchHeader::check_stored(&data).unwrap();
-        let permit = engine.reserve(group, data.len()).await;
-        engine.driver.append_one(group, data, header, permit).await.unwrap();
+        commit::one(engine, Checked { partition, header, data }, Memory::Reserve).await.unwrap();
     }
 
     /// Returns the batch at an offset as it is stored.

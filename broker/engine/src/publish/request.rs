@@ -7,22 +7,22 @@
 //! would reorder them. Therefore the batch is refused once. A client repeats its oldest outstanding
 //! batch first, so if it repeats this one, no earlier batch is missing.
 
-use super::{Accepted, Batch, invalid_records};
-use crate::auth::access::LastTopic;
+use super::appender::{Appender, Rules};
+use super::check::{Batch, Encoding};
+use super::commit::{self, InFlight, Memory};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
-use crate::facade::broker::Broker;
-use crate::names::check_not_internal;
+use crate::metrics::Metrics;
 use crate::quota::{Charge, Usage};
-use crate::runtime::driver::{AckTo, Append};
+use crate::runtime::driver::{AckTo, Committed, Promise};
+use crate::runtime::view::BrokerView;
 use parking_lot::Mutex;
+use std::borrow::Cow;
 use std::collections::HashMap;
+use std::future::pending;
 use std::sync::Arc;
-use std::time::Instant;
-use tokio::sync::oneshot;
-use weir_core::batch::{BatchHeader, ProducerStamp};
+use weir_core::batch::ProducerStamp;
 use weir_core::ids::RaftGroupId;
-use weir_records::Framing;
 use weir_security::Session;
 
 /// Limit of the refused producers that a connection remembers, each in one partition.
@@ -62,20 +62,9 @@ impl Refused {
 }
 
 /// Appends the batches of one connection, in the order of its requests.
-pub struct Appender {
-    engine: Engine,
-    last_topic: LastTopic,
-    last_producer: Option<(u64, u64)>,
+pub struct RequestAppender {
+    appender: Appender<'static>,
     refused: Arc<Mutex<Refused>>,
-}
-
-struct Waiting {
-    topic: String,
-    group: RaftGroupId,
-    header: BatchHeader,
-    bytes: usize,
-    log_append_time: bool,
-    outcome: oneshot::Receiver<Result<(u64, u64), Error>>,
 }
 
 /// A batch of a request that is committed.
@@ -94,122 +83,102 @@ pub struct Stored {
 pub struct Submitted {
     /// Time for which the client should pause in order to stay within its quotas, in ms.
     pub pause_ms: u64,
-    engine: Engine,
-    since: Instant,
-    batches: Vec<Result<Waiting, Error>>,
+    view: Arc<BrokerView>,
+    metrics: Arc<Metrics>,
+    batches: Vec<Result<(InFlight, Promise<Committed>), Error>>,
     refused: Arc<Mutex<Refused>>,
 }
 
-impl Broker {
-    /// Creates the appender of a connection. All its requests must have the same principal.
-    pub fn appender(&self) -> Appender {
-        let (last_topic, last_producer, refused) = Default::default();
-        Appender { engine: self.engine.clone(), last_topic, last_producer, refused }
+impl RequestAppender {
+    pub(crate) fn new(engine: Engine) -> Self {
+        let rules = Rules { encoding: Encoding::Supported, is_call: false };
+        Self { appender: Appender::new(Cow::Owned(engine), rules), refused: Arc::default() }
     }
-}
 
-impl Appender {
     /// Submits the batches of a request. Waits for quotas, memory and the windows of its
     /// partitions, but not for its own replication.
     pub async fn submit(&mut self, session: &Session, request: Vec<Batch>) -> Submitted {
-        let (engine, principal) = (self.engine.clone(), &session.principal);
-        let _ = engine.quotas.admit(Charge::request(principal, Usage::Request)).await;
+        let charge = Charge::request(&session.principal, Usage::Request);
+        let _ = self.appender.engine.quotas.admit(charge).await; // only a call can fail
         // Batches wait for quotas before any of them holds memory that other publishers need.
-        let (mut all, mut pause_ms) = (Vec::with_capacity(request.len()), 0);
+        let mut admitted = Vec::with_capacity(request.len());
+        let mut pause_ms = 0;
         for batch in request {
-            let accepted = self.accept(session, batch).await.map_err(Error::shortened);
-            if accepted.is_err() {
-                tokio::task::coop::consume_budget().await; // a refusal waits for nothing else
+            let batch = self.appender.admit(session, batch, pending()).await;
+            match &batch {
+                Ok(batch) => {
+                    let next = Charge::request(&session.principal, batch.usage());
+                    pause_ms = pause_ms.max(self.appender.engine.quotas.pause_ms(next));
+                }
+                Err(_) => tokio::task::coop::consume_budget().await, // it waited for nothing else
             }
-            let charge = accepted.as_ref().map(|batch| Charge::request(principal, batch.usage()));
-            pause_ms = pause_ms.max(charge.map_or(0, |charge| engine.quotas.pause_ms(charge)));
-            all.push(accepted);
+            admitted.push(batch.map_err(Error::shortened));
         }
-        let (mut batches, mut appends) = (Vec::with_capacity(all.len()), Vec::new());
-        let since = Instant::now();
-        for accepted in all {
-            let accepted = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    batches.push(Err(error));
-                    continue;
-                }
-            };
-            let Accepted { topic, group, data, mut header, log_append_time, .. } = accepted;
-            header.resumes =
-                header.producer.is_some_and(|stamp| self.refused.lock().is_repeated(group, stamp));
-            let bytes = data.len();
-            let permit = match engine.try_reserve(group, bytes) {
-                Some(permit) => permit,
-                None => {
-                    // Requests that keep their permits while they wait could block each other.
-                    engine.driver.append(appends.drain(..));
-                    engine.reserve(group, bytes).await
-                }
-            };
-            let (to, outcome) = oneshot::channel();
-            appends.push(Append { group, data, header, to: AckTo::Request(to), permit });
-            batches.push(Ok(Waiting { topic, group, header, bytes, log_append_time, outcome }));
+        let mut appends = Vec::with_capacity(admitted.len());
+        let batches = admitted.into_iter().map(|batch| {
+            let mut batch = batch?;
+            let is_repeated = |stamp| self.refused.lock().is_repeated(batch.partition.group, stamp);
+            batch.header.resumes = batch.header.producer.is_some_and(is_repeated);
+            let (payload, in_flight) = commit::begin(batch);
+            let (to, outcome) = AckTo::promise();
+            appends.push((payload, to));
+            Ok((in_flight, outcome))
+        });
+        let batches = batches.collect();
+        let engine = &*self.appender.engine;
+        commit::append(engine, appends.into_iter(), Memory::Reserve).await;
+        Submitted {
+            pause_ms,
+            view: engine.view.clone(),
+            metrics: engine.metrics.clone(),
+            batches,
+            refused: self.refused.clone(),
         }
-        engine.driver.append(appends);
-        Submitted { pause_ms, engine, since, batches, refused: self.refused.clone() }
-    }
-
-    async fn accept(&mut self, session: &Session, batch: Batch) -> Result<Accepted, Error> {
-        let engine = &self.engine;
-        check_not_internal(&batch.topic)?;
-        engine.access.authorize_batch(session, &batch.topic, &mut self.last_topic)?;
-        let framing = weir_records::framing(&batch.data);
-        let accepted = engine.accept(session, batch, &mut self.last_producer).await?;
-        if let Framing::Unsupported(why) = framing {
-            return Err(invalid_records(why)); // as Kafka does
-        }
-        engine.quotas.admit(Charge::bytes(&session.principal, accepted.usage())).await?;
-        engine.view.keep_pace(accepted.group, accepted.data.len()).await;
-        // the grant may have ended meanwhile
-        engine.access.authorize_batch(session, &accepted.topic, &mut self.last_topic)?;
-        Ok(accepted)
     }
 }
 
 impl Submitted {
     /// Waits until all batches are committed or refused.
     /// [`ErrorKind::UnknownProducer`] means that the batch must be sent again.
-    pub async fn outcomes(self) -> Vec<Result<Stored, Error>> {
-        let Self { engine, since, batches, refused, .. } = self;
-        let mut outcomes = Vec::with_capacity(batches.len());
-        for batch in batches {
-            let outcome = async {
-                let Waiting { topic, group, header, bytes, log_append_time, outcome } = batch?;
-                let mut outcome = outcome.await.unwrap_or_else(|_| Err(Error::stopping()));
-                match (&mut outcome, header.producer) {
-                    (Ok(_), stamp) => {
-                        engine.metrics.published(&topic, header.count, bytes, since);
-                        stamp.inspect(|stamp| refused.lock().remove(group, *stamp));
-                    }
-                    (Err(error), Some(stamp)) if error.kind == ErrorKind::UnknownProducer => {
-                        if header.resumes {
-                            // The producer is known, but not this earlier batch of it.
-                            error.kind = ErrorKind::OutOfOrder;
-                        } else {
-                            refused.lock().add(group, stamp);
-                        }
-                    }
-                    (Err(_), _) => {}
-                }
-                let (base_offset, append_time_ms) = outcome?;
-                let timestamp_ms = log_append_time.then_some(append_time_ms);
-                Ok(Stored {
-                    base_offset,
-                    start_offset: engine.view.start_offset(group),
-                    timestamp_ms,
-                })
+    pub async fn outcomes(mut self) -> Vec<Result<Stored, Error>> {
+        let mut outcomes = Vec::with_capacity(self.batches.len());
+        for batch in std::mem::take(&mut self.batches) {
+            let outcome = match batch {
+                Ok((batch, outcome)) => self.stored(&batch, outcome.await),
+                Err(error) => Err(error),
             };
-            outcomes.push(outcome.await.inspect_err(|error: &Error| {
-                engine.metrics.rejected.with_label_values(&[error.kind.reason()]).inc();
-            }));
+            if let Err(error) = &outcome {
+                self.metrics.rejected.with_label_values(&[error.kind.reason()]).inc();
+            }
+            outcomes.push(outcome);
         }
         outcomes
+    }
+
+    fn stored(
+        &self,
+        batch: &InFlight,
+        mut outcome: Result<Committed, Error>,
+    ) -> Result<Stored, Error> {
+        let group = batch.partition.group;
+        match (&mut outcome, batch.header.producer) {
+            (Ok(_), Some(stamp)) => self.refused.lock().remove(group, stamp),
+            (Err(error), Some(stamp)) if error.kind == ErrorKind::UnknownProducer => {
+                if batch.header.resumes {
+                    // The producer is known, but not this earlier batch of it.
+                    error.kind = ErrorKind::OutOfOrder;
+                } else {
+                    self.refused.lock().add(group, stamp);
+                }
+            }
+            _ => {}
+        }
+        let committed = outcome?;
+        Ok(Stored {
+            base_offset: batch.end(&self.metrics, committed).base_offset,
+            start_offset: self.view.start_offset(group),
+            timestamp_ms: batch.partition.log_append_time.then_some(committed.append_time_ms),
+        })
     }
 }
 

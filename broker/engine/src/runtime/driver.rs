@@ -9,7 +9,6 @@ pub(crate) use core_loop::Unthreaded;
 pub use core_loop::{PeerSender, start};
 
 use crate::error::Error;
-use crate::memory::budget::Held;
 use crate::quota::core_time::Turn;
 use crate::runtime::exit::fail_stop;
 use core_loop::CoreLoop;
@@ -18,7 +17,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 use std::task::{Context, Poll};
 use std::thread::Thread;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use weir_core::batch::BatchHeader;
 use weir_core::effects::{DiskSpace, Fetch, PeerMessage};
 use weir_core::entry::Control;
@@ -55,38 +54,34 @@ impl Permit {
     }
 }
 
-/// Outcome of a batch of a publish stream: the id of its request, its base offset, and the memory
-/// that the outcome holds until it is read.
-pub type Ack = (u64, Result<u64, Error>, Held);
+/// A batch that is committed.
+#[derive(Clone, Copy, Debug)]
+pub struct Committed {
+    /// Offset of its first record.
+    pub base_offset: u64,
+    /// Its append time, in ms since the epoch.
+    pub append_time_ms: u64,
+}
 
-/// Destination of the outcome of an [`Append`]: the base offset once the batch is committed.
+/// Destination of the outcome of an [`Append`].
 pub enum AckTo {
-    /// One waiting call.
-    Call(oneshot::Sender<Result<u64, Error>>),
-    /// One batch of a request. It also receives the append time.
-    Request(oneshot::Sender<Result<(u64, u64), Error>>),
-    /// A publish stream.
-    Stream {
-        /// Queue of the outcomes of the stream.
-        to: mpsc::UnboundedSender<Ack>,
-        /// Id that the client chose for the batch.
-        id: u64,
-        /// Memory of the outcome, held until it is read.
-        unread: Held,
-    },
+    /// A publisher that waits for this batch.
+    Promise(oneshot::Sender<Result<Committed, Error>>),
+    /// A function that runs in the turn of the core, and so must not block.
+    Callback(Box<dyn FnOnce(Result<Committed, Error>) + Send>),
 }
 
 impl AckTo {
-    /// Sends the base offset and the append time of the batch, or its refusal.
-    fn send(self, outcome: Result<(u64, u64), Error>) {
-        let base_offset = |(base_offset, _)| base_offset;
+    /// Returns a destination, and the promise of what it receives.
+    pub(crate) fn promise() -> (Self, Promise<Committed>) {
+        let (to, outcome) = oneshot::channel();
+        (Self::Promise(to), Promise(outcome))
+    }
+
+    fn send(self, outcome: Result<Committed, Error>) {
         match self {
-            // the caller may have stopped waiting
-            Self::Call(to) => drop(to.send(outcome.map(base_offset))),
-            Self::Request(to) => drop(to.send(outcome)),
-            Self::Stream { to, id, unread } => {
-                drop(to.send((id, outcome.map(base_offset), unread)));
-            }
+            Self::Promise(to) => drop(to.send(outcome)), // the caller may have stopped waiting
+            Self::Callback(call) => call(outcome),
         }
     }
 }
@@ -177,18 +172,6 @@ impl Driver {
     /// Appends batches to partitions that are led here, in one turn and so in one round of writes.
     pub fn append(&self, batches: impl IntoIterator<Item = Append>) {
         self.send(batches.into_iter().map(Event::Append));
-    }
-
-    /// Appends one batch. Returns its base offset once it is committed.
-    pub fn append_one(
-        &self,
-        group: RaftGroupId,
-        data: bytes::Bytes,
-        header: BatchHeader,
-        permit: Permit,
-    ) -> Promise<u64> {
-        let append = |to| Append { group, data, header, to: AckTo::Call(to), permit };
-        self.request(|to| Event::Append(append(to)))
     }
 
     /// Proposes a control record, which is refused in another term. Returns once it is committed.
@@ -372,14 +355,14 @@ mod tests {
         let header = BatchHeader::validate(&data).unwrap();
         let (batches, outcomes): (Vec<_>, Vec<_>) = (0..2 * INLINE_EVENTS_MAX)
             .map(|_| {
-                let (to, outcome) = oneshot::channel();
+                let (to, outcome) = AckTo::promise();
                 let permit = engine.try_reserve(group, data.len()).unwrap();
-                (Append { group, data: data.clone(), header, to: AckTo::Call(to), permit }, outcome)
+                (Append { group, data: data.clone(), header, to, permit }, outcome)
             })
             .unzip();
         engine.driver.append(batches);
         for (base_offset, outcome) in (0..).zip(outcomes) {
-            assert_eq!(outcome.await.unwrap().unwrap(), base_offset);
+            assert_eq!(outcome.await.unwrap().base_offset, base_offset);
         }
     }
 

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::fetch::Position;
-use weir_engine::publish::{Batch, Outcomes, Producer};
+use weir_engine::publish::{Batch, Outcomes, StreamAppender};
 use weir_gateway::{Outgoing, Publish, Published};
 use weir_proto::v1;
 use weir_proto::v1::publisher_server::Publisher;
@@ -104,7 +104,7 @@ fn batch(session: &Session, batch: v1::PublishBatch) -> Result<Batch, Error> {
 /// Submits the batches of a stream in order.
 async fn submit(
     session: Session,
-    mut producer: Producer,
+    mut producer: StreamAppender,
     mut batches: Streaming<v1::PublishBatch>,
 ) {
     while let Ok(Some(next)) = batches.message().await {

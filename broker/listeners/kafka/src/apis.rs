@@ -11,7 +11,7 @@ use crate::{replicas, topic_pages, users};
 use bytes::Bytes;
 use std::ops::RangeInclusive;
 use std::time::Duration;
-use weir_engine::publish::Appender;
+use weir_engine::publish::RequestAppender;
 use weir_proto::levels::{ASSIGNORS, KAFKA, REACH};
 
 /// Longest wait for current metadata, whose feature level decides what is advertised.
@@ -27,7 +27,7 @@ pub(crate) struct Shared {
 /// default.
 #[derive(Default)]
 pub(crate) struct State {
-    appender: Option<Appender>,
+    appender: Option<RequestAppender>,
     fetch: Option<FetchSession>,
     delayed: metadata::Delayed,
 }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use weir_engine::error::{Error, ErrorKind, Retry};
 use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::model::{BatchError, BatchHeader};
-use weir_engine::publish::{Appender, Batch, Stored};
+use weir_engine::publish::{Batch, RequestAppender, Stored};
 
 /// Earlier versions have the old message formats. They are advertised nevertheless, because old
 /// versions of librdkafka would not compress otherwise.
@@ -31,7 +31,7 @@ type Sent = Result<(TopicPartition, Bytes), Code>;
 /// Submits the batches of a request. The reply follows once all of them are committed or refused.
 pub(crate) async fn produce(
     cx: &mut RequestContext,
-    appender: &mut Option<Appender>,
+    appender: &mut Option<RequestAppender>,
     request: ProduceRequest,
 ) -> Reply<ProduceResponse> {
     if partition::is_excessive(cx, request.topic_data.iter().map(|t| t.partition_data.len())) {

@@ -4,7 +4,7 @@
 //! sync is written inline, and only if the store does not block. The process exits after a failed
 //! write or sync, so that nothing is acknowledged after it.
 
-use super::{AckTo, AnswerTo, Append, Applied, Driver, Event, Inbox, Permit};
+use super::{AckTo, AnswerTo, Append, Applied, Committed, Driver, Event, Inbox, Permit};
 use crate::error::{Error, ErrorKind};
 use crate::metrics::Metrics;
 use crate::runtime::exit::{EndOnPanic, fail_stop, too_old};
@@ -296,7 +296,7 @@ impl CoreLoop {
                 drop(permit); // before the answer, after which the publisher sends more
                 to.send(match reply {
                     Reply::Published { base_offset, append_time_ms } => {
-                        Ok((base_offset, append_time_ms))
+                        Ok(Committed { base_offset, append_time_ms })
                     }
                     other => Err(self.refusal(Some(group), other)),
                 });

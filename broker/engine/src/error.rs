@@ -1,5 +1,5 @@
 //! Errors of the broker's operations. They contain nothing of a wire protocol: each protocol maps
-//! [`ErrorKind`] to its own codes in one table. The table of gRPC is in `broker/rpc/src/status.rs`.
+//! the [`Class`] of an [`ErrorKind`] to its own code, and lists the kinds that it names otherwise.
 
 use weir_core::batch::BatchError;
 use weir_core::effects::Refusal;
@@ -19,45 +19,68 @@ pub enum Retry {
     AtLeader,
 }
 
+/// What a refusal means to a client of any protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// The request names something that does not exist.
+    NotFound,
+    /// The request can succeed once a start, a failover or a concurrent change is complete.
+    Unavailable,
+    /// The request can succeed once a quota, memory or a disk has capacity again.
+    Exhausted,
+    /// The request is valid, but not in the present state.
+    Precondition,
+    /// The request names a position outside of a log.
+    OutOfRange,
+    /// The broker or its data has a fault.
+    Internal,
+    /// The request is invalid in any state.
+    Invalid,
+    /// The caller has no valid credential.
+    Unauthenticated,
+    /// The caller may not make the request.
+    Denied,
+}
+
 macro_rules! kinds {
-    ($($(#[doc = $doc:literal])+ $kind:ident = $reason:literal $(=> $retry:ident)?,)+) => {
+    ($([$class:ident] $($(#[doc = $doc:literal])+ $kind:ident = $reason:literal,)+)+) => {
         /// Why a request is refused: one kind for each condition on which a client can act. Kinds
-        /// with the same reason differ in their gRPC codes, or only within the broker.
+        /// with the same reason differ in their codes, or only within the broker.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum ErrorKind {
-            $($(#[doc = $doc])+ $kind,)+
+            $($($(#[doc = $doc])+ $kind,)+)+
         }
 
         impl ErrorKind {
             /// All kinds.
-            pub const ALL: &[Self] = &[$(Self::$kind),+];
+            pub const ALL: &[Self] = &[$($(Self::$kind,)+)+];
 
             /// Stable identifier for programs. It is also the label of `weir_rejected_total`.
             pub const fn reason(self) -> &'static str {
                 match self {
-                    $(Self::$kind => $reason,)+
+                    $($(Self::$kind => $reason,)+)+
                 }
             }
 
             /// Description for the documentation.
             pub fn description(self) -> &'static str {
                 match self {
-                    $(Self::$kind => concat!($($doc),+),)+
+                    $($(Self::$kind => concat!($($doc),+),)+)+
                 }
             }
 
-            /// When the request can succeed; by default not before it is changed.
-            pub fn retry(self) -> Retry {
-                let given: &[Retry] = match self {
-                    $(Self::$kind => &[$(Retry::$retry)?],)+
-                };
-                given.first().copied().unwrap_or(Retry::Never)
+            /// Its class, from which each protocol derives its code.
+            pub const fn class(self) -> Class {
+                match self {
+                    $($(Self::$kind)|+ => Class::$class,)+
+                }
             }
         }
     };
 }
 
 kinds! {
+    [NotFound]
     /// The topic does not exist.
     UnknownTopic = "NO_TOPIC",
     /// The topic has no partition with this number.
@@ -77,47 +100,53 @@ kinds! {
     /// No message was ever scheduled at the offset.
     NeverScheduled = "NEVER_SCHEDULED",
 
+    [Unavailable]
     /// Another broker leads the partition; the error names it if it is known.
-    NotLeader = "NOT_LEADER" => AtLeader,
+    NotLeader = "NOT_LEADER",
     /// The leader of the partition cannot be reached, or refuses for a reason that may pass.
-    LeaderUnreachable = "NOT_LEADER" => Later,
+    LeaderUnreachable = "NOT_LEADER",
     /// The leader of the partition does not answer; the request may take effect.
-    NoAnswer = "NO_ANSWER" => Later,
+    NoAnswer = "NO_ANSWER",
     /// Leadership changed during the request, which may take effect.
-    LeadershipLost = "LEADERSHIP_LOST" => Later,
+    LeadershipLost = "LEADERSHIP_LOST",
     /// The metadata group has no leader, or its leader cannot be reached.
-    NoController = "NO_CONTROLLER" => Later,
+    NoController = "NO_CONTROLLER",
     /// The broker has not caught up with the cluster.
-    NotReady = "NOT_READY" => Later,
+    NotReady = "NOT_READY",
     /// The broker or its scheduler is starting.
-    Starting = "STARTING" => Later,
+    Starting = "STARTING",
     /// The broker is stopping.
-    Stopping = "STOPPING" => Later,
+    Stopping = "STOPPING",
     /// The broker of the requester cannot be reached.
-    InboxUnreachable = "NO_INBOX" => Later,
+    InboxUnreachable = "NO_INBOX",
     /// The position of a new subscription is not created yet.
-    NoCursor = "NO_CURSOR" => Later,
+    NoCursor = "NO_CURSOR",
     /// The message is being published.
-    UnderWay = "UNDER_WAY" => Later,
+    UnderWay = "UNDER_WAY",
     /// Messages could not be read.
-    NotRead = "NOT_READ" => Later,
+    NotRead = "NOT_READ",
     /// The subscription is restarting.
-    Busy = "BUSY" => Later,
+    Busy = "BUSY",
     /// The subscription was restarted; its streams must be opened again.
-    Restarted = "AGAIN" => Later,
+    Restarted = "AGAIN",
     /// The metadata changed concurrently.
-    Stale = "STALE" => Later,
-    /// Too many records wait for replication, or too many requests for memory.
-    Overloaded = "OVERLOADED" => Later,
-    /// A quota of the caller, of its namespace or of the topic is exhausted.
-    Throttled = "QUOTA" => Later,
-    /// The disks of a majority of the partition's replicas are full.
-    DiskFull = "DISK_FULL" => Later,
-    /// The backlog of a subscription that refuses publishes has reached its quota.
-    BacklogFull = "BACKLOG_FULL" => Later,
-    /// The requester does not read its replies.
-    InboxFull = "INBOX_FULL" => Later,
+    Stale = "STALE",
+    /// The credential of an open call has expired, and its API cannot renew sessions.
+    Reauthenticate = "REAUTHENTICATE",
 
+    [Exhausted]
+    /// Too many records wait for replication, or too many requests for memory.
+    Overloaded = "OVERLOADED",
+    /// A quota of the caller, of its namespace or of the topic is exhausted.
+    Throttled = "QUOTA",
+    /// The disks of a majority of the partition's replicas are full.
+    DiskFull = "DISK_FULL",
+    /// The backlog of a subscription that refuses publishes has reached its quota.
+    BacklogFull = "BACKLOG_FULL",
+    /// The requester does not read its replies.
+    InboxFull = "INBOX_FULL",
+
+    [Precondition]
     /// The consumer opened the partition in another stream.
     Replaced = "REPLACED",
     /// Another consumer has the exclusive subscription.
@@ -156,11 +185,26 @@ kinds! {
     BrokerPhase = "PHASE",
     /// An object of this name exists and differs, or has another owner.
     Conflict = "CONFLICT",
+    /// The session to renew belongs to another principal.
+    OtherPrincipal = "OTHER_PRINCIPAL",
+    /// The listener does not offer the SASL mechanism.
+    UnsupportedMechanism = "MECHANISM",
+    /// The call is for another broker.
+    OtherBroker = "OTHER_BROKER",
+    /// An active broker has the name of the joining one.
+    NameInUse = "NAME_IN_USE",
+    /// The plan to form a cluster was not prepared here.
+    PlanNotPrepared = "NOT_PREPARED",
+    /// The broker is already a member of a cluster.
+    ClusterFormed = "FORMED",
 
+    [OutOfRange]
     /// The offset is outside of the log.
     OffsetOutOfRange = "OFFSET",
     /// Retention has removed the records.
     RecordsRemoved = "STORE",
+
+    [Internal]
     /// The stored data is damaged.
     DamagedData = "STORE",
     /// The store failed.
@@ -168,6 +212,7 @@ kinds! {
     /// The core answered with something else than expected, which is a defect of the broker.
     UnexpectedReply = "REPLY",
 
+    [Invalid]
     /// The batch, or the message, is too large.
     TooLarge = "TOO_LARGE",
     /// The batch is invalid.
@@ -178,8 +223,6 @@ kinds! {
     Empty = "EMPTY",
     /// The producer id or sequence is invalid.
     InvalidProducer = "PRODUCER",
-    /// The producer id is reserved for brokers, or belongs to another principal.
-    ReservedProducer = "PRODUCER",
     /// A call of `Publish` with a producer does not set its partition.
     PartitionNotSet = "PARTITION",
     /// The delivery time is invalid.
@@ -218,7 +261,6 @@ kinds! {
     InvalidPageToken = "PAGE_TOKEN",
     /// The request lists too many topics.
     TooManyTopics = "TOPICS",
-
     /// The name is invalid.
     InvalidName = "NAME",
     /// The name is reserved for brokers.
@@ -269,22 +311,24 @@ kinds! {
     InvalidOwnerUid = "OWNER_UID",
     /// The name of the failure domain is too long or has a control character.
     InvalidRack = "RACK",
+    /// The call of a broker does not begin with a valid hello.
+    InvalidHello = "HELLO",
+    /// The metadata command cannot be decoded.
+    InvalidCommand = "COMMAND",
+    /// The plan to form a cluster is invalid for this broker.
+    InvalidPlan = "PLAN",
 
+    [Unauthenticated]
     /// The call has no valid credential. The audit log of the broker has the cause.
     Unauthenticated = "UNAUTHENTICATED",
     /// The credential of an open call has expired, and the session was not renewed.
     Expired = "EXPIRED",
-    /// The credential of an open call has expired, and its API cannot renew sessions.
-    Reauthenticate = "REAUTHENTICATE" => Later,
     /// The credential was revoked, or the listener of an open call no longer accepts it.
     Revoked = "REVOKED",
-    /// The session to renew belongs to another principal.
-    OtherPrincipal = "OTHER_PRINCIPAL",
-    /// The listener does not offer the SASL mechanism.
-    UnsupportedMechanism = "MECHANISM",
 
-    /// The call of a broker does not begin with a valid hello.
-    InvalidHello = "HELLO",
+    [Denied]
+    /// The producer id is reserved for brokers, or belongs to another principal.
+    ReservedProducer = "PRODUCER",
     /// The caller may not do this. The error is the same for objects that do not exist.
     Denied = "DENIED",
     /// The caller belongs to another cluster, or is not the broker that it names.
@@ -293,23 +337,20 @@ kinds! {
     NotAMember = "NOT_A_MEMBER",
     /// The calling broker was removed from the cluster.
     Removed = "REMOVED",
-    /// The call is for another broker.
-    OtherBroker = "OTHER_BROKER",
-    /// An active broker has the name of the joining one.
-    NameInUse = "NAME_IN_USE",
-    /// The metadata command cannot be decoded.
-    InvalidCommand = "COMMAND",
     /// Brokers do not forward this metadata command.
     CommandNotForwarded = "COMMAND",
-    /// The plan to form a cluster is invalid for this broker.
-    InvalidPlan = "PLAN",
-    /// The plan to form a cluster was not prepared here.
-    PlanNotPrepared = "NOT_PREPARED",
-    /// The broker is already a member of a cluster.
-    ClusterFormed = "FORMED",
 }
 
 impl ErrorKind {
+    /// When the request can succeed.
+    pub fn retry(self) -> Retry {
+        match self.class() {
+            _ if self == Self::NotLeader => Retry::AtLeader,
+            Class::Unavailable | Class::Exhausted => Retry::Later,
+            _ => Retry::Never,
+        }
+    }
+
     /// Returns true if a partition refused a batch because of its producer or sequence.
     pub fn is_sequence(self) -> bool {
         matches!(self, Self::OutOfOrder | Self::Fenced | Self::UnknownProducer)
@@ -350,8 +391,8 @@ impl Error {
         Self { leader, ..Self::new(ErrorKind::NotLeader, message) }
     }
 
-    /// Shortens the message, which may repeat what a client sent. Clients accept answers with 8 to
-    /// 16 KiB of headers, and gRPC encodes the message twice in them.
+    /// Shortens the message, which may repeat what a client sent. Clients accept responses with 8
+    /// to 16 KiB of headers, and gRPC encodes the message twice in them.
     pub fn shortened(mut self) -> Self {
         if self.message.len() > MESSAGE_BYTES_MAX {
             self.message.truncate(self.message.floor_char_boundary(MESSAGE_BYTES_MAX));

@@ -1,50 +1,27 @@
-//! Errors as gRPC clients see them. This is the only table that maps [`ErrorKind`] to google.rpc
-//! codes.
+//! Errors as gRPC clients see them.
 
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
-use weir_engine::error::{Error, ErrorKind};
+use weir_engine::error::{Class, Error, ErrorKind};
 use weir_proto::v1;
 
 /// google.rpc code of an error.
-#[rustfmt::skip] // a line for each kind would hide the table
 pub fn code(kind: ErrorKind) -> Code {
-    use ErrorKind::*;
-    match kind {
-        UnknownTopic | UnknownPartition | UnknownSubscription | UnknownSnapshot | UnknownBroker
-        | NotFound | InboxClosed | NotScheduled | NeverScheduled => Code::NotFound,
-        LeaderUnreachable | LeadershipLost | NoController | NotReady | Starting | Stopping
-        | InboxUnreachable | NoCursor | UnderWay | NotRead | Busy
-        | Reauthenticate => Code::Unavailable,
-        NoAnswer => Code::DeadlineExceeded,
-        Restarted | Stale | Replaced => Code::Aborted,
-        Overloaded | Throttled | DiskFull | BacklogFull | InboxFull => Code::ResourceExhausted,
-        AckIdExpired | LeaseTooLong | SubscriptionExpired => Code::FailedPrecondition,
-        NotLeader | Exclusive | NotDelivered | NotADeadLetter | Undecodable | TopicRecreated
-        | SubscriptionRecreated | OutOfOrder | Fenced | UnknownProducer | TooFewBrokers
-        | NotDeclarable | NotCompacted
-        | FeatureNotEnabled | BrokerPhase | OtherBroker | NameInUse | PlanNotPrepared
-        | ClusterFormed | OtherPrincipal | UnsupportedMechanism => Code::FailedPrecondition,
-        Unauthenticated | Expired | Revoked => Code::Unauthenticated,
-        Conflict => Code::AlreadyExists,
-        OffsetOutOfRange | RecordsRemoved => Code::OutOfRange,
-        DamagedData => Code::DataLoss,
-        StoreFailed | UnexpectedReply => Code::Internal,
-        ReservedProducer | Denied | NotAPeer | NotAMember | Removed | CommandNotForwarded => {
-            Code::PermissionDenied
-        }
-        TooLarge | InvalidBatch | InvalidRecords | Empty | InvalidProducer | PartitionNotSet
-        | InvalidDeliverAt | InvalidCount | InvalidMessagesMax | InvalidBytesMax
-        | InvalidMessages | WrongTopic | InvalidConsumer | InvalidOpen | InvalidOffsets
-        | TooManyRanges | InvalidDelay | InvalidDeadline | InvalidSeek | InvalidAddress
-        | InvalidAckId
-        | InvalidPageToken | TooManyTopics | InvalidName | InternalName | InvalidSpec | Invalid
-        | InvalidPartitions | InvalidReplicas | InvalidRetention | InvalidMessageBytes
-        | InvalidMode | InvalidAckDeadline | InvalidBackoff | InvalidInFlight
-        | InvalidDeliveries | InvalidDeadLetterTopic | InvalidRate | InvalidStart | InvalidBacklog
-        | InvalidPriorities | InvalidPattern | InvalidRoutingKeys | InvalidFilter
-        | InvalidEndpoint | InvalidPush | InvalidOwnerUid | InvalidRack | InvalidHello
-        | InvalidCommand | InvalidPlan | InvalidRequest => Code::InvalidArgument,
+    match (kind, kind.class()) {
+        (ErrorKind::NotLeader, _) => Code::FailedPrecondition,
+        (ErrorKind::NoAnswer, _) => Code::DeadlineExceeded,
+        (ErrorKind::Restarted | ErrorKind::Stale | ErrorKind::Replaced, _) => Code::Aborted,
+        (ErrorKind::Conflict, _) => Code::AlreadyExists,
+        (ErrorKind::DamagedData, _) => Code::DataLoss,
+        (_, Class::NotFound) => Code::NotFound,
+        (_, Class::Unavailable) => Code::Unavailable,
+        (_, Class::Exhausted) => Code::ResourceExhausted,
+        (_, Class::Precondition) => Code::FailedPrecondition,
+        (_, Class::OutOfRange) => Code::OutOfRange,
+        (_, Class::Internal) => Code::Internal,
+        (_, Class::Invalid) => Code::InvalidArgument,
+        (_, Class::Unauthenticated) => Code::Unauthenticated,
+        (_, Class::Denied) => Code::PermissionDenied,
     }
 }
 
@@ -115,57 +92,15 @@ mod tests {
     use super::*;
     use weir_engine::error::Retry;
 
-    /// Codes and reasons as clients of all versions know them.
-    const TABLE: &[(Code, &str)] = &[
-        (
-            Code::NotFound,
-            "NO_TOPIC NO_PARTITION NO_SUBSCRIPTION NO_SNAPSHOT NO_BROKER NOT_FOUND NO_INBOX \
-             NOT_SCHEDULED NEVER_SCHEDULED",
-        ),
-        (
-            Code::Unavailable,
-            "NOT_LEADER LEADERSHIP_LOST NO_CONTROLLER NOT_READY STARTING STOPPING NO_INBOX \
-             NO_CURSOR UNDER_WAY NOT_READ BUSY REAUTHENTICATE",
-        ),
-        (Code::DeadlineExceeded, "NO_ANSWER"),
-        (Code::Aborted, "AGAIN STALE REPLACED"),
-        (Code::ResourceExhausted, "OVERLOADED QUOTA DISK_FULL BACKLOG_FULL INBOX_FULL"),
-        (Code::FailedPrecondition, "ACK_ID_EXPIRED LEASE_TOO_LONG SUBSCRIPTION_EXPIRED"),
-        (
-            Code::FailedPrecondition,
-            "NOT_LEADER EXCLUSIVE NOT_DELIVERED NOT_A_DEAD_LETTER UNDECODABLE TOPIC_RECREATED \
-             SUBSCRIPTION_RECREATED SEQUENCE SEQUENCE SEQUENCE TOO_FEW_BROKERS DECLARE \
-             FEATURE_NOT_ENABLED PHASE OTHER_BROKER NAME_IN_USE NOT_PREPARED FORMED \
-             OTHER_PRINCIPAL MECHANISM NOT_COMPACTED",
-        ),
-        (Code::Unauthenticated, "UNAUTHENTICATED EXPIRED REVOKED"),
-        (Code::AlreadyExists, "CONFLICT"),
-        (Code::OutOfRange, "OFFSET STORE"),
-        (Code::DataLoss, "STORE"),
-        (Code::Internal, "STORE REPLY"),
-        (Code::PermissionDenied, "PRODUCER DENIED NOT_A_PEER NOT_A_MEMBER REMOVED COMMAND"),
-        (
-            Code::InvalidArgument,
-            "TOO_LARGE BATCH RECORDS EMPTY PRODUCER PARTITION DELIVER_AT COUNT MESSAGES_MAX \
-             BYTES_MAX MESSAGES TOPIC CONSUMER OPEN OFFSETS RANGES DELAY DEADLINE TO ADDRESS \
-             PAGE_TOKEN TOPICS NAME INTERNAL SPEC INVALID PARTITIONS REPLICAS RETENTION \
-             MESSAGE_BYTES MODE ACK_DEADLINE BACKOFF IN_FLIGHT DELIVERIES DEAD_LETTER_TOPIC RATE \
-             START PRIORITIES PATTERN ROUTING_KEYS FILTER ENDPOINT PUSH OWNER_UID RACK HELLO \
-             COMMAND PLAN REQUEST BACKLOG ACK_ID",
-        ),
-    ];
-
     #[test]
-    fn codes_and_reasons_stay_as_clients_know_them() {
-        let sorted = |mut list: Vec<(i32, &'static str)>| {
-            list.sort_unstable();
-            list
-        };
-        let known = TABLE.iter().flat_map(|(code, reasons)| {
-            reasons.split_whitespace().map(|reason| (*code as i32, reason))
-        });
-        let kinds = ErrorKind::ALL.iter().map(|kind| (code(*kind) as i32, kind.reason()));
-        assert_eq!(sorted(kinds.collect()), sorted(known.collect()));
+    fn codes_stay_as_clients_know_them() {
+        let rows =
+            include_str!("../../listeners/error-codes.txt").lines().map(str::split_whitespace);
+        for kind in ErrorKind::ALL {
+            let row = rows.clone().find(|row| row.clone().any(|name| name == format!("{kind:?}")));
+            let known = row.and_then(|mut row| row.next()?.parse().ok());
+            assert_eq!(Some(code(*kind) as i32), known, "{kind:?}");
+        }
     }
 
     #[test]
@@ -201,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_repeats_no_more_of_a_request_than_clients_take() {
+    fn a_response_repeats_no_more_of_a_request_than_clients_take() {
         let invalid = |text: &str| Error::new(ErrorKind::Invalid, text);
         for text in ["x".repeat(100_000), "ü".repeat(100_000), "\u{1}".repeat(100_000)] {
             let status = of(invalid(&text));

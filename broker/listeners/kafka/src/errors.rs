@@ -2,12 +2,11 @@
 
 use crate::codec::{Code, Text};
 use crate::context::RequestContext;
-use weir_engine::error::{Error, ErrorKind};
+use weir_engine::error::{Class, Error, ErrorKind};
 use weir_engine::facade::cluster::ClusterView;
 
 /// Returns the code of an error about a topic or a partition. A handler replaces those that its
 /// API names differently, such as a denial for a group.
-#[rustfmt::skip]
 pub(crate) fn code(kind: ErrorKind) -> Code {
     use ErrorKind::*;
     match kind {
@@ -17,17 +16,15 @@ pub(crate) fn code(kind: ErrorKind) -> Code {
         NotLeader | LeaderUnreachable | LeadershipLost | Stopping => Code::NOT_LEADER_OR_FOLLOWER,
         // a broker that is not ready does not claim that something does not exist
         NotReady | Starting => Code::LEADER_NOT_AVAILABLE,
-        NoAnswer | NoController | Stale | Overloaded | Throttled | InboxUnreachable | NoCursor
-        | UnderWay | Busy | Restarted | InboxFull | Reauthenticate => Code::REQUEST_TIMED_OUT,
         DiskFull | BacklogFull => Code::NOT_ENOUGH_REPLICAS,
-        NotRead | DamagedData | StoreFailed => Code::KAFKA_STORAGE_ERROR,
-        OffsetOutOfRange | RecordsRemoved => Code::OFFSET_OUT_OF_RANGE,
+        NotRead => Code::KAFKA_STORAGE_ERROR,
         OutOfOrder => Code::OUT_OF_ORDER_SEQUENCE_NUMBER,
         Fenced => Code::INVALID_PRODUCER_EPOCH,
         UnknownProducer => Code::UNKNOWN_PRODUCER_ID,
         TooLarge => Code::MESSAGE_TOO_LARGE,
-        InvalidBatch | InvalidRecords | Empty | InvalidProducer | ReservedProducer
-        => Code::INVALID_RECORD,
+        InvalidBatch | InvalidRecords | Empty | InvalidProducer | ReservedProducer => {
+            Code::INVALID_RECORD
+        }
         InvalidName | InternalName => Code::INVALID_TOPIC_EXCEPTION,
         InvalidPartitions => Code::INVALID_PARTITIONS,
         InvalidReplicas | TooFewBrokers => Code::INVALID_REPLICATION_FACTOR,
@@ -35,23 +32,19 @@ pub(crate) fn code(kind: ErrorKind) -> Code {
         NotDeclarable | Conflict => Code::POLICY_VIOLATION,
         FeatureNotEnabled => Code::UNSUPPORTED_VERSION,
         Denied => Code::TOPIC_AUTHORIZATION_FAILED,
-        Unauthenticated | Expired | Revoked | OtherPrincipal => Code::SASL_AUTHENTICATION_FAILED,
+        OtherPrincipal => Code::SASL_AUTHENTICATION_FAILED,
         UnsupportedMechanism => Code::UNSUPPORTED_SASL_MECHANISM,
         UnexpectedReply => Code::UNKNOWN_SERVER_ERROR,
-        // most of these concern only other protocols
-        UnknownSubscription | UnknownSnapshot | UnknownBroker | InboxClosed | NotScheduled
-        | NeverScheduled | Replaced | Exclusive | NotDelivered | AckIdExpired | LeaseTooLong
-        | SubscriptionExpired | NotADeadLetter | Undecodable | SubscriptionRecreated | BrokerPhase
-        | PartitionNotSet | InvalidDeliverAt | InvalidCount | InvalidMessagesMax | InvalidBytesMax
-        | InvalidMessages | WrongTopic | InvalidConsumer | InvalidOpen | InvalidAckId
-        | InvalidOffsets | TooManyRanges | InvalidDelay | InvalidDeadline | InvalidSeek
-        | InvalidAddress | InvalidRequest | InvalidPageToken | TooManyTopics | Invalid | InvalidMode
-        | NotCompacted | InvalidAckDeadline | InvalidBackoff | InvalidInFlight | InvalidDeliveries
-        | InvalidDeadLetterTopic | InvalidBacklog | InvalidStart | InvalidPriorities
-        | InvalidPattern | InvalidRoutingKeys | InvalidFilter | InvalidEndpoint | InvalidPush
-        | InvalidOwnerUid | InvalidRack | InvalidHello | NotAPeer | NotAMember | Removed
-        | OtherBroker | NameInUse | InvalidCommand | CommandNotForwarded | InvalidPlan
-        | PlanNotPrepared | ClusterFormed => Code::INVALID_REQUEST,
+        _ => match kind.class() {
+            Class::Unavailable | Class::Exhausted => Code::REQUEST_TIMED_OUT,
+            Class::OutOfRange => Code::OFFSET_OUT_OF_RANGE,
+            Class::Internal => Code::KAFKA_STORAGE_ERROR,
+            Class::Unauthenticated => Code::SASL_AUTHENTICATION_FAILED,
+            // most of these concern only other protocols
+            Class::NotFound | Class::Precondition | Class::Invalid | Class::Denied => {
+                Code::INVALID_REQUEST
+            }
+        },
     }
 }
 
@@ -125,6 +118,16 @@ pub(crate) async fn outcome<T>(
 mod tests {
     use super::*;
     use weir_engine::error::Retry;
+
+    #[test]
+    fn codes_stay_as_clients_know_them() {
+        let rows = include_str!("../../error-codes.txt").lines().map(str::split_whitespace);
+        for kind in ErrorKind::ALL {
+            let row = rows.clone().find(|row| row.clone().any(|name| name == format!("{kind:?}")));
+            let known = row.and_then(|mut row| row.nth(3)?.parse().ok());
+            assert_eq!(Some(code(*kind).0), known, "{kind:?}");
+        }
+    }
 
     #[test]
     fn clients_retry_every_error_that_can_pass() {

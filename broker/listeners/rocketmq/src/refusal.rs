@@ -1,7 +1,7 @@
 //! The table of errors.
 
 use crate::v2::{self, Code};
-use weir_engine::error::{Error, ErrorKind};
+use weir_engine::error::{Class, Error, ErrorKind};
 
 /// An error with its code in RocketMQ.
 #[derive(Clone, Debug)]
@@ -26,38 +26,33 @@ impl Refusal {
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
-        use ErrorKind::*;
-        let code = match error.kind {
-            UnknownTopic => Code::TopicNotFound,
-            UnknownSubscription | NotDeclarable => Code::ConsumerGroupNotFound,
-            NotScheduled | NeverScheduled => Code::MessageNotFound,
-            AckIdExpired | InvalidAckId | SubscriptionRecreated => Code::InvalidReceiptHandle,
-            InvalidFilter => Code::IllegalFilterExpression,
-            InvalidDeadline | InvalidDelay => Code::IllegalInvisibleTime,
-            InvalidDeliverAt => Code::IllegalDeliveryTime,
-            TooLarge => Code::MessageBodyTooLarge,
-            FeatureNotEnabled => Code::Unsupported,
-            // The table of gRPC is exhaustive, and decides for all other kinds.
-            other => of_class(weir_rpc::status::code(other)),
-        };
-        Self { code, error }
+        Self { code: code(error.kind), error }
     }
 }
 
-fn of_class(class: tonic::Code) -> Code {
-    use tonic::Code::*;
-    match class {
+fn code(kind: ErrorKind) -> Code {
+    use ErrorKind::*;
+    match (kind, kind.class()) {
+        (UnknownTopic, _) => Code::TopicNotFound,
+        (UnknownSubscription | NotDeclarable, _) => Code::ConsumerGroupNotFound,
+        (NotScheduled | NeverScheduled, _) => Code::MessageNotFound,
+        (AckIdExpired | InvalidAckId | SubscriptionRecreated, _) => Code::InvalidReceiptHandle,
+        (InvalidFilter, _) => Code::IllegalFilterExpression,
+        (InvalidDeadline | InvalidDelay, _) => Code::IllegalInvisibleTime,
+        (InvalidDeliverAt, _) => Code::IllegalDeliveryTime,
+        (TooLarge, _) => Code::MessageBodyTooLarge,
+        (FeatureNotEnabled, _) => Code::Unsupported,
+        (NoAnswer, _) => Code::ProxyTimeout,
+        (NotLeader, _) => Code::BadRequest,
+        (Replaced, _) | (_, Class::Unavailable) => Code::HaNotAvailable,
+        (_, Class::NotFound) => Code::NotFound,
+        (_, Class::Exhausted) => Code::TooManyRequests,
         // Clients do not know the code for a failed precondition.
-        InvalidArgument | FailedPrecondition | AlreadyExists => Code::BadRequest,
-        OutOfRange => Code::IllegalOffset,
-        Unauthenticated => Code::Unauthorized,
-        PermissionDenied => Code::Forbidden,
-        NotFound => Code::NotFound,
-        ResourceExhausted => Code::TooManyRequests,
-        Unavailable | Aborted => Code::HaNotAvailable,
-        DeadlineExceeded => Code::ProxyTimeout,
-        Unimplemented => Code::Unsupported,
-        Ok | Cancelled | Unknown | Internal | DataLoss => Code::InternalServerError,
+        (_, Class::Precondition | Class::Invalid) => Code::BadRequest,
+        (_, Class::OutOfRange) => Code::IllegalOffset,
+        (_, Class::Internal) => Code::InternalServerError,
+        (_, Class::Unauthenticated) => Code::Unauthorized,
+        (_, Class::Denied) => Code::Forbidden,
     }
 }
 
@@ -76,4 +71,19 @@ pub(crate) fn summary<'a>(mut all: impl Iterator<Item = &'a v2::Status>) -> Opti
         return Some(first.clone());
     }
     status(Code::MultipleResults, "the entries have different outcomes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn codes_stay_as_clients_know_them() {
+        let rows = include_str!("../../error-codes.txt").lines().map(str::split_whitespace);
+        for kind in ErrorKind::ALL {
+            let row = rows.clone().find(|row| row.clone().any(|name| name == format!("{kind:?}")));
+            let known = row.and_then(|mut row| row.nth(2)?.parse().ok());
+            assert_eq!(Some(code(*kind) as i32), known, "{kind:?}");
+        }
+    }
 }

@@ -5,9 +5,8 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::response::Response;
 use serde::Serialize;
-use tonic::Code;
 use weir_engine::Broker;
-use weir_engine::error::{Error, ErrorKind, Retry};
+use weir_engine::error::{Class, Error, ErrorKind};
 
 /// Creates the error for a request that cannot be read.
 pub(super) fn invalid(text: impl Into<String>) -> Error {
@@ -16,18 +15,16 @@ pub(super) fn invalid(text: impl Into<String>) -> Error {
 
 /// The status is 429 or 503 exactly if the unchanged request can succeed later.
 fn status(kind: ErrorKind) -> StatusCode {
-    match weir_rpc::status::code(kind) {
+    match kind.class() {
         _ if kind == ErrorKind::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
-        _ if kind.retry() != Retry::Never => StatusCode::SERVICE_UNAVAILABLE,
-        Code::InvalidArgument => StatusCode::BAD_REQUEST,
-        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
-        Code::PermissionDenied => StatusCode::FORBIDDEN,
-        Code::NotFound => StatusCode::NOT_FOUND,
-        Code::FailedPrecondition | Code::AlreadyExists | Code::Aborted | Code::OutOfRange => {
-            StatusCode::CONFLICT
-        }
-        _ => StatusCode::INTERNAL_SERVER_ERROR,
+        Class::NotFound => StatusCode::NOT_FOUND,
+        Class::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Class::Exhausted => StatusCode::TOO_MANY_REQUESTS,
+        Class::Precondition | Class::OutOfRange => StatusCode::CONFLICT,
+        Class::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+        Class::Invalid => StatusCode::BAD_REQUEST,
+        Class::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Class::Denied => StatusCode::FORBIDDEN,
     }
 }
 
@@ -102,17 +99,23 @@ impl<T> Outcomes<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weir_engine::error::Retry;
+
+    #[test]
+    fn codes_stay_as_clients_know_them() {
+        let rows = include_str!("../../../error-codes.txt").lines().map(str::split_whitespace);
+        for kind in ErrorKind::ALL {
+            let row = rows.clone().find(|row| row.clone().any(|name| name == format!("{kind:?}")));
+            let known = row.and_then(|mut row| row.nth(1)?.parse().ok());
+            assert_eq!(Some(status(*kind).as_u16()), known, "{kind:?}");
+        }
+    }
 
     #[test]
     fn clients_repeat_exactly_the_requests_that_can_succeed_unchanged() {
         for kind in ErrorKind::ALL {
             let status = status(*kind).as_u16();
             assert_eq!([429, 503].contains(&status), kind.retry() != Retry::Never, "{kind:?}");
-            assert_eq!(
-                status == 500,
-                ["STORE", "REPLY"].contains(&kind.reason()) && *kind != ErrorKind::RecordsRemoved,
-                "{kind:?}"
-            );
         }
     }
 }

@@ -3,12 +3,13 @@
 //! Raft entry. A call therefore waits for at most one earlier batch, and never for a timer.
 
 use crate::links::{Caller, ClientKey};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::publish::Batch;
 use weir_engine::{Broker, Messages};
 use weir_records::{self as records, Compression, Record};
@@ -24,7 +25,7 @@ type Key = (ClientKey, u64, u32);
 type Outcome = Result<u64, Error>;
 
 /// Calls that wait for the batch in flight.
-struct Waiting {
+struct NextBatch {
     broker: Broker,
     /// of the first call; authorization is the same for all
     session: Session,
@@ -36,7 +37,7 @@ struct Waiting {
 
 /// Has an entry for each client and partition with a batch in flight.
 #[derive(Clone, Default)]
-pub(crate) struct Combiner(Arc<Mutex<HashMap<Key, Option<Waiting>>>>);
+pub(crate) struct Combiner(Arc<Mutex<HashMap<Key, Option<NextBatch>>>>);
 
 /// The right to have a batch in flight. Dropping it publishes the calls that have waited.
 struct Turn(Combiner, Key);
@@ -48,10 +49,6 @@ enum Place {
 }
 
 impl Combiner {
-    fn table(&self) -> MutexGuard<'_, HashMap<Key, Option<Waiting>>> {
-        self.0.lock()
-    }
-
     /// Publishes records at this broker in one batch, and returns the first offset. The call must
     /// be authorized, because another one may represent it at the facade.
     pub(crate) async fn publish(
@@ -70,8 +67,9 @@ impl Combiner {
                 outcome => return outcome,
             },
         };
-        let to = (messages.topic.clone(), messages.topic_id, messages.partition);
-        append(caller.broker(), &caller.session, to, &messages.records).await
+        let Messages { ref topic, topic_id, partition, ref records, .. } = *messages;
+        let to = TopicPartition { topic: topic.clone(), topic_id, partition };
+        append(caller.broker(), &caller.session, to, records).await
     }
 
     fn enter(&self, caller: &Caller, messages: &Messages, bytes_max: usize) -> Place {
@@ -82,14 +80,14 @@ impl Combiner {
         {
             return Place::Alone;
         }
-        let mut table = self.table();
+        let mut table = self.0.lock();
         let waiting = match table.entry((caller.client(), messages.topic_id, messages.partition)) {
             Entry::Vacant(free) => {
                 let key = free.key().clone();
                 free.insert(None);
                 return Place::First(Turn(self.clone(), key));
             }
-            Entry::Occupied(busy) => busy.into_mut().get_or_insert_with(|| Waiting {
+            Entry::Occupied(busy) => busy.into_mut().get_or_insert_with(|| NextBatch {
                 broker: caller.broker().clone(),
                 session: caller.session.clone(),
                 topic: messages.topic.clone(),
@@ -111,7 +109,7 @@ impl Drop for Turn {
     fn drop(&mut self) {
         let Self(combiner, key) = &*self;
         let waiting = {
-            let mut table = combiner.table();
+            let mut table = combiner.0.lock();
             let waiting = table.get_mut(key).and_then(Option::take);
             if waiting.is_none() {
                 table.remove(key);
@@ -125,15 +123,16 @@ impl Drop for Turn {
     }
 }
 
-impl Waiting {
+impl NextBatch {
     async fn publish(self, turn: Turn) {
-        let (mut records, mut calls) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut calls = Vec::new();
         for (own, to) in self.calls.into_iter().filter(|(_, to)| !to.is_closed()) {
             calls.push((records.len() as u64, to));
             records.extend(own);
         }
         let (_, topic_id, partition) = turn.1;
-        let to = (self.topic, topic_id, partition);
+        let to = TopicPartition { topic: self.topic, topic_id, partition };
         let cancelled = async {
             for (_, to) in &mut calls {
                 to.closed().await;
@@ -153,7 +152,7 @@ impl Waiting {
 async fn append(
     broker: &Broker,
     session: &Session,
-    (topic, topic_id, partition): (String, u64, u32),
+    TopicPartition { topic, topic_id, partition }: TopicPartition,
     records: &[Record],
 ) -> Outcome {
     let data = records::encode(records, Compression::None, None)

@@ -2,7 +2,8 @@
 
 use crate::allowance::Allowance;
 use crate::combine::Combiner;
-use crate::links::{Caller, Node, from_peer, once_known};
+use crate::leader::Leader;
+use crate::links::{Caller, Node, once_known};
 use crate::producers::Producers;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -13,10 +14,7 @@ use weir_engine::error::Error;
 use weir_engine::facade::fetch::Position;
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::subscribe::seek::Target;
-use weir_proto::v1::publisher_client::PublisherClient;
-use weir_proto::v1::subscriber_client::SubscriberClient;
-use weir_proto::v1::{self, seek_request::To};
-use weir_rpc::forwarded::{Connector, ForwardChannel};
+use weir_rpc::forwarded::Connector;
 use weir_security::{Action, Session};
 
 /// Number of partitions that one request calls at a time.
@@ -35,7 +33,8 @@ pub struct Gateway {
 impl Gateway {
     /// Creates the gateway of a broker, which reaches the others through `connector`.
     pub fn new(broker: Broker, connector: Connector) -> Self {
-        let (partitions, undecoded) = (Allowance::of_partitions(), Allowance::of_undecoded_bytes());
+        let partitions = Allowance::of_partitions();
+        let undecoded = Allowance::of_undecoded_bytes();
         let node = Arc::new(Node { broker, connector, partitions, undecoded });
         Self { node, producers: Producers::start(), combiner: Combiner::default() }
     }
@@ -54,15 +53,14 @@ impl Gateway {
         Ok(self.caller(self.broker().quotas().admit_request(session).await?))
     }
 
-    /// Calls the leader of a partition, and repeats the call after a failover. `call` receives the
-    /// channel to the leader, or `None` for this broker. It must authorize the request; this broker
-    /// is called if the partition does not exist.
+    /// Calls the leader of a partition, and repeats the call after a failover. `call` must authorize
+    /// the request; this broker is called if the partition does not exist.
     pub async fn at_leader<T, R: Future<Output = Result<T, Error>>>(
         &self,
         session: &Session,
         topic: &str,
         partition: u32,
-        call: impl Fn(Option<ForwardChannel>) -> R,
+        call: impl Fn(Leader) -> R,
     ) -> Result<T, Error> {
         self.caller(session.clone()).at_leader((topic, partition), Duration::ZERO, call).await
     }
@@ -74,23 +72,28 @@ impl Gateway {
         at: &'a Position,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            let &Position { ref topic, topic_id, partition, offset } = at;
-            let route = self.broker().topic_route(session, Action::Publish, topic)?;
+            let route = self.broker().topic_route(session, Action::Publish, &at.topic)?;
             let schedule = self.broker().schedules.log_of(route.id);
-            let call = |peer| async move {
-                let Some(peer) = peer else {
-                    let schedules = &self.broker().schedules;
-                    return schedules.cancel(session, topic, topic_id, partition, offset).await;
-                };
-                let (topic, partition, offset) = (topic.clone(), Some(partition), Some(offset));
-                let request = v1::CancelScheduledRequest { topic, partition, offset, topic_id };
-                PublisherClient::new(peer)
-                    .cancel_scheduled(request)
-                    .await
-                    .map(drop)
-                    .map_err(from_peer)
-            };
-            self.at_leader(session, &schedule, partition, call).await
+            let caller = &self.caller(session.clone());
+            let cancel = |leader: Leader| leader.cancel_scheduled(caller, at.clone());
+            caller.at_leader((&schedule, at.partition), Duration::ZERO, cancel).await
+        })
+    }
+
+    /// Returns the smallest offset that a subscription has not acknowledged in a partition.
+    pub fn position<'a>(
+        &'a self,
+        session: &'a Session,
+        of: SubscriptionPartition,
+    ) -> BoxFuture<'a, Result<u64, Error>> {
+        Box::pin(async move {
+            let SubscriptionPartition { ref subscription, ref topic, partition, .. } = of;
+            let all = &self.broker().subscriptions;
+            all.partitions(session, Action::Consume, subscription, Some(topic), Some(partition))?;
+            let caller = &self.caller(session.clone());
+            caller.permit(of.clone())?;
+            let position = |leader: Leader| leader.position(caller, of.clone());
+            caller.at_leader((topic, partition), Duration::ZERO, position).await
         })
     }
 
@@ -108,39 +111,13 @@ impl Gateway {
             let find =
                 || subscriptions.partitions(session, Action::Seek, subscription, None, partition);
             let places = futures::stream::iter(once_known(find).await?).map(Ok);
-            places.try_for_each_concurrent(CALLS_MAX, |at| self.seek_one(session, at, &to)).await
+            let caller = &self.caller(session.clone());
+            let to = &to;
+            let seek = |at: SubscriptionPartition| async move {
+                let seek = |leader: Leader| leader.seek(caller, at.clone(), to.clone());
+                caller.at_leader((&at.topic, at.partition), Duration::ZERO, seek).await
+            };
+            places.try_for_each_concurrent(CALLS_MAX, seek).await
         })
-    }
-
-    async fn seek_one(
-        &self,
-        session: &Session,
-        place: SubscriptionPartition,
-        to: &Target,
-    ) -> Result<(), Error> {
-        let call = |peer| {
-            let (place, to) = (place.clone(), to.clone());
-            async move {
-                let Some(peer) = peer else {
-                    return self.broker().subscriptions.seek(session, place, to).await.map(drop);
-                };
-                let request = v1::SeekRequest {
-                    subscription: place.subscription,
-                    subscription_id: place.subscription_id,
-                    topic: place.topic,
-                    topic_id: place.topic_id,
-                    partition: Some(place.partition),
-                    to: Some(match to {
-                        Target::Offset(offset) => To::Offset(offset),
-                        Target::Time(time_ms) => To::TimeMs(time_ms),
-                        Target::Earliest => To::Earliest(true),
-                        Target::Latest => To::Latest(true),
-                        Target::Snapshot(name) => To::Snapshot(name),
-                    }),
-                };
-                SubscriberClient::new(peer).seek(request).await.map(drop).map_err(from_peer)
-            }
-        };
-        self.at_leader(session, &place.topic, place.partition, call).await
     }
 }

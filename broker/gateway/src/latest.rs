@@ -3,7 +3,8 @@
 
 use crate::allowance::Taken;
 use crate::gateway::Gateway;
-use crate::links::{Caller, from_peer, once_known};
+use crate::leader::{Leader, record_bytes};
+use crate::links::{Caller, once_known};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -11,7 +12,6 @@ use std::time::Duration;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::memory::unpack::LogRecord;
-use weir_proto::v1::{self, log_client::LogClient};
 use weir_security::{Action, Session};
 
 /// Limit of a key in bytes, since the call to each partition has a copy.
@@ -49,19 +49,20 @@ impl Gateway {
             }
             let partitions = partition.map_or(0..route.partitions, |only| only..only + 1);
             let caller = self.admit(session).await?;
-            let _room = caller.room_for(partitions.len().min(CALLS_MAX))?;
+            let _reserved = caller.reserve(partitions.len().min(CALLS_MAX))?;
             // Within one millisecond, the key has more likely moved to its partition than from it.
             let usual = weir_records::partition_of(&key, route.partitions);
             let order = |l: &Latest| (l.found.append_time_ms, l.partition == usual, l.partition);
-            let (topic_id, mut latest) = (route.id, None);
-            let at = |partition| TopicPartition { topic: topic.into(), topic_id, partition };
-            let mut answers = futures::stream::iter(partitions)
+            let mut latest = None;
+            let at =
+                |partition| TopicPartition { topic: topic.into(), topic_id: route.id, partition };
+            let mut responses = futures::stream::iter(partitions)
                 .map(|partition| in_partition(&caller, at(partition), &key))
                 .buffer_unordered(CALLS_MAX);
-            while let Some(answer) = answers.try_next().await? {
-                latest = latest.into_iter().chain(answer).max_by_key(order);
+            while let Some(found) = responses.try_next().await? {
+                latest = latest.into_iter().chain(found).max_by_key(order);
             }
-            Ok((topic_id, latest))
+            Ok((route.id, latest))
         })
     }
 }
@@ -71,26 +72,10 @@ async fn in_partition(
     at: TopicPartition,
     key: &Bytes,
 ) -> Result<Option<Latest>, Error> {
-    let at = &at;
-    let call = |peer| async move {
-        let Some(peer) = peer else {
-            return caller.broker().latest(&caller.session, at, key).await;
-        };
-        let (topic, topic_id, partition) = (at.topic.clone(), at.topic_id, Some(at.partition));
-        let request = v1::GetLatestRequest { topic, key: key.clone(), partition, topic_id };
-        let mut log = LogClient::new(peer).max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-        let v1::GetLatestResponse { message, offset, append_time_ms, .. } =
-            log.get_latest(request).await.map_err(from_peer)?.into_inner();
-        let found = message.map(|m| LogRecord { offset, append_time_ms, record: m.into() });
-        caller.count_bytes(found.as_ref().map_or(0, bytes_of));
-        Ok(found)
-    };
-    let found = caller.at_leader((&at.topic, at.partition), Duration::ZERO, call).await?;
+    let latest = |leader: Leader| leader.latest(caller, at.clone(), key.clone());
+    let found = caller.at_leader((&at.topic, at.partition), Duration::ZERO, latest).await?;
     let Some(found) = found else { return Ok(None) };
-    let taken = caller.node.undecoded.take(&caller.session.principal.name, bytes_of(&found))?;
+    let bytes = record_bytes(&found.record);
+    let taken = caller.node.undecoded.take(&caller.session.principal.name, bytes)?;
     Ok(Some(Latest { partition: at.partition, found, taken }))
-}
-
-fn bytes_of(found: &LogRecord) -> usize {
-    size_of_val(&found.record.headers[..]) + weir_records::encoded_bytes_max(&found.record)
 }

@@ -8,15 +8,16 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tonic::{Code, Status};
 use weir_client::Error as LinkError;
 use weir_client::follow::{self, Leader, Links};
 use weir_engine::Broker;
-use weir_engine::error::{Error, ErrorKind};
+use weir_engine::error::{Class, Error, ErrorKind, Retry};
 use weir_engine::metrics::GatewayMetrics;
 use weir_engine::model::BrokerId;
 use weir_engine::publish::Batch;
+use weir_engine::subscribe::{Permitted, SubscriptionPartition};
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_proto::v1::{self, publish_ack::Outcome};
 use weir_rpc::forwarded::{Connector, ForwardChannel};
@@ -25,8 +26,6 @@ use weir_security::{Principal, Session};
 
 /// Time for which a request waits for a leader.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
-/// Interval at which an open call checks whether its leader was replaced.
-const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time to wait for the metadata of an object that was just created at another broker.
 const KNOWN_WITHIN: Duration = Duration::from_millis(100);
 
@@ -75,11 +74,10 @@ pub(crate) fn unreachable(why: &str) -> Error {
     Error::new(ErrorKind::LeaderUnreachable, text)
 }
 
-/// Returns true if a call fails only until a failover or a restart is complete.
+/// Returns true if a call fails only until a failover or a restart is complete. The gateway repeats
+/// such calls. It reports an exhausted resource at once, so that the client slows down.
 pub(crate) fn is_passing(error: &Error) -> bool {
-    use ErrorKind::{NoAnswer, NotLeader, Restarted};
-    matches!(error.kind, NotLeader | NoAnswer | Restarted)
-        || status::code(error.kind) == Code::Unavailable
+    error.kind.retry() != Retry::Never && error.kind.class() != Class::Exhausted
 }
 
 /// Repeats a lookup for a moment while its topic or subscription is unknown.
@@ -115,14 +113,19 @@ impl Caller {
         self.session.via.is_some()
     }
 
-    /// Takes room for a call that waits at a number of partitions. Fails with `Overloaded`.
-    pub(crate) fn room_for(&self, partitions: usize) -> Result<Taken, Error> {
+    /// Decides whether the caller may consume a subscription.
+    pub(crate) fn permit(&self, at: SubscriptionPartition) -> Result<Permitted, Error> {
+        self.broker().subscriptions.permit(&self.session, at)
+    }
+
+    /// Reserves the state of a call that waits at a number of partitions. Fails with `Overloaded`.
+    pub(crate) fn reserve(&self, partitions: usize) -> Result<Taken, Error> {
         self.node.partitions.take(&self.session.principal.name, partitions.saturating_sub(1))
     }
 
-    /// Enlarges the room of a call whose partitions have become more. Fails with `Overloaded`.
-    pub(crate) fn enlarge(&self, room: &mut Taken, partitions: usize) -> Result<(), Error> {
-        room.merge(self.room_for(partitions.saturating_sub(room.amount()))?);
+    /// Enlarges the reservation of a call whose partitions have become more. Fails with `Overloaded`.
+    pub(crate) fn enlarge(&self, reserved: &mut Taken, partitions: usize) -> Result<(), Error> {
+        reserved.merge(self.reserve(partitions.saturating_sub(reserved.amount()))?);
         Ok(())
     }
 
@@ -132,75 +135,14 @@ impl Caller {
     }
 
     /// Returns the channel to a broker, or `None` for this one.
-    fn peer(&self, to: BrokerId) -> Result<Option<ForwardChannel>, Error> {
+    pub(crate) fn peer(&self, to: BrokerId) -> Result<Option<ForwardChannel>, Error> {
         (to != self.broker().id()).then(|| (self.node.connector)(to, &self.session)).transpose()
-    }
-
-    /// Calls the leader of a partition until it gives a final answer. A call may wait for messages
-    /// for `wait`.
-    pub(crate) async fn at_leader<T, R: Future<Output = Result<T, Error>>>(
-        &self,
-        at: (&str, u32),
-        wait: Duration,
-        call: impl Fn(Option<ForwardChannel>) -> R,
-    ) -> Result<T, Error> {
-        let call = &call;
-        let attempt = |leader: Leader<BrokerId>| async move {
-            match self.attempt(at, leader.broker, wait, call).await {
-                Err(error) if is_passing(&error) => {
-                    self.metrics().retried(error.kind.reason());
-                    Err(error.message)
-                }
-                answer => Ok(answer),
-            }
-        };
-        if !self.is_forwarded() {
-            match follow::at_leader(self, at, wait + PATIENCE, attempt).await {
-                // the facade decides whether the caller may know that the partition is missing
-                Err(LinkError::Refused { .. }) => {}
-                answer => return answer.map_err(from_link)?,
-            }
-        }
-        call(None).await.map_err(|error| self.without_redirection(error))
     }
 
     /// Replaces the errors on which only a caller that follows leaders can act.
     pub(crate) fn without_redirection(&self, error: Error) -> Error {
         let is_redirection = matches!(error.kind, ErrorKind::NotLeader | ErrorKind::NoAnswer);
         if is_redirection && !self.is_forwarded() { unreachable(&error.message) } else { error }
-    }
-
-    /// Makes one call. It is abandoned if a remote leader is replaced or does not answer.
-    pub(crate) async fn attempt<T, R: Future<Output = Result<T, Error>>>(
-        &self,
-        at: (&str, u32),
-        leader: BrokerId,
-        wait: Duration,
-        call: impl Fn(Option<ForwardChannel>) -> R,
-    ) -> Result<T, Error> {
-        let Some(peer) = self.peer(leader)? else { return call(None).await };
-        self.metrics().forwarded(self.session.origin.protocol);
-        let begun = Instant::now();
-        let answer = tokio::select! {
-            biased;
-            answer = call(Some(peer)) => answer,
-            error = self.replaced(at, leader) => Err(error),
-            () = sleep(wait + PATIENCE) => Err(unreachable("it does not answer")),
-        };
-        if wait.is_zero() {
-            self.metrics().answered(begun.elapsed());
-        }
-        answer
-    }
-
-    /// Waits until another broker leads a partition. A failed machine ends no call by itself.
-    pub(crate) async fn replaced(&self, at: (&str, u32), leader: BrokerId) -> Error {
-        loop {
-            sleep(LEADER_CHECK_INTERVAL).await;
-            if self.leader(at.0, at.1).is_some_and(|now| now.broker != leader) {
-                return unreachable("it was replaced");
-            }
-        }
     }
 
     fn publish_here(&self, mut batches: mpsc::Receiver<v1::PublishBatch>) -> <Self as Links>::Acks {
@@ -252,7 +194,8 @@ impl Links for Caller {
         };
         let request = follow::publish_request(batches, is_paced);
         let acks = PublisherClient::new(peer).publish_stream(request).await?.into_inner();
-        let (caller, open) = (self.clone(), self.metrics().open_stream());
+        let caller = self.clone();
+        let open = self.metrics().open_stream();
         let count = move |ack: &Result<v1::PublishAck, Status>| {
             let _until_the_end = &open;
             let error = match ack {

@@ -3,7 +3,7 @@
 //! therefore share batches, and single calls do not fill the partition's table of producers.
 
 use crate::links::{Caller, ClientKey, PATIENCE, from_link};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ impl Table {
         self.count = self.clients.values().map(|client| client.producers.len()).sum();
     }
 
-    fn make_room(&mut self) {
+    fn close_least_recent(&mut self) {
         if self.count >= PRODUCERS_MAX {
             let all = self.clients.values().flat_map(|client| client.producers.values());
             let mut times: Vec<Instant> = all.map(|(_, used)| *used).collect();
@@ -74,10 +74,6 @@ impl Producers {
         producers
     }
 
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock()
-    }
-
     /// Publishes records in one batch of at most `batch_bytes_max`, once, and returns the first
     /// offset. Waits for memory.
     pub(crate) async fn publish(
@@ -90,7 +86,8 @@ impl Producers {
             Options { linger: Duration::ZERO, deadline: PATIENCE, ..Default::default() };
         options.batch_bytes = options.batch_bytes.min(batch_bytes_max);
         let (producer, memory) = self.find_or_start(caller, &messages, &options);
-        let (bytes, begun) = (weir_records::batch_bytes_max(&messages.records), Instant::now());
+        let bytes = weir_records::batch_bytes_max(&messages.records);
+        let begun = Instant::now();
         let share = memory.acquire_many(bytes.min(CLIENT_BYTES_MAX) as u32).await;
         let share = (&memory, share.expect("never closed"));
         let budget = Some(caller.broker().budget().relayed.take(bytes).await);
@@ -115,8 +112,9 @@ impl Producers {
         to: &Messages,
         options: &Options,
     ) -> (Arc<Producer>, Arc<Semaphore>) {
-        let (table, now) = (&mut *self.table(), Instant::now());
-        table.make_room();
+        let table = &mut *self.0.lock();
+        let now = Instant::now();
+        table.close_least_recent();
         let client = table.clients.entry(caller.client()).or_insert_with(|| Client {
             memory: Arc::new(Semaphore::new(CLIENT_BYTES_MAX)),
             ids: Arc::new(ProducerIds::for_partitions(IDS)),
@@ -147,6 +145,6 @@ async fn close_idle(producers: Weak<Producers>) {
     loop {
         tokio::time::sleep(IDLE_MAX / 5).await;
         let Some(producers) = producers.upgrade() else { return };
-        producers.table().retain(|used| used.elapsed() < IDLE_MAX);
+        producers.0.lock().retain(|used| used.elapsed() < IDLE_MAX);
     }
 }

@@ -2,7 +2,8 @@
 //! parallel, and the batches of one partition in order.
 
 use crate::gateway::{CALLS_MAX, Gateway};
-use crate::links::{Caller, from_peer, once_known};
+use crate::leader::Leader;
+use crate::links::{Caller, once_known};
 use crate::message;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -11,7 +12,6 @@ use std::time::Duration;
 use weir_engine::TopicRoute;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::{Identity, MESSAGE_ID_BYTES_MAX, Messages};
-use weir_proto::v1::{self, publisher_client::PublisherClient};
 use weir_records::{self as records, Record, Stamp};
 use weir_security::{Action, Session};
 
@@ -154,7 +154,8 @@ impl Publish {
             first.get_or_insert(partition);
             let at = partitions.binary_search_by_key(&partition, |p| p[0].messages.partition);
             let (Ok(at) | Err(at)) = at.inspect_err(|at| partitions.insert(*at, Vec::new()));
-            let (parts, bytes) = (&mut partitions[at], records::encoded_bytes_max(&record));
+            let parts = &mut partitions[at];
+            let bytes = records::encoded_bytes_max(&record);
             let fits = |last: &Part| {
                 id.is_none()
                     && last.messages.identity == identity
@@ -197,7 +198,8 @@ impl Gateway {
         mut request: Publish,
     ) -> BoxFuture<'a, Result<Vec<Result<Published, Error>>, Error>> {
         Box::pin(async move {
-            let (identity, broker) = (request.check()?, self.broker());
+            let identity = request.check()?;
+            let broker = self.broker();
             weir_engine::names::check_not_internal(&request.topic)?;
             let to =
                 once_known(|| broker.topic_route(session, Action::Publish, &request.topic)).await?;
@@ -240,7 +242,8 @@ impl Gateway {
     ) {
         let mut failure = None;
         for Part { messages, indexes, .. } in parts {
-            let (partition, is_scheduled) = (messages.partition, !messages.due_ms.is_empty());
+            let partition = messages.partition;
+            let is_scheduled = !messages.due_ms.is_empty();
             let base = match failure {
                 None => self.publish_batch(caller, to, messages).await,
                 Some(failure) => Err(failure),
@@ -260,13 +263,16 @@ impl Gateway {
         to: TopicRoute,
         messages: Messages,
     ) -> Result<u64, Error> {
-        let (broker, session) = (self.broker(), &caller.session);
+        let broker = self.broker();
         if caller.is_forwarded() || !messages.due_ms.is_empty() {
-            let appended = broker.publish_messages(session, messages).await;
+            let appended = broker.publish_messages(&caller.session, messages).await;
             return Ok(appended.map_err(|error| caller.without_redirection(error))?.base_offset);
         }
         if messages.identity != Identity::None {
-            return Box::pin(publish_identified(caller, &messages)).await;
+            // by the caller's own stamp or id, the leader detects repetitions
+            let at = (&*messages.topic, messages.partition);
+            let publish = |leader: Leader| leader.publish(caller, messages.clone());
+            return Box::pin(caller.at_leader(at, Duration::ZERO, publish)).await;
         }
         let Messages { ref topic, partition, ref records, .. } = messages;
         // checked here too, because the leader would refuse a batch with the records of other calls
@@ -286,33 +292,4 @@ impl Gateway {
         }
         Box::pin(self.producers.publish(caller, messages, to.batch_bytes_max)).await
     }
-}
-
-/// Passes on a batch with the caller's own stamp or id, by which the leader detects repetitions.
-async fn publish_identified(caller: &Caller, messages: &Messages) -> Result<u64, Error> {
-    let call = |peer| async move {
-        let messages = messages.clone();
-        let Some(peer) = peer else {
-            let appended = caller.broker().publish_messages(&caller.session, messages).await?;
-            return Ok(appended.base_offset);
-        };
-        caller.count_bytes(records::batch_bytes_max(&messages.records));
-        let mut request = v1::PublishRequest {
-            topic: messages.topic,
-            topic_id: messages.topic_id,
-            partition: Some(messages.partition),
-            messages: messages.records.into_iter().map(Into::into).collect(),
-            ..Default::default()
-        };
-        match messages.identity {
-            Identity::Producer(Stamp { id, sequence, .. }) => {
-                request.producer = Some(v1::ProducerStamp { id: id as u64, sequence });
-            }
-            Identity::MessageId(id) => request.message_id = id,
-            Identity::None => {}
-        }
-        let answer = PublisherClient::new(peer).publish(request).await.map_err(from_peer)?;
-        Ok(answer.into_inner().base_offset)
-    };
-    caller.at_leader((&messages.topic, messages.partition), Duration::ZERO, call).await
 }

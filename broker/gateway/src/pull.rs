@@ -4,9 +4,9 @@
 //! releases all its leases before it answers, so that the next pull cannot overtake them.
 
 use crate::gateway::{CALLS_MAX, Gateway};
-use crate::links::{PATIENCE, from_peer, is_passing, once_known, unreachable};
+use crate::leader::{Leader, body, subscriber};
+use crate::links::{PATIENCE, is_passing, once_known, unreachable};
 use crate::received::{Handover, Received, Source, is_gone};
-use crate::settle::ms;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use std::hash::{BuildHasher as _, RandomState};
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use weir_engine::error::Error;
 use weir_engine::memory::budget::{ANSWER_BYTES_MAX, Answers};
 use weir_engine::subscribe::PullLease;
-use weir_proto::v1::{self, subscriber_client::SubscriberClient};
+use weir_proto::v1;
 use weir_rpc::bounds;
 use weir_security::{Action, Session};
 
@@ -52,8 +52,15 @@ pub struct PullSpec {
 
 impl Default for PullSpec {
     fn default() -> Self {
-        let (consumer, wait, deadline, one_per_key, topic, partition) = Default::default();
-        Self { consumer, messages_max: 100, wait, deadline, one_per_key, topic, partition }
+        Self {
+            consumer: String::new(),
+            messages_max: 100,
+            wait: Duration::ZERO,
+            deadline: None,
+            one_per_key: false,
+            topic: None,
+            partition: None,
+        }
     }
 }
 
@@ -69,33 +76,36 @@ impl Gateway {
     ) -> BoxFuture<'a, Result<Received, Error>> {
         Box::pin(async move {
             let max = bounds::messages(Some(spec.messages_max))?;
-            let ms = spec.deadline.map(ms).map(bounds::deadline).transpose()?;
+            let ms = spec.deadline.map(|time| time.as_millis().try_into().unwrap_or(u64::MAX));
+            ms.map(bounds::deadline).transpose()?;
             let lease = PullLease { ms, one_per_key: spec.one_per_key };
             bounds::consumer(&spec.consumer)?;
             let until = Instant::now() + spec.wait.min(WAIT_MAX);
-            let (all, topic) = (&self.broker().subscriptions, spec.topic.as_deref());
+            let all = &self.broker().subscriptions;
+            let topic = spec.topic.as_deref();
             let find =
                 || all.partitions(session, Action::Consume, subscription, topic, spec.partition);
             let mut places = once_known(find).await?;
             let caller = self.admit(session).await?;
-            let source = |place| {
-                let (consumer, answers) = (spec.consumer.clone(), answers.clone());
-                Arc::new(Source { caller: caller.clone(), place, consumer, answers })
-            };
+            let source = |place| Source::new(&caller, place, &spec.consumer, answers);
             loop {
-                let _room = caller.room_for(places.len())?;
+                let _reserved = caller.reserve(places.len())?;
                 let sources: Vec<_> = places.into_iter().map(source).collect();
                 let wait = until.duration_since(Instant::now()).min(PROBE_WAIT_MAX);
                 let received = match &sources[..] {
-                    [only] if spec.wait.is_zero() => take(only.clone(), max, lease).await?,
-                    _ => round(sources, wait, (max, lease)).await?,
+                    [only] if spec.wait.is_zero() => take(only, max, lease).await?,
+                    _ => round(sources, wait, max, lease).await?,
                 };
                 if let Some(received) = received {
                     return Ok(received);
                 }
                 if Instant::now() >= until {
-                    let (held, handover) = (answers.take(0).await, Handover::default());
-                    return Ok(Received { messages: Vec::new(), held, handover });
+                    let held = answers.take(0).await;
+                    return Ok(Received {
+                        messages: Vec::new(),
+                        held,
+                        handover: Handover::default(),
+                    });
                 }
                 places = find()?;
             }
@@ -108,7 +118,8 @@ impl Gateway {
 async fn round(
     mut sources: Vec<Arc<Source>>,
     wait: Duration,
-    (max, lease): (u32, PullLease),
+    max: u32,
+    lease: PullLease,
 ) -> Result<Option<Received>, Error> {
     let count = sources.len();
     let waits = (1..=CALLS_MAX).contains(&count);
@@ -120,7 +131,8 @@ async fn round(
     let mut later = sources.into_iter().map(|source| probe(source, until));
     probes.extend(later.next());
     let mut first = timeout(2 * GATHER, probes.next()).await.ok().flatten();
-    let (mut all, mut limit): (Option<Received>, _) = (None, until + PATIENCE);
+    let mut all: Option<Received> = None;
+    let mut limit = until + PATIENCE;
     let mut failure = (count > 0).then(|| unreachable("no leader answers"));
     loop {
         if first.is_none() {
@@ -128,10 +140,10 @@ async fn round(
             first = timeout_at(limit, probes.next()).await.ok().flatten();
         }
         let Some((source, probed)) = first.take() else { break };
-        let room = max - all.as_ref().map_or(0, |all| all.messages.len() as u32);
+        let wanted = max - all.as_ref().map_or(0, |all| all.messages.len() as u32);
         let is_ready = matches!(probed, Ok(true));
         let taken = match probed {
-            Ok(true) => take(source.clone(), room, lease).await,
+            Ok(true) => take(&source, wanted, lease).await,
             other => other.map(|_| None),
         };
         match (taken, &mut all) {
@@ -179,65 +191,66 @@ fn request(source: &Source) -> v1::PullMessagesRequest {
 
 /// Waits until a message is ready for the consumer. The result is false if the time is over before.
 async fn probe(source: Arc<Source>, until: Instant) -> (Arc<Source>, Result<bool, Error>) {
-    let (of, wait) = (&source, || until.duration_since(Instant::now()));
-    let call = |peer| async move {
-        let Some(peer) = peer else {
-            let subscriptions = &of.caller.broker().subscriptions;
-            return subscriptions.probe(&of.permit()?, &of.consumer, wait()).await;
-        };
-        let wait_ms = ms(wait()) as u32;
-        let request = v1::PullMessagesRequest { probe: true, wait_ms, ..request(of) };
-        Ok(SubscriberClient::new(peer).pull(request).await.map_err(from_peer)?.into_inner().ready)
-    };
-    let is_ready = of.caller.at_leader(of.at(), wait(), call).await;
+    let wait = || until.duration_since(Instant::now());
+    let probe = |leader: Leader| leader.probe(&source, wait());
+    let is_ready = source.caller.at_leader(source.at(), wait(), probe).await;
     (source, is_ready)
 }
 
 /// Leases the messages that are ready in one partition.
-async fn take(source: Arc<Source>, max: u32, lease: PullLease) -> Result<Option<Received>, Error> {
-    let call = |peer| {
-        let source = source.clone();
-        async move {
-            let Some(peer) = peer else { return take_here(&source, max, lease).await };
-            // A task receives the answer of a cancelled call, and so releases its messages.
-            let task = tokio::spawn(timeout(PATIENCE, async move {
-                let request = v1::PullMessagesRequest {
-                    messages_max: Some(max),
-                    lease_ms: lease.ms,
-                    one_per_key: lease.one_per_key,
-                    ..request(&source)
-                };
-                let mut leader = SubscriberClient::new(peer)
-                    .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-                let answer = leader.pull(request).await.map_err(from_peer)?.into_inner();
-                let (messages, bytes) = source.decode(answer.messages);
-                let leases = source.leases(&messages);
-                // the pull itself may hold the memory, so the wait is limited
-                let held = timeout(PAUSE, source.answers.take(bytes)).await;
-                let Some(held) = held.ok().filter(|_| bytes > 0) else {
-                    Handover(vec![leases]).release().await;
-                    return Ok(None);
-                };
-                Ok(Some(source.received(messages, held, leases)))
-            }));
-            let answer = task.await.map_err(|_| Error::stopping())?;
-            answer.map_err(|_| unreachable("it does not answer"))?
-        }
-    };
-    source.caller.at_leader(source.at(), Duration::ZERO, call).await
+async fn take(source: &Arc<Source>, max: u32, lease: PullLease) -> Result<Option<Received>, Error> {
+    let take = |leader: Leader| leader.take(source.clone(), max, lease);
+    source.caller.at_leader(source.at(), Duration::ZERO, take).await
 }
 
-async fn take_here(
-    source: &Arc<Source>,
-    max: u32,
-    lease: PullLease,
-) -> Result<Option<Received>, Error> {
-    let Source { caller, consumer, answers, .. } = &**source;
-    let (place, broker, limits) = (source.permit()?, caller.broker(), (max.into(), Duration::ZERO));
-    broker.quotas().admit_pull(&caller.session).await?;
-    let pulled = broker.subscriptions.pull_leased(&place, consumer, limits, lease, answers);
-    let (messages, Some((held, release))) = pulled.await? else { return Ok(None) };
-    release.cancel();
-    let leases = source.leases(&messages);
-    Ok(Some(source.received(messages, held, leases)))
+impl Leader {
+    async fn probe(self, of: &Source, wait: Duration) -> Result<bool, Error> {
+        let Self::Remote(peer) = self else {
+            return of.caller.broker().subscriptions.probe(&of.permit()?, &of.consumer, wait).await;
+        };
+        let wait_ms = wait.as_millis() as u32;
+        let request = v1::PullMessagesRequest { probe: true, wait_ms, ..request(of) };
+        Ok(body(subscriber(peer).pull(request).await)?.ready)
+    }
+
+    async fn take(
+        self,
+        source: Arc<Source>,
+        max: u32,
+        lease: PullLease,
+    ) -> Result<Option<Received>, Error> {
+        let Self::Remote(peer) = self else {
+            let Source { caller, consumer, answers, .. } = &*source;
+            let place = source.permit()?;
+            caller.broker().quotas().admit_pull(&caller.session).await?;
+            let all = &caller.broker().subscriptions;
+            let pulled =
+                all.pull_leased(&place, consumer, (max.into(), Duration::ZERO), lease, answers);
+            let (messages, Some((held, release))) = pulled.await? else { return Ok(None) };
+            release.cancel();
+            let leases = source.leases(&messages);
+            return Ok(Some(source.received(messages, held, leases)));
+        };
+        // A task receives the response to a cancelled call, and so releases its messages.
+        let task = tokio::spawn(timeout(PATIENCE, async move {
+            let request = v1::PullMessagesRequest {
+                messages_max: Some(max),
+                lease_ms: lease.ms,
+                one_per_key: lease.one_per_key,
+                ..request(&source)
+            };
+            let (messages, bytes) =
+                source.decode(body(subscriber(peer).pull(request).await)?.messages);
+            let leases = source.leases(&messages);
+            // the pull itself may hold the memory, so the wait is limited
+            let held = timeout(PAUSE, source.answers.take(bytes)).await;
+            let Some(held) = held.ok().filter(|_| bytes > 0) else {
+                Handover(vec![leases]).release().await;
+                return Ok(None);
+            };
+            Ok(Some(source.received(messages, held, leases)))
+        }));
+        let taken = task.await.map_err(|_| Error::stopping())?;
+        taken.map_err(|_| unreachable("it does not answer"))?
+    }
 }

@@ -2,8 +2,8 @@
 
 use crate::allowance::Taken;
 use crate::gateway::{CALLS_MAX, Gateway};
-use crate::links::{Caller, from_peer, is_passing, once_known};
-use crate::settle::ms;
+use crate::leader::{Leader, record_bytes};
+use crate::links::{Caller, is_passing, once_known};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::fmt::{self, Display, Formatter};
@@ -16,11 +16,8 @@ use weir_engine::memory::budget::{Answers, Held};
 use weir_engine::memory::unpack::{LogRecord, Unpacker};
 use weir_engine::model::LogBatch;
 use weir_engine::subscribe::dispatcher::owned;
-use weir_proto::v1::{self, log_client::LogClient};
 use weir_security::{Action, Session};
 
-/// Size of the batches of one fetch, in bytes.
-const FETCH_BYTES: usize = 256 << 10;
 /// Memory of decoded records after which a fetch ends, in bytes.
 const DECODED_BYTES: usize = 1 << 20;
 /// Longest wait of a fetch.
@@ -103,7 +100,7 @@ pub struct Reader {
     /// number of partitions that are being read
     started: u32,
     fetches: JoinSet<Result<Records, Error>>,
-    room: Taken,
+    partitions: Taken,
 }
 
 impl Reader {
@@ -119,7 +116,7 @@ impl Reader {
             while self.started == 0
                 || self.caller.broker().partition_route(&self.topic, self.started).is_some()
             {
-                self.caller.enlarge(&mut self.room, self.started as usize + 1)?;
+                self.caller.enlarge(&mut self.partitions, self.started as usize + 1)?;
                 self.start(self.started);
                 self.started += 1;
             }
@@ -136,9 +133,10 @@ impl Reader {
 
     fn start(&mut self, partition: u32) {
         let offset = self.position.offsets.get(partition as usize).copied().unwrap_or(0);
-        let (topic, topic_id) = (self.topic.clone(), self.position.topic_id);
-        let from = Position { topic, topic_id, partition, offset };
-        let (caller, answers) = (self.caller.clone(), self.answers.clone());
+        let topic_id = self.position.topic_id;
+        let from = Position { topic: self.topic.clone(), topic_id, partition, offset };
+        let caller = self.caller.clone();
+        let answers = self.answers.clone();
         self.fetches.spawn(async move {
             loop {
                 match fetch(&caller, &from, WAIT_MAX, &answers).await {
@@ -165,7 +163,7 @@ impl Gateway {
             let route =
                 once_known(|| self.broker().topic_route(session, Action::Read, topic)).await?;
             let caller = self.admit(session).await?;
-            let room = caller.room_for(route.partitions as usize)?;
+            let partitions = caller.reserve(route.partitions as usize)?;
             let offsets = if let ReadFrom::Position(ReadPosition { topic_id, offsets }) = from {
                 route.check(topic, topic_id, (offsets.len() as u32).checked_sub(1))?;
                 self.check_retained(session, topic, &offsets).await?;
@@ -180,16 +178,14 @@ impl Gateway {
                     .try_collect()
                     .await?
             };
-            let position = ReadPosition { topic_id: route.id, offsets };
-            let (topic, answers) = (topic.to_owned(), answers.clone());
             Ok(Reader {
                 caller,
-                answers,
-                topic,
-                position,
+                answers: answers.clone(),
+                topic: topic.to_owned(),
+                position: ReadPosition { topic_id: route.id, offsets },
                 started: 0,
                 fetches: JoinSet::new(),
-                room,
+                partitions,
             })
         })
     }
@@ -239,20 +235,10 @@ impl Gateway {
     ) -> BoxFuture<'a, Result<Offsets, Error>> {
         Box::pin(async move {
             let topic_id = self.broker().topic_route(session, Action::Read, topic)?.id;
-            let call = |peer| async move {
-                let topic = topic.to_owned();
-                let Some(peer) = peer else {
-                    let of = TopicPartition { topic, topic_id, partition };
-                    return self.broker().offsets(session, &of, time_ms).await;
-                };
-                let partition = Some(partition);
-                let request = v1::ListOffsetsRequest { topic, partition, time_ms, topic_id };
-                let answer = LogClient::new(peer).list_offsets(request).await.map_err(from_peer)?;
-                let v1::ListOffsetsResponse { start_offset, high_watermark, offset, .. } =
-                    answer.into_inner();
-                Ok(Offsets { topic_id, start: start_offset, high_watermark, found: offset })
-            };
-            self.at_leader(session, topic, partition, call).await
+            let of = TopicPartition { topic: topic.to_owned(), topic_id, partition };
+            let caller = &self.caller(session.clone());
+            let offsets = |leader: Leader| leader.offsets(caller, of.clone(), time_ms);
+            caller.at_leader((topic, partition), Duration::ZERO, offsets).await
         })
     }
 }
@@ -267,8 +253,10 @@ async fn fetch(
     loop {
         // a local leader reserves for the same connection, and must not wait for `reserved`
         let own = reserved.is_some().then(|| caller.broker().budget().answers(Default::default()));
+        let fetch =
+            |leader: Leader| leader.fetch(caller, from, wait, own.as_ref().unwrap_or(answers));
         let (batches, high_watermark) =
-            batches(caller, from, wait, own.as_ref().unwrap_or(answers)).await?;
+            caller.at_leader((&from.topic, from.partition), wait, fetch).await?;
         let fetched = batches.iter().map(|batch| batch.data.len()).sum();
         let undecoded = caller.node.undecoded.take(&caller.session.principal.name, fetched)?;
         let bytes_max = reserved.as_ref().map_or(DECODED_BYTES, Held::bytes);
@@ -285,38 +273,6 @@ async fn fetch(
     }
 }
 
-/// Returns batches and the high watermark.
-async fn batches(
-    caller: &Caller,
-    from: &Position,
-    wait: Duration,
-    answers: &Answers,
-) -> Result<(Vec<LogBatch>, u64), Error> {
-    let call = |peer| async move {
-        let Some(peer) = peer else {
-            let fetch = caller.broker().fetch(&caller.session, from, (FETCH_BYTES, wait), answers);
-            let (fetched, _) = fetch.await?;
-            return Ok((fetched.batches, fetched.high_watermark));
-        };
-        let request = v1::FetchRequest {
-            topic: from.topic.clone(),
-            topic_id: from.topic_id,
-            partition: Some(from.partition),
-            offset: from.offset,
-            bytes_max: Some(FETCH_BYTES.min(answers.answer_bytes_max()) as u32),
-            wait_ms: ms(wait) as u32,
-        };
-        let mut log = LogClient::new(peer).max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-        let answer = log.fetch(request).await.map_err(from_peer)?.into_inner();
-        caller.count_bytes(answer.batches.iter().map(|batch| batch.batch.len()).sum());
-        let batch = |v1::Batch { base_offset, count, leader_epoch, append_time_ms, batch }| {
-            LogBatch { base_offset, count, term: leader_epoch, append_time_ms, data: batch }
-        };
-        Ok((answer.batches.into_iter().map(batch).collect(), answer.high_watermark))
-    };
-    caller.at_leader((&from.topic, from.partition), wait, call).await
-}
-
 /// Decodes records from offset `next` on: those that fit into `bytes_max`, and at least one.
 /// Returns them with the following offset and their memory in bytes.
 async fn decode(
@@ -325,15 +281,14 @@ async fn decode(
     mut next: u64,
     bytes_max: usize,
 ) -> (Vec<LogRecord>, u64, usize) {
-    let (mut records, mut bytes) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut bytes = 0;
     for batch in batches {
         let unpacked = unpacker.decode(&batch.data).await;
         let offsets = (0..).map_while(|index| Some(batch.base_offset + unpacked.delta(index)?));
         let all = offsets.zip(unpacked.records.iter().flatten());
         for (offset, record) in all.filter(|(offset, _)| *offset >= next) {
-            let size = size_of::<LogRecord>()
-                + size_of_val(&record.headers[..])
-                + weir_records::encoded_bytes_max(record);
+            let size = size_of::<LogRecord>() + record_bytes(record);
             if bytes > 0 && bytes + size > bytes_max {
                 return (records, offset, bytes);
             }

@@ -2,7 +2,7 @@
 
 use crate::ack_id::AckId;
 use crate::links::Caller;
-use crate::settle::{ITEMS_MAX, settle_partition};
+use crate::settle::{SETTLEMENTS_MAX, settle_partition};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -14,6 +14,7 @@ use weir_engine::subscribe::response::Message;
 use weir_engine::subscribe::{Permitted, Settle, Settlement, SubscriptionPartition};
 use weir_proto::v1;
 use weir_records::Record;
+use weir_rpc::answer::EncodedAnswer;
 
 /// A delivery of a message.
 #[derive(Clone, Debug)]
@@ -60,6 +61,15 @@ impl Handover {
         }
     }
 
+    /// Keeps the leases once the connection has taken all of a response.
+    pub fn complete_with(self, response: EncodedAnswer) -> EncodedAnswer {
+        response.on_end(move |is_handed_out| {
+            if is_handed_out {
+                self.complete();
+            }
+        })
+    }
+
     /// As dropping it, but waits for the leaders.
     pub(crate) async fn release(self) {
         for task in Vec::from_iter(self.0.into_iter().filter_map(|mut leases| leases.release())) {
@@ -89,12 +99,17 @@ impl Leases {
     /// Starts a task that releases the remaining leases.
     fn release(&mut self) -> Option<JoinHandle<()>> {
         let list = std::mem::take(&mut self.list);
-        let (false, Ok(runtime)) = (list.is_empty(), Handle::try_current()) else { return None };
-        let (source, receipt, turn) = (self.source.clone(), self.receipt.take(), self.turn.take());
+        if list.is_empty() {
+            return None;
+        }
+        let runtime = Handle::try_current().ok()?;
+        let source = self.source.clone();
+        let receipt = self.receipt.take();
+        let turn = self.turn.take();
         Some(runtime.spawn(async move {
             let release = |(offset, lease)| Settle { offset, lease, how: Settlement::Release };
             let list: Vec<Settle> = list.into_iter().map(release).collect();
-            for part in list.chunks(ITEMS_MAX) {
+            for part in list.chunks(SETTLEMENTS_MAX) {
                 // after a failure the leases end with their leader or at their deadline
                 let _ = settle_partition(&source.caller, &source.place, part).await;
             }
@@ -117,12 +132,26 @@ pub(crate) fn is_gone(error: &Error) -> bool {
 }
 
 impl Source {
+    pub(crate) fn new(
+        by: &Caller,
+        place: SubscriptionPartition,
+        name: &str,
+        answers: &Answers,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            caller: by.clone(),
+            place,
+            consumer: name.into(),
+            answers: answers.clone(),
+        })
+    }
+
     pub(crate) fn at(&self) -> (&str, u32) {
         (&self.place.topic, self.place.partition)
     }
 
     pub(crate) fn permit(&self) -> Result<Permitted, Error> {
-        self.caller.broker().subscriptions.permit(&self.caller.session, self.place.clone())
+        self.caller.permit(self.place.clone())
     }
 
     /// Takes the responsibility for the leases of messages.

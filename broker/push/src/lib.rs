@@ -42,11 +42,11 @@ use tokio::sync::Semaphore;
 use weir_engine::Broker;
 use weir_engine::error::Error;
 use weir_engine::memory::budget::Answers;
-use weir_engine::model::{OffsetRange, Push, Return};
+use weir_engine::model::{OffsetRange, Push};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::{Inlet, Sent};
 use weir_engine::subscribe::response::{Content, Message};
-use weir_engine::subscribe::{Consumer, Receives, SubscriptionPartition};
+use weir_engine::subscribe::{Consumer, Receives, Settlement, SubscriptionPartition};
 use weir_security::Session;
 
 /// Interval of checking which subscriptions are pushed from here.
@@ -198,28 +198,23 @@ impl PushedPartition {
         let pause = Duration::from_millis(self.pause_ms.load(Ordering::Relaxed));
         let range = OffsetRange::one(message.offset);
         // the lease must last for the longest possible request
-        self.extend_lease(consumer, range, self.answer_max().as_millis() as u64).await;
+        self.extend_lease(consumer, range, self.response_max().as_millis() as u64).await;
         let addresses = self.addresses.lock().clone();
         let http = self.connections.client(&self.push.endpoint, &addresses);
         let outcome = self.post(&http, message).await;
         self.connections.keep(&self.push.endpoint, http);
         drop(permit);
-        let mut update = Update::default();
-        let (label, wait, next_pause) = match outcome {
-            PushOutcome::Taken => {
-                update.acks.push(range);
-                ("taken", Duration::ZERO, PAUSE_MIN)
-            }
+        let (how, label, wait, next_pause) = match outcome {
+            PushOutcome::Taken => (Settlement::Ack, "taken", Duration::ZERO, PAUSE_MIN),
             PushOutcome::Refused(after, why) => {
                 self.note(message, &why);
                 let delay_ms = after.map(|a| a.as_millis() as u64);
-                update.nacks.push((range, Return::Failed { delay_ms }));
-                ("refused", PAUSE_MIN, PAUSE_MIN)
+                (Settlement::Nack { delay_ms }, "refused", PAUSE_MIN, PAUSE_MIN)
             }
             PushOutcome::Later(after, why) => {
                 self.note(message, &why);
-                update.nacks.push((range, Return::Uncounted));
-                ("later", after.map_or(pause, |a| a.max(pause)), (pause * 2).min(PAUSE_MAX))
+                let wait = after.map_or(pause, |a| a.max(pause));
+                (Settlement::Release, "later", wait, (pause * 2).min(PAUSE_MAX))
             }
         };
         self.pause_ms.store(next_pause.as_millis() as u64, Ordering::Relaxed);
@@ -228,14 +223,13 @@ impl PushedPartition {
         // but not the memory
         drop(sent);
         self.wait_with_lease(consumer, range, wait).await;
-        consumer.update(update).await;
+        consumer.update(Update { settlements: vec![(range, how)], ..Default::default() }).await;
     }
 
     /// Extends a lease by `for_ms` and the ack deadline.
     async fn extend_lease(&self, consumer: &Consumer, range: OffsetRange, for_ms: u64) {
-        let extensions = vec![(range, for_ms + self.ack_deadline_ms)];
-        let update = Update { extensions, ..Default::default() };
-        consumer.update(update).await;
+        let how = Settlement::Extend { deadline_ms: for_ms + self.ack_deadline_ms };
+        consumer.update(Update { settlements: vec![(range, how)], ..Default::default() }).await;
     }
 
     /// Waits while the lease is extended, or until the dispatcher has ended.
@@ -267,7 +261,7 @@ impl PushedPartition {
         );
     }
 
-    fn answer_max(&self) -> Duration {
+    fn response_max(&self) -> Duration {
         CONNECT_MAX + Duration::from_millis(self.push.timeout_ms)
     }
 
@@ -285,8 +279,8 @@ impl PushedPartition {
             value.set_sensitive(true);
             request.headers_mut().insert(name, value);
         }
-        let answered = tokio::time::timeout(self.answer_max(), http.request(request));
-        let response = match answered.await {
+        let responded = tokio::time::timeout(self.response_max(), http.request(request));
+        let response = match responded.await {
             Err(_) => {
                 return PushOutcome::Refused(
                     None,

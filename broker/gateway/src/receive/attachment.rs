@@ -1,9 +1,9 @@
 //! The stream between a consumer and the leader of one partition, here or at another broker.
 
-use super::shares::{Amount, Order};
+use super::shares::{Amount, Credit, Order};
+use crate::leader::{Leader, request};
 use crate::links::{from_peer, unreachable};
 use crate::received::{Received, Source};
-use crate::settle::ms;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
@@ -11,64 +11,28 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::{self, BrokerId, Outstanding};
+use weir_engine::model::{BrokerId, Lease, Outstanding};
 use weir_engine::subscribe::dispatcher::Update;
+use weir_engine::subscribe::outlet::Inlet;
 use weir_engine::subscribe::response::Content;
 use weir_engine::subscribe::{Consumer, Receives};
 use weir_proto::v1::{self, lease_duration::Kind};
-use weir_rpc::forwarded::ForwardChannel;
 use weir_rpc::small_buffers::streaming_pull;
 
-/// Duration of the leases of a stream.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Lease {
-    /// As `Deadline`, with the deadline of the subscription.
-    #[default]
-    OfSubscription,
-    /// Leases end after this time, 1 ms to a day, unless they are extended, and with the stream.
-    Deadline(Duration),
-    /// As `Deadline`, but the leases of messages that were handed out outlive the stream.
-    Outliving(Duration),
-    /// Leases end with the stream.
-    WhileAttached {
-        /// An older lease ends the stream with `LeaseTooLong`; zero for no limit.
-        max: Duration,
-    },
-}
-
-impl Lease {
-    pub(super) fn check(self) -> Result<(), Error> {
-        let (Self::Deadline(deadline) | Self::Outliving(deadline)) = self else { return Ok(()) };
-        weir_rpc::bounds::deadline(ms(deadline)).map(drop)
-    }
-
-    fn to_engine(self) -> Option<model::Lease> {
-        match self {
-            Self::OfSubscription => None,
-            Self::Deadline(deadline) => Some(model::Lease::Deadline { ms: ms(deadline) }),
-            Self::Outliving(deadline) => Some(model::Lease::Lasting { ms: ms(deadline) }),
-            Self::WhileAttached { max } => Some(model::Lease::WhileAttached { max_ms: ms(max) }),
-        }
-    }
-
-    fn to_wire(self) -> Option<v1::LeaseDuration> {
-        let kind = match self.to_engine()? {
-            model::Lease::Deadline { ms } => Kind::DeadlineMs(ms),
-            model::Lease::Lasting { ms } => Kind::LastingMs(ms),
-            model::Lease::WhileAttached { max_ms } => {
-                Kind::WhileAttached(v1::WhileAttached { max_ms: Some(max_ms) })
-            }
-        };
-        Some(v1::LeaseDuration { kind: Some(kind) })
-    }
-}
-
-/// How a consumer leases the messages of each partition.
-#[derive(Clone, Copy)]
-pub(super) struct Terms {
-    pub(super) lease: Lease,
-    pub(super) one_per_key: bool,
-    pub(super) confirms_starts: bool,
+/// A request for a stream of messages.
+#[derive(Clone, Debug, Default)]
+pub struct ReceiveSpec {
+    /// Name of the consumer.
+    pub consumer: String,
+    /// Limit of unsettled messages. They may be settled at any broker.
+    pub credit: Credit,
+    /// Duration of the leases; by default the subscription's deadline.
+    pub lease: Option<Lease>,
+    /// If true, a message is delivered only after the earlier ones of its key are settled.
+    pub one_per_key: bool,
+    /// If true, the consumer extends each lease before its handler starts. Until then, the end of
+    /// the lease does not count as a failed delivery.
+    pub confirms_starts: bool,
 }
 
 pub(super) enum Event {
@@ -81,8 +45,8 @@ pub(super) type Events = BoxStream<'static, Result<Event, Error>>;
 
 pub(super) enum Requests {
     Local(Box<Consumer>),
-    /// Boxed, because a channel allocates room for 32 requests.
-    Peer(mpsc::Sender<Box<v1::PullRequest>>),
+    /// Boxed, because a channel allocates slots for 32 requests.
+    Remote(mpsc::Sender<Box<v1::PullRequest>>),
 }
 
 impl Requests {
@@ -94,7 +58,7 @@ impl Requests {
                 Box::pin(consumer.update(Update { outstanding, report, ..Default::default() }))
                     .await;
             }
-            Self::Peer(to) => {
+            Self::Remote(to) => {
                 let outstanding = Some(v1::Outstanding { messages, bytes });
                 let request =
                     Box::new(v1::PullRequest { outstanding, report, ..Default::default() });
@@ -109,7 +73,7 @@ impl Requests {
                 consumer.clean = is_clean;
                 consumer.detach().await;
             }
-            Self::Peer(to) => {
+            Self::Remote(to) => {
                 let request = v1::PullRequest { lost: !is_clean, ..Default::default() };
                 let _ = to.send(Box::new(request)).await;
             }
@@ -124,32 +88,63 @@ pub(super) struct Attachment {
 }
 
 /// Makes one attempt to attach at the current leader, without credit.
-pub(super) async fn open(source: &Arc<Source>, terms: Terms) -> Result<Attachment, Error> {
+pub(super) async fn open(source: &Arc<Source>, spec: &ReceiveSpec) -> Result<Attachment, Error> {
     let (topic, partition) = source.at();
     let route = source.caller.broker().partition_route(topic, partition);
     let deleted = || Error::new(ErrorKind::UnknownTopic, format!("topic {topic} was deleted"));
     let leader = route.ok_or_else(deleted)?.leader.ok_or_else(|| unreachable("it is unknown"))?.0;
-    let call = |peer| async move {
-        match peer {
-            None => open_here(source.clone(), terms).await,
-            Some(peer) => open_at(peer, source.clone(), terms).await,
-        }
-    };
+    let attach = |leader: Leader| leader.attach(source.clone(), spec);
     let (requests, events) =
-        source.caller.attempt(source.at(), leader, Duration::ZERO, call).await?;
+        source.caller.attempt(source.at(), leader, Duration::ZERO, attach).await?;
     Ok(Attachment { leader, requests, events })
 }
 
-async fn open_here(
-    source: Arc<Source>,
-    Terms { lease, one_per_key, confirms_starts }: Terms,
-) -> Result<(Requests, Events), Error> {
-    let (place, subscriptions) = (source.permit()?, &source.caller.broker().subscriptions);
-    let (consumer, inlet) =
-        subscriptions.attach(&place, &source.consumer, Receives::Messages, &source.answers).await?;
-    let lease = lease.to_engine();
-    let reports_starts = confirms_starts;
-    consumer.update(Update { lease, one_per_key, reports_starts, ..Default::default() }).await;
+impl Leader {
+    async fn attach(
+        self,
+        source: Arc<Source>,
+        spec: &ReceiveSpec,
+    ) -> Result<(Requests, Events), Error> {
+        let ReceiveSpec { lease, one_per_key, confirms_starts: reports_starts, .. } = *spec;
+        let Self::Remote(peer) = self else {
+            let Source { caller, consumer, answers, .. } = &*source;
+            let all = &caller.broker().subscriptions;
+            let (consumer, inlet) =
+                all.attach(&source.permit()?, consumer, Receives::Messages, answers).await?;
+            consumer
+                .update(Update { lease, one_per_key, reports_starts, ..Default::default() })
+                .await;
+            return Ok((Requests::Local(Box::new(consumer)), local_events(source, inlet)));
+        };
+        let at = source.place.clone();
+        let open = request!(PullOpen, at, consumer: source.consumer.clone(), messages: true);
+        let first = v1::PullRequest {
+            open: Some(open),
+            lease: lease.map(to_wire),
+            one_per_key,
+            reports_starts,
+            ..Default::default()
+        };
+        let (requests, queued) = mpsc::channel(2);
+        let _ = requests.try_send(Box::new(first));
+        let queued = ReceiverStream::new(queued).map(|request| *request);
+        let responses = streaming_pull(peer, queued).await.map_err(from_peer)?;
+        Ok((Requests::Remote(requests), remote_events(source, responses)))
+    }
+}
+
+fn to_wire(lease: Lease) -> v1::LeaseDuration {
+    let kind = match lease {
+        Lease::Deadline { ms } => Kind::DeadlineMs(ms),
+        Lease::Lasting { ms } => Kind::LastingMs(ms),
+        Lease::WhileAttached { max_ms } => {
+            Kind::WhileAttached(v1::WhileAttached { max_ms: Some(max_ms) })
+        }
+    };
+    v1::LeaseDuration { kind: Some(kind) }
+}
+
+fn local_events(source: Arc<Source>, inlet: Inlet) -> Events {
     let events = inlet.into_stream().try_filter_map(move |(response, held, receipt)| {
         let event = match response.content {
             Content::Messages(messages) => {
@@ -164,37 +159,14 @@ async fn open_here(
         receipt.complete();
         std::future::ready(Ok(event))
     });
-    Ok((Requests::Local(Box::new(consumer)), events.fuse().boxed()))
+    events.fuse().boxed()
 }
 
-async fn open_at(
-    peer: ForwardChannel,
-    source: Arc<Source>,
-    Terms { lease, one_per_key, confirms_starts }: Terms,
-) -> Result<(Requests, Events), Error> {
-    let open = v1::PullOpen {
-        subscription: source.place.subscription.clone(),
-        subscription_id: source.place.subscription_id,
-        topic: source.place.topic.clone(),
-        topic_id: source.place.topic_id,
-        partition: Some(source.place.partition),
-        consumer: source.consumer.clone(),
-        messages: true,
-    };
-    let (requests, queued) = mpsc::channel(2);
-    let first = v1::PullRequest {
-        reports_starts: confirms_starts,
-        open: Some(open),
-        lease: lease.to_wire(),
-        one_per_key,
-        ..Default::default()
-    };
-    let _ = requests.try_send(Box::new(first));
-    let queued = ReceiverStream::new(queued).map(|request| *request);
-    let responses = streaming_pull(peer, queued).await.map_err(from_peer)?;
+fn remote_events(source: Arc<Source>, responses: tonic::Streaming<v1::PullResponse>) -> Events {
     let open = source.caller.metrics().open_stream();
     let events = responses.map_err(from_peer).try_filter_map(move |response| {
-        let (source, _until_the_end) = (source.clone(), &open);
+        let _until_the_end = &open;
+        let source = source.clone();
         async move {
             if let Some(v1::LeaseReport { number, messages, bytes }) = response.report {
                 return Ok(Some(Event::Report(number, [messages, bytes])));
@@ -208,5 +180,5 @@ async fn open_at(
             Ok(Some(Event::Messages(Box::new(source.received(messages, held, leases)))))
         }
     });
-    Ok((Requests::Peer(requests), events.fuse().boxed()))
+    events.fuse().boxed()
 }

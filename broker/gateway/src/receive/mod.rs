@@ -4,14 +4,14 @@
 mod attachment;
 mod shares;
 
-pub use attachment::Lease;
+pub use attachment::ReceiveSpec;
 pub use shares::Credit;
 
 use crate::allowance::Taken;
 use crate::gateway::Gateway;
 use crate::links::{Caller, is_passing, once_known, unreachable};
 use crate::received::{Received, Source, is_gone};
-use attachment::{Attachment, Event, Events, Requests, Terms};
+use attachment::{Attachment, Event, Events, Requests};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -26,6 +26,7 @@ use tokio::time::{sleep, timeout};
 use weir_client::follow::{self, BACKOFF_MAX};
 use weir_engine::error::Error;
 use weir_engine::memory::budget::Answers;
+use weir_engine::model::Lease;
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_security::{Action, Session};
 
@@ -38,28 +39,12 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 /// Number of the report that a closing stream waits for.
 const LAST_REPORT: u64 = u64::MAX;
 
-/// A request for a stream of messages.
-#[derive(Clone, Debug, Default)]
-pub struct ReceiveSpec {
-    /// Name of the consumer.
-    pub consumer: String,
-    /// Limit of unsettled messages. They may be settled at any broker.
-    pub credit: Credit,
-    /// Duration of the leases.
-    pub lease: Lease,
-    /// If true, a message is delivered only after the earlier ones of its key are settled.
-    pub one_per_key: bool,
-    /// If true, the consumer extends each lease before its handler starts. Until then, the end of
-    /// the lease does not count as a failed delivery.
-    pub confirms_starts: bool,
-}
-
 /// Receives the messages of a subscription. Dropping it detaches the consumer.
 pub struct Receiver {
     /// has at most [`TURNS`] responses of each partition
     received: mpsc::UnboundedReceiver<Result<Box<Received>, Error>>,
     failure: Option<Error>,
-    consumer: Arc<Consumer>,
+    consumer: Arc<Shared>,
     task: JoinHandle<()>,
 }
 
@@ -109,39 +94,36 @@ impl Gateway {
     ) -> BoxFuture<'a, Result<Receiver, Error>> {
         Box::pin(async move {
             weir_rpc::bounds::consumer(&spec.consumer)?;
-            spec.lease.check()?;
+            if let Some(Lease::Deadline { ms } | Lease::Lasting { ms }) = spec.lease {
+                weir_rpc::bounds::deadline(ms)?;
+            }
             let (out, received) = mpsc::unbounded_channel();
-            let consumer = Arc::new(Consumer {
+            let consumer = Arc::new(Shared {
                 caller: self.caller(session.clone()),
                 subscription: subscription.to_owned(),
-                name: spec.consumer,
-                terms: Terms {
-                    lease: spec.lease,
-                    one_per_key: spec.one_per_key,
-                    confirms_starts: spec.confirms_starts,
-                },
+                spec,
                 answers: answers.clone(),
                 shares: watch::Sender::default(),
                 is_clean: AtomicBool::new(false),
                 out,
             });
             let places = once_known(|| consumer.partitions()).await?;
-            let room = consumer.caller.room_for(places.len())?;
+            let reserved = consumer.caller.reserve(places.len())?;
             // In order, so that one of two exclusive consumers gets all partitions.
             let mut first = Vec::new();
             for place in places {
                 let source = consumer.source(place);
-                match consumer.attach(&source).await {
+                match attachment::open(&source, &consumer.spec).await {
                     Err(error) if !is_passing(&error) && !is_gone(&error) => return Err(error),
                     attached => first.push((source, attached.ok())),
                 }
             }
             consumer.divide_after(|shares| {
-                shares.credit = spec.credit;
+                shares.credit = consumer.spec.credit;
                 let attached = first.iter().filter(|(_, attached)| attached.is_some());
                 attached.for_each(|(source, _)| shares.open(key(&source.place)));
             });
-            let task = tokio::spawn(consumer.clone().run(first, room));
+            let task = tokio::spawn(consumer.clone().run(first, reserved));
             Ok(Receiver { received, failure: None, consumer, task })
         })
     }
@@ -152,30 +134,24 @@ fn key(place: &SubscriptionPartition) -> Key {
 }
 
 /// State that a receiver shares with its task.
-struct Consumer {
+struct Shared {
     caller: Caller,
     subscription: String,
-    name: String,
-    terms: Terms,
+    spec: ReceiveSpec,
     answers: Answers,
     shares: watch::Sender<Shares>,
     is_clean: AtomicBool,
     out: mpsc::UnboundedSender<Result<Box<Received>, Error>>,
 }
 
-impl Consumer {
+impl Shared {
     fn partitions(&self) -> Result<Vec<SubscriptionPartition>, Error> {
-        let (all, session) = (&self.caller.broker().subscriptions, &self.caller.session);
-        all.partitions(session, Action::Consume, &self.subscription, None, None)
+        let all = &self.caller.broker().subscriptions;
+        all.partitions(&self.caller.session, Action::Consume, &self.subscription, None, None)
     }
 
     fn source(&self, place: SubscriptionPartition) -> Arc<Source> {
-        let (caller, answers) = (self.caller.clone(), self.answers.clone());
-        Arc::new(Source { caller, place, consumer: self.name.clone(), answers })
-    }
-
-    async fn attach(&self, source: &Arc<Source>) -> Result<Attachment, Error> {
-        attachment::open(source, self.terms).await
+        Source::new(&self.caller, place, &self.spec.consumer, &self.answers)
     }
 
     fn divide_after(&self, change: impl FnOnce(&mut Shares)) {
@@ -185,7 +161,11 @@ impl Consumer {
         });
     }
 
-    async fn run(self: Arc<Self>, first: Vec<(Arc<Source>, Option<Attachment>)>, mut room: Taken) {
+    async fn run(
+        self: Arc<Self>,
+        first: Vec<(Arc<Source>, Option<Attachment>)>,
+        mut reserved: Taken,
+    ) {
         let mut open: HashSet<Key> = first.iter().map(|(source, _)| key(&source.place)).collect();
         let mut all: FuturesUnordered<_> =
             first.into_iter().map(|(source, attached)| self.follow(source, attached)).collect();
@@ -209,7 +189,7 @@ impl Consumer {
                 Some(Ok(mut new)) => {
                     seen = version;
                     new.retain(|place| open.insert(key(place)));
-                    if let Err(error) = self.caller.enlarge(&mut room, open.len()) {
+                    if let Err(error) = self.caller.enlarge(&mut reserved, open.len()) {
                         let _ = self.out.send(Err(error));
                         continue;
                     }
@@ -224,7 +204,8 @@ impl Consumer {
 
     /// Serves a partition through failovers, until it fails finally or the receiver is closed.
     async fn follow(&self, source: Arc<Source>, mut first: Option<Attachment>) -> (Key, Error) {
-        let (key, turns) = (key(&source.place), Arc::new(Semaphore::new(TURNS as usize)));
+        let key = key(&source.place);
+        let turns = Arc::new(Semaphore::new(TURNS as usize));
         let mut backoff = follow::backoff();
         loop {
             let attach = async {
@@ -234,7 +215,7 @@ impl Consumer {
                 sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
                 // a consumer that reads nothing gets no further leases
                 drop(turns.acquire().await);
-                let attached = Box::pin(self.attach(&source)).await?;
+                let attached = Box::pin(attachment::open(&source, &self.spec)).await?;
                 self.divide_after(|shares| shares.open(key));
                 backoff = follow::backoff();
                 Ok(attached)
@@ -257,7 +238,8 @@ impl Consumer {
 
     /// Serves one stream, and returns the reason for its end.
     async fn serve(&self, source: &Source, attached: Attachment, turns: &Arc<Semaphore>) -> Error {
-        let (Attachment { leader, requests, mut events }, key) = (attached, key(&source.place));
+        let Attachment { leader, requests, mut events } = attached;
+        let key = key(&source.place);
         let error = tokio::select! {
             biased;
             () = self.out.closed() => Error::stopping(),
@@ -308,7 +290,8 @@ impl Consumer {
 
     /// Sends each change of the partition's share to its leader.
     async fn order(&self, key: Key, requests: &Requests) -> Error {
-        let (mut shares, mut last) = (self.shares.subscribe(), Order::default());
+        let mut shares = self.shares.subscribe();
+        let mut last = Order::default();
         loop {
             let changed = shares.wait_for(|shares| shares.order(key) != last);
             let Ok(order) = changed.await.map(|shares| shares.order(key)) else {

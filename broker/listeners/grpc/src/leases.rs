@@ -1,16 +1,14 @@
 //! Conversion of the requests that set, end and extend leases.
 
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::{Lease, OffsetRange};
-use weir_engine::subscribe::dispatcher::Rejection;
+use weir_engine::model::Lease;
 use weir_engine::subscribe::{Settle, Settlement};
+use weir_gateway::SETTLEMENTS_MAX;
 use weir_proto::v1;
 use weir_proto::v1::lease_duration::Kind;
 use weir_proto::v1::settled_lease::How;
 use weir_rpc::status;
 
-/// Limit of the items of one Settle.
-const ITEMS_MAX: usize = 10_000;
 /// Longest lease of an attached consumer that sets no limit, in ms.
 const ATTACHED_MS_DEFAULT: u64 = 30 * 60_000;
 
@@ -24,16 +22,10 @@ pub(crate) fn duration(duration: v1::LeaseDuration) -> Option<Lease> {
     })
 }
 
-/// Removes the rejections from negative acknowledgements.
-pub(crate) fn take_rejections(nacks: &mut Vec<v1::Nacked>) -> Vec<Rejection> {
-    let rejected = nacks.extract_if(.., |nack| nack.reject.is_some());
-    rejected.filter_map(|n| Some((OffsetRange { start: n.start, end: n.end }, n.reject?))).collect()
-}
-
 pub(crate) fn items(leases: Vec<v1::SettledLease>) -> Result<Vec<Settle>, Error> {
-    if !(1..=ITEMS_MAX).contains(&leases.len()) {
+    if !(1..=SETTLEMENTS_MAX).contains(&leases.len()) {
         let kind = if leases.is_empty() { ErrorKind::Empty } else { ErrorKind::TooManyRanges };
-        return Err(Error::new(kind, format!("leases must have 1 to {ITEMS_MAX} items")));
+        return Err(Error::new(kind, format!("leases must have 1 to {SETTLEMENTS_MAX} items")));
     }
     let item = |v1::SettledLease { offset, lease, how }| {
         let how = match how {
@@ -54,9 +46,11 @@ pub(crate) fn items(leases: Vec<v1::SettledLease>) -> Result<Vec<Settle>, Error>
     leases.into_iter().map(item).collect()
 }
 
-pub(crate) fn response(outcomes: Vec<Result<(), Error>>) -> v1::SettleResponse {
-    let refused = |(index, outcome): (u32, Result<(), Error>)| {
-        Some(v1::RefusedLease { index, error: Some(status::on_stream(outcome.err()?)) })
-    };
-    v1::SettleResponse { refused: (0..).zip(outcomes).filter_map(refused).collect() }
+/// The failures among the outcomes of a call, with their indexes.
+pub(crate) fn failures(
+    outcomes: Vec<Result<(), Error>>,
+) -> impl Iterator<Item = (u32, Option<v1::Error>)> {
+    (0..)
+        .zip(outcomes)
+        .filter_map(|(at, outcome)| Some((at, Some(status::on_stream(outcome.err()?)))))
 }

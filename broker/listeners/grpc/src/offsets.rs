@@ -1,89 +1,122 @@
 //! Calls that name offsets in one partition of a subscription, as its leader handles them.
 
-use crate::{GrpcContext, leases};
+use crate::GrpcContext;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::{OffsetRange, Return};
+use weir_engine::model::OffsetRange;
 use weir_engine::publish::forward::Published;
-use weir_engine::subscribe::dispatcher::{AckOutcome, Extension, Nack, ToPublish};
+use weir_engine::subscribe::dispatcher::{AckOutcome, ToPublish};
 use weir_engine::subscribe::seek::Target;
-use weir_engine::subscribe::{Permitted, SubscriptionPartition};
+use weir_engine::subscribe::{SettleRange, Settlement, SubscriptionPartition};
 use weir_proto::v1;
 use weir_rpc::names::Names;
 use weir_rpc::{bounds, declare};
 use weir_security::{Action, Session};
 
-fn range(range: v1::OffsetRange) -> OffsetRange {
-    OffsetRange { start: range.start, end: range.end }
-}
-
-pub(crate) fn ranges(ranges: Vec<v1::OffsetRange>) -> Vec<OffsetRange> {
-    ranges.into_iter().map(range).collect()
-}
-
-pub(crate) fn nacks(nacks: Vec<v1::Nacked>) -> Vec<Nack> {
-    let nack = |n: v1::Nacked| {
-        let failed = Return::Failed { delay_ms: n.delay_ms };
-        let how = if n.uncounted { Return::Uncounted } else { failed };
-        (OffsetRange { start: n.start, end: n.end }, how)
+/// Reads the partition that a request names, with the ids that it expects.
+macro_rules! place_of {
+    ($session:expr, $request:expr) => {
+        $crate::offsets::place(
+            $session,
+            &$request.subscription,
+            &$request.topic,
+            $request.partition,
+        )
+        .map(|at| weir_engine::subscribe::SubscriptionPartition {
+            subscription_id: $request.subscription_id,
+            topic_id: $request.topic_id,
+            ..at
+        })
     };
-    nacks.into_iter().map(nack).collect()
+}
+pub(crate) use place_of;
+
+/// Translates the lists of a request into settlements.
+pub(crate) fn settlements(
+    acks: &[v1::OffsetRange],
+    nacks: &[v1::Nacked],
+    extensions: &[v1::Extension],
+) -> Vec<SettleRange> {
+    let of = |start, end, how| (OffsetRange { start, end }, how);
+    let acks = acks.iter().map(|ack| of(ack.start, ack.end, Settlement::Ack));
+    let nacks = nacks.iter().map(|nack| {
+        let how = match &nack.reject {
+            Some(reason) => Settlement::reject(reason),
+            None if nack.uncounted => Settlement::Release,
+            None => Settlement::Nack { delay_ms: nack.delay_ms },
+        };
+        of(nack.start, nack.end, how)
+    });
+    let extend = |&v1::Extension { start, end, deadline_ms }: &v1::Extension| {
+        of(start, end, Settlement::Extend { deadline_ms })
+    };
+    acks.chain(nacks).chain(extensions.iter().map(extend)).collect()
 }
 
-pub(crate) fn extensions(extensions: Vec<v1::Extension>) -> Vec<Extension> {
-    let extension = |e: v1::Extension| (OffsetRange { start: e.start, end: e.end }, e.deadline_ms);
-    extensions.into_iter().map(extension).collect()
-}
-
-/// Checks the syntax of the names in a request, which come with their expected ids.
+/// Checks the syntax of the names in a request.
 pub(crate) fn place(
     session: &Session,
-    (subscription, subscription_id): (&str, u64),
-    (topic, topic_id): (&str, u64),
+    subscription: &str,
+    topic: &str,
     partition: Option<u32>,
 ) -> Result<SubscriptionPartition, Error> {
-    let topic =
-        if topic.is_empty() { String::new() } else { Names(&session.namespace).any(topic)? };
-    let subscription = Names(&session.namespace).any(subscription)?;
-    let partition = bounds::partition(partition);
-    Ok(SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id })
+    let names = Names(&session.namespace);
+    Ok(SubscriptionPartition {
+        topic: if topic.is_empty() { String::new() } else { names.any(topic)? },
+        subscription: names.any(subscription)?,
+        partition: bounds::partition(partition),
+        ..Default::default()
+    })
 }
 
 impl GrpcContext {
-    /// Decides whether the caller may consume a subscription. The syntax of names is checked first.
-    pub(crate) fn permit(
+    /// Returns the number of messages that are acknowledged or rejected now.
+    async fn settle_ranges(
         &self,
         session: &Session,
-        subscription: (&str, u64),
-        topic: (&str, u64),
-        partition: Option<u32>,
-    ) -> Result<Permitted, Error> {
-        self.subscriptions.permit(session, place(session, subscription, topic, partition)?)
+        at: SubscriptionPartition,
+        ranges: Vec<SettleRange>,
+    ) -> Result<u64, Error> {
+        self.subscriptions.settle_ranges(&self.subscriptions.permit(session, at)?, ranges).await
     }
 
     pub(crate) async fn acknowledge_here(
         &self,
         session: &Session,
-        request: v1::AcknowledgeRequest,
+        request: &v1::AcknowledgeRequest,
     ) -> Result<v1::AcknowledgeResponse, Error> {
-        let v1::AcknowledgeRequest {
-            subscription,
-            partition,
-            offsets,
-            topic,
-            topic_id,
-            subscription_id,
-        } = request;
-        bounds::settlement_call(&offsets, &[], &[])?;
-        let subscription = (&*subscription, subscription_id);
-        let place = self.permit(session, subscription, (&topic, topic_id), partition)?;
-        let acknowledged = self.subscriptions.acknowledge(&place, ranges(offsets)).await?;
+        bounds::settlement_call(&request.offsets, &[], &[])?;
+        let ranges = settlements(&request.offsets, &[], &[]);
+        let acknowledged =
+            self.settle_ranges(session, place_of!(session, request)?, ranges).await?;
         Ok(v1::AcknowledgeResponse { acknowledged })
+    }
+
+    pub(crate) async fn nack_here(
+        &self,
+        session: &Session,
+        request: &v1::NackRequest,
+    ) -> Result<v1::NackResponse, Error> {
+        bounds::settlement_call(&[], &request.offsets, &[])?;
+        let ranges = settlements(&[], &request.offsets, &[]);
+        self.settle_ranges(session, place_of!(session, request)?, ranges).await?;
+        Ok(v1::NackResponse {})
+    }
+
+    pub(crate) async fn extend_deadline_here(
+        &self,
+        session: &Session,
+        request: &v1::ExtendDeadlineRequest,
+    ) -> Result<v1::ExtendDeadlineResponse, Error> {
+        bounds::settlement_call(&[], &[], &request.offsets)?;
+        let ranges = settlements(&[], &[], &request.offsets);
+        self.settle_ranges(session, place_of!(session, request)?, ranges).await?;
+        Ok(v1::ExtendDeadlineResponse {})
     }
 
     pub(crate) async fn acknowledge_with_publish_here(
         &self,
         session: &Session,
-        request: v1::AcknowledgeWithPublishRequest,
+        request: &v1::AcknowledgeWithPublishRequest,
     ) -> Result<v1::AcknowledgeWithPublishResponse, Error> {
         let offset = bounds::offset(request.offset);
         let what = if request.give_back {
@@ -101,100 +134,43 @@ impl GrpcContext {
                 let text = "messages of an acknowledgement cannot be scheduled; omit deliver_at_ms";
                 return Err(Error::new(ErrorKind::InvalidDelay, text));
             }
-            let records = request.messages.into_iter().map(super::publisher::record).collect();
+            let records = request.messages.iter().cloned().map(super::publisher::record).collect();
             let to = Names(&session.namespace).full(&request.to)?;
             ToPublish::Result { to, records }
         };
-        let place = self.permit(
-            session,
-            (&request.subscription, request.subscription_id),
-            (&request.topic, request.topic_id),
-            request.partition,
-        )?;
+        let place = self.subscriptions.permit(session, place_of!(session, request)?)?;
         let outcome =
             self.subscriptions.acknowledge_with_publish(session, &place, offset, what).await;
-        let response = match outcome? {
+        Ok(match outcome? {
             AckOutcome::Published(Published { partition, base_offset }) => {
                 v1::AcknowledgeWithPublishResponse { partition, base_offset, already: false }
             }
             AckOutcome::Already => {
                 v1::AcknowledgeWithPublishResponse { already: true, ..Default::default() }
             }
-        };
-        Ok(response)
-    }
-
-    pub(crate) async fn nack_here(
-        &self,
-        session: &Session,
-        request: v1::NackRequest,
-    ) -> Result<v1::NackResponse, Error> {
-        let v1::NackRequest {
-            subscription,
-            partition,
-            mut offsets,
-            topic,
-            topic_id,
-            subscription_id,
-        } = request;
-        bounds::settlement_call(&[], &offsets, &[])?;
-        let subscription = (&*subscription, subscription_id);
-        let place = self.permit(session, subscription, (&topic, topic_id), partition)?;
-        let rejections = leases::take_rejections(&mut offsets);
-        if !rejections.is_empty() {
-            self.subscriptions.reject(&place, rejections).await?;
-        }
-        self.subscriptions.adjust(&place, nacks(offsets), Vec::new()).await?;
-        Ok(v1::NackResponse {})
-    }
-
-    pub(crate) async fn extend_deadline_here(
-        &self,
-        session: &Session,
-        request: v1::ExtendDeadlineRequest,
-    ) -> Result<v1::ExtendDeadlineResponse, Error> {
-        let v1::ExtendDeadlineRequest {
-            subscription,
-            partition,
-            offsets,
-            topic,
-            topic_id,
-            subscription_id,
-        } = request;
-        bounds::settlement_call(&[], &[], &offsets)?;
-        let subscription = (&*subscription, subscription_id);
-        let place = self.permit(session, subscription, (&topic, topic_id), partition)?;
-        self.subscriptions.adjust(&place, Vec::new(), extensions(offsets)).await?;
-        Ok(v1::ExtendDeadlineResponse {})
+        })
     }
 
     pub(crate) async fn seek_here(
         &self,
         session: &Session,
-        request: v1::SeekRequest,
+        request: &v1::SeekRequest,
     ) -> Result<v1::SeekResponse, Error> {
         use v1::seek_request::To;
-        let place = place(
-            session,
-            (&request.subscription, request.subscription_id),
-            (&request.topic, request.topic_id),
-            request.partition,
-        )?;
-        let nowhere = || {
-            let text = "to must be one of offset, time_ms, earliest, latest and snapshot";
-            Error::new(ErrorKind::InvalidSeek, text)
-        };
-        let to = request.to.filter(|to| !matches!(to, To::Earliest(false) | To::Latest(false)));
-        let to = to.ok_or_else(nowhere)?;
-        let target = match to {
-            To::Snapshot(snapshot) => {
+        let place = place_of!(session, request)?;
+        let target = match request.to.clone() {
+            Some(To::Snapshot(snapshot)) => {
                 declare::snapshot_name(&snapshot)?;
                 Target::Snapshot(snapshot)
             }
-            To::Offset(offset) => Target::Offset(offset),
-            To::TimeMs(time_ms) => Target::Time(time_ms),
-            To::Earliest(_) => Target::Earliest,
-            To::Latest(_) => Target::Latest,
+            Some(To::Offset(offset)) => Target::Offset(offset),
+            Some(To::TimeMs(time_ms)) => Target::Time(time_ms),
+            Some(To::Earliest(true)) => Target::Earliest,
+            Some(To::Latest(true)) => Target::Latest,
+            Some(To::Earliest(false) | To::Latest(false)) | None => {
+                let text = "to must be one of offset, time_ms, earliest, latest and snapshot";
+                return Err(Error::new(ErrorKind::InvalidSeek, text));
+            }
         };
         let offset = self.subscriptions.seek(session, place, target).await?;
         Ok(v1::SeekResponse { offset })
@@ -208,13 +184,9 @@ impl GrpcContext {
         at: &SubscriptionPartition,
     ) -> Result<String, Error> {
         let topic = Some(&*at.topic).filter(|topic| !topic.is_empty());
-        let mut found = self.subscriptions.partitions(
-            session,
-            action,
-            &at.subscription,
-            topic,
-            Some(at.partition),
-        )?;
+        let all = &self.subscriptions;
+        let mut found =
+            all.partitions(session, action, &at.subscription, topic, Some(at.partition))?;
         Ok(found.pop().unwrap_or_default().topic)
     }
 }

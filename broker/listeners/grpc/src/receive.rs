@@ -1,8 +1,8 @@
 //! Calls of consumers that know no partitions: one stream for a whole subscription, and
 //! settlements by ack id.
 
-use crate::GrpcContext;
 use crate::session::login;
+use crate::{GrpcContext, leases};
 use futures::Stream;
 use std::future::poll_fn;
 use std::hash::{BuildHasher as _, RandomState};
@@ -12,10 +12,7 @@ use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Answers;
-use weir_gateway::{
-    AckId, Credit, Handover, REASON_BYTES_MAX, ReceiveSpec, Received, ReceivedMessage, Receiver,
-    Settlement,
-};
+use weir_gateway::{Credit, ReceiveSpec, Received, ReceivedMessage, Receiver, Settlement};
 use weir_proto::v1;
 use weir_rpc::answer::{self, EncodedAnswer, PREFIX_BYTES};
 use weir_rpc::names::Names;
@@ -30,24 +27,25 @@ const OUTSTANDING_MAX: u32 = 100_000;
 /// Limit of ack ids in one call.
 const IDS_MAX: usize = 1_000;
 
-type Answer = Result<EncodedAnswer, Status>;
-
 impl GrpcContext {
     /// Attaches a consumer. A task holds it, so that it ends with its session even if the client
     /// reads nothing.
     pub(crate) async fn open_receiver(
         &self,
         request: Request<v1::ReceiveRequest>,
-    ) -> Result<impl Stream<Item = Answer> + use<>, Status> {
-        let (login, answers) = (login(&request)?, self.answers(&request));
+    ) -> Result<impl Stream<Item = Result<EncodedAnswer, Status>> + use<>, Status> {
+        let login = login(&request)?;
+        let answers = self.answers(&request);
         let request = request.into_inner();
         let name = Names(&login.session.namespace).any(&request.subscription).or_status()?;
         let spec = spec(request).or_status()?;
         let confirms_starts = spec.confirms_starts;
         let mut receiver =
             self.gateway.receive(&login.session, &name, spec, &answers).await.or_status()?;
-        let ((out, mut responses), mut end) = (mpsc::channel(1), login.end());
-        let (context, session) = (self.clone(), login.session.clone());
+        let (out, mut responses) = mpsc::channel(1);
+        let mut end = login.end();
+        let context = self.clone();
+        let session = login.session.clone();
         let deadline_ms = move || {
             if !confirms_starts {
                 return 0;
@@ -78,44 +76,28 @@ impl GrpcContext {
     ) -> Result<Response<v1::SettleIdsResponse>, Error> {
         if !(1..=IDS_MAX).contains(&ids.len()) {
             let kind = if ids.is_empty() { ErrorKind::Empty } else { ErrorKind::TooManyRanges };
-            return Err(Error::new(
-                kind,
-                format!("the call has {} ack ids; use 1 to {IDS_MAX}", ids.len()),
-            ));
+            let text = format!("the call has {} ack ids; use 1 to {IDS_MAX}", ids.len());
+            return Err(Error::new(kind, text));
         }
         let session = self.session(call);
         let name = Names(&session.namespace).any(subscription)?;
-        let ids: Vec<Result<AckId, Error>> = ids.iter().map(|id| id.parse()).collect();
-        let items: Vec<_> = ids.iter().flatten().map(|id| (*id, how.clone())).collect();
-        let mut results = self.gateway.settle(&session, &name, &items).await?.into_iter();
-        let failure = |(index, id): (u32, Result<AckId, Error>)| {
-            let error = id.and_then(|_| results.next().expect("each item has a result")).err()?;
-            Some(v1::FailedAckId { index, error: Some(status::on_stream(error)) })
-        };
-        let failures = (0..).zip(ids).filter_map(failure).collect();
-        Ok(answer::within(v1::SettleIdsResponse { failures }, || {
-            self.budget().outcomes(self.connection(call))
-        })
-        .await)
+        let failures = leases::failures(self.gateway.settle_ids(&session, &name, ids, how).await?);
+        let failures = failures.map(|(index, error)| v1::FailedAckId { index, error }).collect();
+        let budget = || self.budget().outcomes(self.connection(call));
+        Ok(answer::within(v1::SettleIdsResponse { failures }, budget).await)
     }
 }
 
 /// Reads how the messages of a call are returned.
 pub(crate) fn settlement(request: &v1::NackIdsRequest) -> Result<Settlement, Error> {
     match (request.delay_ms, request.uncounted, &request.reject) {
-        (delay_ms, false, None) => {
-            Ok(Settlement::Nack { delay: delay_ms.map(Duration::from_millis) })
-        }
+        (delay_ms, false, None) => Ok(Settlement::Nack { delay_ms }),
         (None, true, None) => Ok(Settlement::Release),
-        (None, false, Some(reason)) => {
-            // cut here, because each id gets a copy
-            let reason = reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
-            Ok(Settlement::Reject { reason })
+        (None, false, Some(reason)) => Ok(Settlement::reject(reason)),
+        _ => {
+            let text = "set only one of delay_ms, uncounted and reject";
+            Err(Error::new(ErrorKind::InvalidDelay, text))
         }
-        _ => Err(Error::new(
-            ErrorKind::InvalidDelay,
-            "set only one of delay_ms, uncounted and reject",
-        )),
     }
 }
 
@@ -147,7 +129,7 @@ fn spec(request: v1::ReceiveRequest) -> Result<ReceiveSpec, Error> {
 async fn deliver(
     receiver: &mut Receiver,
     answers: &Answers,
-    out: &mpsc::Sender<Answer>,
+    out: &mpsc::Sender<Result<EncodedAnswer, Status>>,
     deadline_ms: impl Fn() -> u64,
 ) {
     while let Ok(place) = out.reserve().await {
@@ -170,16 +152,7 @@ async fn deliver(
 fn encode(Received { messages, held, handover }: Received, ack_deadline_ms: u64) -> EncodedAnswer {
     let messages = messages.into_iter().map(received).collect();
     let response = v1::ReceiveResponse { messages, ack_deadline_ms };
-    handed_over(EncodedAnswer::new(&response, held), handover)
-}
-
-/// Keeps the leases of an answer only if the connection takes all of it.
-pub(crate) fn handed_over(answer: EncodedAnswer, handover: Handover) -> EncodedAnswer {
-    answer.on_end(move |handed_out| {
-        if handed_out {
-            handover.complete();
-        }
-    })
+    handover.complete_with(EncodedAnswer::new(&response, held))
 }
 
 /// Converts a delivery of the gateway.

@@ -1,8 +1,8 @@
 //! Streams and calls of consumers. Their requests are passed to the
 //! [dispatcher](weir_engine::subscribe::dispatcher) of the subscription and partition.
 
-use crate::offsets::{extensions, nacks, place, ranges};
-use crate::receive::{self, handed_over, received};
+use crate::offsets::{place, place_of, settlements};
+use crate::receive::{self, received};
 use crate::{GrpcContext, leases, log};
 use futures::{Stream, StreamExt as _};
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use weir_engine::subscribe::Receives;
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::Inlet;
 use weir_engine::subscribe::response::{self as engine, Content, Message};
-use weir_gateway::{PullSpec, Received, Settlement, from_peer};
+use weir_gateway::{Leader, PullSpec, Received, Settlement, from_peer};
 use weir_proto::v1;
 use weir_proto::v1::subscriber_client::SubscriberClient;
 use weir_proto::v1::subscriber_server::Subscriber;
@@ -27,10 +27,11 @@ use weir_security::Action;
 /// Longest wait of a pull call.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-fn update(mut request: v1::PullRequest) -> Update {
+fn update(request: v1::PullRequest) -> Update {
+    let range = |v1::OffsetRange { start, end }| OffsetRange { start, end };
     Update {
         reports_starts: request.reports_starts,
-        started: ranges(request.started),
+        started: request.started.into_iter().map(range).collect(),
         report: request.report,
         credit: request.credit_messages.into(),
         outstanding: request
@@ -38,10 +39,7 @@ fn update(mut request: v1::PullRequest) -> Update {
             .map(|o| Outstanding { messages: o.messages, bytes: o.bytes }),
         lease: request.lease.and_then(leases::duration),
         one_per_key: request.one_per_key,
-        rejections: leases::take_rejections(&mut request.nacks),
-        acks: ranges(request.acks),
-        nacks: nacks(request.nacks),
-        extensions: extensions(request.extensions),
+        settlements: settlements(&request.acks, &request.nacks, &request.extensions),
         unreadable: request.unreadable.iter().map(|range| range.start).collect(),
     }
 }
@@ -94,9 +92,7 @@ fn response(response: engine::Response) -> v1::PullResponse {
 }
 
 /// Encodes the responses of a dispatcher.
-fn into_answers(
-    inlet: Inlet,
-) -> impl Stream<Item = Result<EncodedAnswer, Status>> + Send + 'static {
+fn encode(inlet: Inlet) -> impl Stream<Item = Result<EncodedAnswer, Status>> + Send + 'static {
     inlet.into_stream().map(|sent| {
         let (sent, held, receipt) = sent.or_status()?;
         let pieces = receipt.pieces();
@@ -114,21 +110,23 @@ fn into_answers(
 macro_rules! at_leader {
     ($context:ident, $request:ident, $action:ident, $here:ident, $there:ident) => {{
         use ErrorKind::{NoAnswer, NotLeader, Restarted};
-        let (session, request) = (&$context.session(&$request), $request.get_ref());
-        match $context.$here(session, request.clone()).await {
+        let session = &$context.session(&$request);
+        let request = $request.get_ref();
+        match $context.$here(session, request).await {
             Err(Error { kind: NotLeader | NoAnswer | Restarted, .. }) if session.via.is_none() => {}
-            answer => return answer.map(Response::new).or_status(),
+            response => return response.map(Response::new).or_status(),
         }
-        let at = place(session, (&request.subscription, 0), (&request.topic, 0), request.partition);
-        let at = at.or_status()?;
+        let at = place_of!(session, request).or_status()?;
         let topic = $context.topic_of(session, Action::$action, &at).or_status()?;
-        let call = |peer| async move {
-            let Some(peer) = peer else { return $context.$here(session, request.clone()).await };
-            let answer = SubscriberClient::new(peer).$there(request.clone()).await;
-            answer.map(Response::into_inner).map_err(from_peer)
+        let call = |leader: Leader| async move {
+            let Leader::Remote(peer) = leader else {
+                return $context.$here(session, request).await;
+            };
+            let response = SubscriberClient::new(peer).$there(request.clone()).await;
+            response.map(Response::into_inner).map_err(from_peer)
         };
-        let answer = Box::pin($context.gateway.at_leader(session, &topic, at.partition, call));
-        answer.await.map(Response::new).or_status()
+        let response = Box::pin($context.gateway.at_leader(session, &topic, at.partition, call));
+        response.await.map(Response::new).or_status()
     }};
 }
 
@@ -140,21 +138,16 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<Streaming<v1::PullRequest>>,
     ) -> Result<Response<Self::StreamingPullStream>, Status> {
-        let (session, answers) = (self.session(&request), self.answers(&request));
+        let session = self.session(&request);
+        let answers = self.answers(&request);
         let mut requests = request.into_inner();
         let unopened = |text| status::of(Error::new(ErrorKind::InvalidOpen, text));
         let mut first = requests.message().await?.ok_or_else(|| unopened("the stream is empty"))?;
         let open = first.open.take().ok_or_else(|| unopened("the first request has no open"))?;
         bounds::consumer(&open.consumer).or_status()?;
         bounds::pull(&first).or_status()?;
-        let place = self
-            .permit(
-                &session,
-                (&open.subscription, open.subscription_id),
-                (&open.topic, open.topic_id),
-                open.partition,
-            )
-            .or_status()?;
+        let place = place_of!(&session, open).or_status()?;
+        let place = self.subscriptions.permit(&session, place).or_status()?;
         let receives = if open.messages { Receives::Messages } else { Receives::Batches };
         let attached = self.subscriptions.attach(&place, &open.consumer, receives, &answers).await;
         let (mut consumer, inlet) = attached.or_status()?;
@@ -185,7 +178,7 @@ impl Subscriber for GrpcContext {
             }
         });
         // the stream ends with the delivery or with the refusal of a request
-        let answers = into_answers(inlet).map(Some).chain(futures::stream::iter([None]));
+        let answers = encode(inlet).map(Some).chain(futures::stream::iter([None]));
         let refused = futures::stream::once(refused)
             .filter_map(|why| std::future::ready(why.ok().map(|why| Some(Err(why)))));
         let answers = futures::stream::select(answers, refused)
@@ -198,19 +191,19 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::PullMessagesRequest>,
     ) -> Result<Response<v1::PullMessagesResponse>, Status> {
-        let (session, answers) = (self.session(&request), self.answers(&request));
+        let session = self.session(&request);
+        let answers = self.answers(&request);
         let request = request.into_inner();
         let wait = Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
-        let (subscription, topic) = ((&*request.subscription, 0), (&*request.topic, 0));
+        let at = place(&session, &request.subscription, &request.topic, request.partition);
         if request.probe {
             let name = bounds::consumer(&request.consumer).or_status()?;
-            let place =
-                self.permit(&session, subscription, topic, request.partition).or_status()?;
+            let place = self.subscriptions.permit(&session, at.or_status()?).or_status()?;
             self.quotas().admit_request(&session).await.or_status()?;
             let ready = self.subscriptions.probe(&place, name, wait).await.or_status()?;
             return Ok(Response::new(v1::PullMessagesResponse { messages: Vec::new(), ready }));
         }
-        let names = place(&session, subscription, topic, Some(0)).or_status()?;
+        let names = at.or_status()?;
         let spec = PullSpec {
             consumer: request.consumer,
             messages_max: bounds::messages(request.messages_max).or_status()?,
@@ -224,7 +217,7 @@ impl Subscriber for GrpcContext {
         let Received { messages, held, handover } = pulled.or_status()?;
         let messages = messages.into_iter().map(received).collect();
         let answer = EncodedAnswer::new(&v1::PullMessagesResponse { messages, ready: false }, held);
-        Ok(answer::once(Default::default(), handed_over(answer, handover)))
+        Ok(answer::once(Default::default(), handover.complete_with(answer)))
     }
 
     type ReceiveStream = futures::stream::Empty<Result<v1::ReceiveResponse, Status>>;
@@ -258,7 +251,7 @@ impl Subscriber for GrpcContext {
         request: Request<v1::ExtendIdsRequest>,
     ) -> Result<Response<v1::SettleIdsResponse>, Status> {
         let v1::ExtendIdsRequest { subscription, ack_ids, deadline_ms } = request.get_ref();
-        let how = Settlement::Extend { deadline: Duration::from_millis(*deadline_ms) };
+        let how = Settlement::Extend { deadline_ms: *deadline_ms };
         self.settle_ids(&request, subscription, ack_ids, how).await.or_status()
     }
 
@@ -294,15 +287,15 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::SettleRequest>,
     ) -> Result<Response<v1::SettleResponse>, Status> {
-        let (session, answers) = (self.session(&request), self.answers(&request));
+        let session = self.session(&request);
+        let answers = self.answers(&request);
         let request = request.into_inner();
         let items = leases::items(request.leases).or_status()?;
-        let subscription = (&*request.subscription, request.subscription_id);
-        let topic = (&*request.topic, request.topic_id);
-        let place = self.permit(&session, subscription, topic, request.partition).or_status()?;
-        let response =
-            leases::response(self.subscriptions.settle(&place, items).await.or_status()?);
-        Ok(answer::within(response, || answers).await)
+        let place = place_of!(&session, request).or_status()?;
+        let place = self.subscriptions.permit(&session, place).or_status()?;
+        let refused = leases::failures(self.subscriptions.settle(&place, items).await.or_status()?);
+        let refused = refused.map(|(index, error)| v1::RefusedLease { index, error }).collect();
+        Ok(answer::within(v1::SettleResponse { refused }, || answers).await)
     }
 
     async fn get_position(
@@ -311,7 +304,8 @@ impl Subscriber for GrpcContext {
     ) -> Result<Response<v1::GetPositionResponse>, Status> {
         let session = self.session(&request);
         let v1::GetPositionRequest { subscription, partition, topic } = request.get_ref();
-        let place = self.permit(&session, (subscription, 0), (topic, 0), *partition).or_status()?;
+        let place = place(&session, subscription, topic, *partition).or_status()?;
+        let place = self.subscriptions.permit(&session, place).or_status()?;
         let offset = self.subscriptions.position(&place).await.or_status()?;
         Ok(Response::new(v1::GetPositionResponse { offset }))
     }

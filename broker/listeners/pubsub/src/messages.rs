@@ -6,9 +6,8 @@ use crate::{specs, wire};
 use std::time::Duration;
 use weir_engine::BATCH_BYTES_DEFAULT;
 use weir_engine::error::ErrorKind;
-use weir_engine::memory::budget::Held;
 use weir_gateway::message::{add_trace, from_text_headers, text_headers, text_key, trace};
-use weir_gateway::{Handover, Outgoing, Publish, Published, PullSpec, ReceivedMessage, Settlement};
+use weir_gateway::{Outgoing, Publish, Published, PullSpec, ReceivedMessage, Settlement};
 use weir_records::Record;
 use weir_rpc::answer::{EncodedAnswer, wire_bytes};
 use weir_security::Action;
@@ -66,32 +65,19 @@ fn delivery(received: ReceivedMessage) -> wire::Delivery {
 
 /// Converts messages, and divides them among responses.
 pub(crate) fn divide(messages: Vec<ReceivedMessage>) -> Vec<Vec<wire::Delivery>> {
-    let (mut parts, mut room) = (Vec::<Vec<_>>::new(), 0);
+    let (mut parts, mut free) = (Vec::<Vec<_>>::new(), 0);
     for delivery in messages.into_iter().map(delivery) {
         let bytes = wire_bytes(&delivery);
         match parts.last_mut() {
-            Some(part) if bytes <= room => part.push(delivery),
+            Some(part) if bytes <= free => part.push(delivery),
             _ => {
                 parts.push(vec![delivery]);
-                room = RESPONSE_BYTES_MAX;
+                free = RESPONSE_BYTES_MAX;
             }
         }
-        room = room.saturating_sub(bytes);
+        free = free.saturating_sub(bytes);
     }
     parts
-}
-
-/// Encodes responses. Their messages are released unless they reach the connection.
-pub(crate) fn hand_out(
-    responses: &[impl prost::Message],
-    held: Held,
-    handover: Handover,
-) -> EncodedAnswer {
-    EncodedAnswer::several(responses, held).on_end(|is_handed_out| {
-        if is_handed_out {
-            handover.complete();
-        }
-    })
 }
 
 impl Call {
@@ -131,6 +117,6 @@ impl Call {
         let response = wire::PullResponse { received_messages: parts.next().unwrap_or_default() };
         let surplus = parts.flatten().map(|delivery| delivery.ack_id).collect();
         self.settle(&name, surplus, |_| Ok(Settlement::Release)).await?;
-        Ok(hand_out(&[response], received.held, received.handover))
+        Ok(received.handover.complete_with(EncodedAnswer::new(&response, received.held)))
     }
 }

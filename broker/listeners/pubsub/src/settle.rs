@@ -6,7 +6,6 @@ use crate::call::Call;
 use crate::refusal::{Refusal, Result};
 use crate::{specs, wire};
 use std::collections::HashMap;
-use std::time::Duration;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 use weir_engine::error::Retry;
@@ -24,8 +23,8 @@ pub(crate) fn ack(is_exactly_once: bool) -> Settlement {
 /// The settlement that a new deadline means.
 pub(crate) fn deadline(seconds: i32) -> Result<Settlement> {
     Ok(match specs::within("ack_deadline_seconds", seconds, 0..=*specs::DEADLINE_SECONDS.end())? {
-        0 => Settlement::Nack { delay: None },
-        seconds => Settlement::Extend { deadline: Duration::from_secs(seconds.into()) },
+        0 => Settlement::Nack { delay_ms: None },
+        seconds => Settlement::Extend { deadline_ms: 1_000 * u64::from(seconds) },
     })
 }
 
@@ -52,7 +51,8 @@ fn failure(outcomes: wire::AckOutcomes, is_ack: bool) -> Refusal {
 }
 
 impl Call {
-    /// Settles each id as `how` decides for its position. Returns the ids by outcome.
+    /// Settles each id as `how` decides for its position. Returns the ids by outcome. A malformed id
+    /// fails the whole call before anything is settled.
     pub(crate) async fn settle(
         &self,
         subscription: &str,

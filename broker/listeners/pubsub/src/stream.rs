@@ -6,7 +6,6 @@ use crate::refusal::{Refusal, Result, refuse};
 use crate::{messages, settle, specs, wire};
 use futures::Stream;
 use std::hash::{BuildHasher as _, RandomState};
-use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 use weir_engine::error::ErrorKind;
@@ -36,7 +35,7 @@ fn receive_spec(first: &wire::StreamRequest, of: &SubscriptionSpec) -> Result<Re
             bytes: u64::try_from(first.max_outstanding_bytes).ok().filter(|bytes| *bytes > 0),
         },
         // clients reopen their streams, and keep the messages of the old ones
-        lease: Lease::Outliving(Duration::from_secs(seconds.into())),
+        lease: Some(Lease::Lasting { ms: 1_000 * u64::from(seconds) }),
         one_per_key: specs::is_one_per_key(of),
         confirms_starts: false,
     })
@@ -96,7 +95,7 @@ impl Open {
         let response =
             |received_messages| wire::StreamResponse { received_messages, ..rest.clone() };
         let responses: Vec<_> = messages::divide(messages).into_iter().map(response).collect();
-        Ok(messages::hand_out(&responses, held, handover))
+        Ok(handover.complete_with(EncodedAnswer::several(&responses, held)))
     }
 
     async fn read(

@@ -32,7 +32,7 @@ pub(crate) struct ClientKey {
     pub(crate) id: u64,
 }
 
-struct Lease {
+struct RenewedLease {
     subscription: Arc<str>,
     duration: Duration,
     begun: Instant,
@@ -49,7 +49,7 @@ struct Client {
     wants_fifo: bool,
     /// hashes of selectors, by the hash of their subscription's name
     filters: HashMap<u64, u64>,
-    leases: HashMap<AckId, Lease>,
+    leases: HashMap<AckId, RenewedLease>,
     has_task: bool,
 }
 
@@ -73,10 +73,10 @@ impl Drop for Attachment {
     }
 }
 
-/// Room for the leases of one answer.
-pub(crate) struct Room(Clients, ClientKey, Taken);
+/// A reservation for the leases of one response.
+pub(crate) struct Renewal(Clients, ClientKey, Taken);
 
-impl Room {
+impl Renewal {
     /// Renews leases that have just begun, until they are settled.
     pub(crate) fn renew(self, by: Gateway, subscription: &str, ids: &[AckId], duration: Duration) {
         let Self(clients, key, places) = self;
@@ -85,7 +85,7 @@ impl Room {
         let had_task = clients.with(&key, |client| {
             for id in ids {
                 let (subscription, _places) = (subscription.clone(), places.clone());
-                let lease = Lease {
+                let lease = RenewedLease {
                     subscription,
                     duration,
                     begun,
@@ -110,11 +110,11 @@ impl Client {
         self.leases.retain(|_, l| now - l.renewed < l.duration && now - l.begun < AGE_MAX);
         self.leases.shrink_to(2 * self.leases.len());
         let mut due = Settlements::new();
-        let is_due = |l: &Lease| !l.is_being_renewed && now - l.renewed > l.duration / 3;
+        let is_due = |l: &RenewedLease| !l.is_being_renewed && now - l.renewed > l.duration / 3;
         let is_attached = !self.streams.is_empty();
         for (id, lease) in self.leases.iter_mut().filter(|(_, l)| is_attached && is_due(l)) {
             lease.is_being_renewed = true;
-            let extension = Settlement::Extend { deadline: lease.duration };
+            let extension = Settlement::Extend { deadline_ms: lease.duration.as_millis() as u64 };
             due.entry((lease.subscription.clone(), id.topic_id, id.partition))
                 .or_default()
                 .push((*id, extension));
@@ -185,13 +185,13 @@ impl Clients {
         self.table().values().any(|client| client.filters.get(&subscription) == Some(&selector))
     }
 
-    /// Reserves room for leases. Fails with `Overloaded` at the limit of the client or the broker.
-    pub(crate) fn reserve(&self, key: ClientKey, count: usize) -> Result<Room, Error> {
+    /// Reserves places for leases. Fails with `Overloaded` at the limit of the client or the broker.
+    pub(crate) fn reserve(&self, key: ClientKey, count: usize) -> Result<Renewal, Error> {
         if self.with(&key, |client| client.leases.len() + count > CLIENT_LEASES_MAX) {
             return Err(Error::new(ErrorKind::Overloaded, FULL));
         }
         let places = self.places.take(&key.principal, count)?;
-        Ok(Room(self.clone(), key, places))
+        Ok(Renewal(self.clone(), key, places))
     }
 
     /// Stops renewing a lease.
@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clients_of_one_principal_leave_room_for_the_leases_of_another() {
+    fn the_clients_of_one_principal_leave_places_for_the_leases_of_another() {
         let clients = Clients::new();
         let reserve = |name: &str, id| {
             clients.reserve(ClientKey { principal: name.into(), id }, CLIENT_LEASES_MAX).ok()

@@ -17,8 +17,9 @@ pub(crate) const RENEWED: &str = ".r";
 /// Shortest lease that is renewed.
 const RENEWED_LEASE_MIN: Duration = Duration::from_secs(1);
 
-fn ack_id(handle: &str) -> Result<AckId, Error> {
-    handle.strip_suffix(RENEWED).unwrap_or(handle).parse()
+/// The ack id in a receipt handle.
+fn ack_id(handle: &str) -> &str {
+    handle.strip_suffix(RENEWED).unwrap_or(handle)
 }
 
 fn invisible(duration: Option<prost_types::Duration>) -> Result<Duration, Refusal> {
@@ -65,7 +66,7 @@ impl Call {
             self.gateway.pull(&session, &group.subscription, spec, &self.answers()).await?;
         let ids: Vec<AckId> = messages.iter().map(|message| message.ack_id).collect();
         let is_renewed = request.auto_renew && !ids.is_empty();
-        let room =
+        let renewal =
             is_renewed.then(|| self.clients.reserve(self.client(), ids.len())).transpose()?;
         let status =
             if ids.is_empty() { status(Code::MessageNotFound, "no message") } else { ok() };
@@ -77,8 +78,8 @@ impl Call {
         Ok(EncodedAnswer::several(&parts, held).on_end(move |is_handed_out| {
             if is_handed_out {
                 handover.complete();
-                if let Some(room) = room {
-                    room.renew(gateway, &group.subscription, &ids, lease);
+                if let Some(renewal) = renewal {
+                    renewal.renew(gateway, &group.subscription, &ids, lease);
                 }
             }
         }))
@@ -92,16 +93,14 @@ impl Call {
         how: Settlement,
     ) -> Result<Vec<Result<(), Error>>, Refusal> {
         let ids: Vec<_> = handles.iter().map(|handle| ack_id(handle)).collect();
-        let items: Vec<_> = ids.iter().flatten().map(|id| (*id, how.clone())).collect();
         let client = self.client();
-        items.iter().for_each(|(id, _)| self.clients.forget(&client, id));
-        let mut outcomes: Vec<_> = ids.into_iter().map(|id| id.map(drop)).collect();
-        if !items.is_empty() {
-            let settled = self.gateway.settle(&self.session, &group.subscription, &items).await?;
-            let valid = outcomes.iter_mut().filter(|outcome| outcome.is_ok());
-            valid.zip(settled).for_each(|(outcome, settled)| *outcome = settled);
+        let forget = |id: &&str| id.parse::<AckId>().map(|id| self.clients.forget(&client, &id));
+        let read: Vec<_> = ids.iter().map(forget).collect();
+        // malformed handles are refused as such, whether or not their group exists
+        if read.iter().all(Result::is_err) {
+            return Ok(read);
         }
-        Ok(outcomes)
+        Ok(self.gateway.settle_ids(&self.session, &group.subscription, &ids, how).await?)
     }
 
     pub(crate) async fn acknowledge(
@@ -126,15 +125,15 @@ impl Call {
         request: &v2::ChangeInvisibleDurationRequest,
     ) -> Result<(), Refusal> {
         let group = self.group(&request.group, &request.topic)?;
-        let duration = invisible(request.invisible_duration)?;
+        let ms = invisible(request.invisible_duration)?.as_millis() as u64;
         let how = if request.suspend {
-            Settlement::Postpone { delay: duration }
-        } else if duration.as_millis() == 0 || request.receipt_handle.ends_with(RENEWED) {
+            Settlement::Postpone { delay_ms: ms }
+        } else if ms == 0 || request.receipt_handle.ends_with(RENEWED) {
             // A push consumer reports a failure in this way. Ending the lease also ends renewals
             // by another broker.
-            Settlement::Nack { delay: Some(duration) }
+            Settlement::Nack { delay_ms: Some(ms) }
         } else {
-            Settlement::Extend { deadline: duration }
+            Settlement::Extend { deadline_ms: ms }
         };
         Ok(self.settle(&group, &[&request.receipt_handle], how).await?.remove(0)?)
     }
@@ -144,10 +143,11 @@ impl Call {
         request: v2::ForwardMessageToDeadLetterQueueRequest,
     ) -> Result<(), Refusal> {
         let group = self.group(&request.group, &request.topic)?;
-        ack_id(&request.receipt_handle)?;
+        ack_id(&request.receipt_handle).parse::<AckId>()?;
         let reason = format!("the consumer failed {} times", request.delivery_attempt);
-        let (handles, how) = ([&*request.receipt_handle], Settlement::Reject { reason });
-        match self.settle(&group, &handles, how).await?.remove(0).map_err(Refusal::from) {
+        let handles = [&*request.receipt_handle];
+        let mut outcomes = self.settle(&group, &handles, Settlement::Reject { reason }).await?;
+        match outcomes.remove(0).map_err(Refusal::from) {
             // Clients would repeat the call without end. The message is redelivered instead.
             Err(Refusal { code: Code::InvalidReceiptHandle, .. }) => Ok(()),
             outcome => outcome,

@@ -1,6 +1,5 @@
 //! The gateway in a cluster of three brokers, without a listener.
 
-use crate::secured::until;
 use crate::trio::Trio;
 use futures::FutureExt as _;
 use futures::future::join_all;
@@ -20,6 +19,7 @@ use weir_gateway::{
     AckId, Credit, Gateway, Outgoing, Publish, Published, PullSpec, ReadFrom, ReceiveSpec,
     Received, ReceivedMessage, Receiver, Settlement,
 };
+use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1::{self, SubscriptionMode};
 use weir_records::{Record, partition_of};
 use weir_security::settings::Settings;
@@ -28,7 +28,6 @@ use weir_security::{Principal, Session};
 const TOPIC: &str = "default/t.a";
 const SUBSCRIPTION: &str = "default/s";
 const FORWARDED: &str = "weir_forwarded_requests_total{protocol=\"inproc\"}";
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A client of one broker.
 struct At {
@@ -133,7 +132,7 @@ async fn move_leader(trio: &Trio, partition: u32) {
     let others = trio.brokers.iter().filter(|broker| broker.broker != from.broker);
     // a broker with slow syncs passes leadership on at once, so both followers are tried
     let mut targets = others.clone().cycle();
-    until("the leadership has moved", async || {
+    eventually("the leadership has moved", async || {
         from.transfer_leadership(group, targets.next().unwrap().broker);
         others.clone().any(|broker| broker.view.serves(group))
     })
@@ -164,7 +163,7 @@ async fn a_hundred_moves_of_leaders_lose_and_duplicate_nothing_and_no_call_takes
         for _ in 0..25 {
             join_all((0..4).map(|partition| move_leader(&trio, partition))).await;
             let before = stored.borrow().len();
-            until("messages flow", async || stored.borrow().len() > before + 8).await;
+            eventually("messages flow", async || stored.borrow().len() > before + 8).await;
         }
         is_moving.set(false);
     };
@@ -185,7 +184,7 @@ async fn a_hundred_moves_of_leaders_lose_and_duplicate_nothing_and_no_call_takes
     };
     let run = async {
         tokio::join!(join_all((0..8).map(publish)), moves);
-        until("all is delivered", async || stored.borrow().is_subset(&read.borrow())).await;
+        eventually("all is delivered", async || stored.borrow().is_subset(&read.borrow())).await;
     };
     tokio::select! { () = run => {}, () = consume => {} }
     let log = async |partition| Log {
@@ -383,7 +382,7 @@ async fn credit_moves_to_a_new_topic_and_returns_with_settlements_at_another_bro
     }
     assert!(trio.metric(0, "weir_forwarded_streams").await > 0.0);
     receiver.close().await;
-    until("streams end", async || trio.metric(0, "weir_forwarded_streams").await == 0.0).await;
+    eventually("streams end", async || trio.metric(0, "weir_forwarded_streams").await == 0.0).await;
     trio.stop().await;
 }
 
@@ -394,7 +393,7 @@ async fn only_a_lost_consumer_counts_deliveries_and_only_those_that_it_was_hande
         client.publish(TOPIC, [keyed(1)]).await;
         for (step, attempt) in [("close", 1), ("unseen", 1), ("lose", 1), ("ack", 2)] {
             let mut opened = None;
-            until("the earlier consumer has left", async || {
+            eventually("the earlier consumer has left", async || {
                 opened = client.open(step, 1).await.ok();
                 opened.is_some()
             })
@@ -504,7 +503,7 @@ async fn a_position_that_retention_has_removed_is_refused_when_a_reader_opens() 
     let read = |from| at.gateway.read(&at.session, "default/short", from, &at.answers);
     let from = ReadFrom::Position(read(ReadFrom::Latest).await.unwrap().position().clone());
     at.publish("default/short", [keyed(0)]).await;
-    until("the position is refused", async || {
+    eventually("the position is refused", async || {
         read(from.clone()).await.is_err_and(|error| error.kind == ErrorKind::OffsetOutOfRange)
     })
     .await;

@@ -10,7 +10,7 @@ use axum::response::Response;
 use serde::Deserialize;
 use std::time::Duration;
 use weir_engine::error::{Error, ErrorKind};
-use weir_gateway::{AckId, PullSpec, Received, Settlement};
+use weir_gateway::{PullSpec, Received, Settlement};
 use weir_rpc::answer::holding;
 
 /// Longest wait of a pull. Brokers and proxies close connections that are silent for a minute.
@@ -51,7 +51,10 @@ pub(super) struct Settle {
 }
 
 /// Ack ids as they were read, and their settlement.
-pub(super) type Settlements = (Vec<Result<AckId, Error>>, Settlement);
+pub(super) struct Settlements {
+    ids: Vec<String>,
+    how: Settlement,
+}
 
 impl Settle {
     pub(super) fn check(self, verb: Verb) -> Result<Settlements, Error> {
@@ -59,21 +62,18 @@ impl Settle {
         let how = match (verb, self.delay, self.release, self.reject, self.deadline) {
             (Verb::Ack, None, false, None, None) => Settlement::Ack,
             (Verb::Nack, delay, false, None, None) => {
-                Settlement::Nack { delay: delay.map(|d| d.0) }
+                Settlement::Nack { delay_ms: delay.map(Span::ms) }
             }
             (Verb::Nack, None, true, None, None) => Settlement::Release,
-            // cut here already, because each item gets a copy
-            (Verb::Nack, None, false, Some(reason), None) => {
-                Settlement::Reject { reason: reason[..reason.floor_char_boundary(255)].to_owned() }
-            }
-            (Verb::Extend, None, false, None, Some(Span(deadline))) => {
-                Settlement::Extend { deadline }
+            (Verb::Nack, None, false, Some(reason), None) => Settlement::reject(&reason),
+            (Verb::Extend, None, false, None, Some(span)) => {
+                Settlement::Extend { deadline_ms: span.ms() }
             }
             (Verb::Ack, ..) => return Err(invalid("ack takes only ackIds")),
             (Verb::Nack, ..) => return Err(invalid("nack takes one of delay, release and reject")),
             (Verb::Extend, ..) => return Err(invalid("extend takes ackIds and deadline")),
         };
-        Ok((self.ack_ids.iter().map(|text| text.parse()).collect(), how))
+        Ok(Settlements { ids: self.ack_ids, how })
     }
 }
 
@@ -92,7 +92,8 @@ impl Call {
         if text.len() > 2 && text != b"null" {
             return Err(in_body());
         }
-        let (messages_max, deadline) = (max.unwrap_or(100), deadline.map(|span| span.0));
+        let messages_max = max.unwrap_or(100);
+        let deadline = deadline.map(|span| span.0);
         let spec = PullSpec { consumer, messages_max, wait, deadline, ..Default::default() };
         let answers = self.answers();
         let pull = self.gateway.pull(self.session(), &self.name, spec, &answers);
@@ -113,12 +114,8 @@ impl Call {
         Ok(self.report(StatusCode::OK, outcomes).await)
     }
 
-    /// Settles deliveries. An ack id that cannot be read fails alone.
-    pub(super) async fn apply(&self, (ids, how): Settlements) -> Result<Outcomes<()>, Error> {
-        let items: Vec<_> = ids.iter().flatten().map(|id| (*id, how.clone())).collect();
-        let mut settled =
-            self.gateway.settle(self.session(), &self.name, &items).await?.into_iter();
-        let mut next = || settled.next().expect("each item has an outcome");
-        Ok(Outcomes::of(self.broker(), ids.into_iter().map(|id| id.and_then(|_| next()))))
+    pub(super) async fn apply(&self, all: Settlements) -> Result<Outcomes<()>, Error> {
+        let settled = self.gateway.settle_ids(self.session(), &self.name, &all.ids, all.how);
+        Ok(Outcomes::of(self.broker(), settled.await?))
     }
 }

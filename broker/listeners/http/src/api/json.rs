@@ -95,6 +95,12 @@ pub(super) fn time_text(ms: u64) -> String {
 #[serde(try_from = "String")]
 pub(super) struct Span(pub(super) Duration);
 
+impl Span {
+    pub(super) fn ms(self) -> u64 {
+        self.0.as_millis() as u64
+    }
+}
+
 impl TryFrom<String> for Span {
     type Error = &'static str;
 

@@ -123,7 +123,7 @@ impl Call {
         let counted = self.broker().quotas().count_stream(self.session())?;
         let (open, answers) = (self.connection.calls.begin(), self.answers());
         let credit = Credit { messages: credit.unwrap_or(100), bytes: None };
-        let lease = deadline.map_or(Lease::OfSubscription, |span| Lease::Deadline(span.0));
+        let lease = deadline.map(|span| Lease::Deadline { ms: span.ms() });
         let spec = ReceiveSpec { consumer, credit, lease, ..Default::default() };
         let receiver =
             self.guard(self.gateway.receive(self.session(), &self.name, spec, &answers)).await?;
@@ -138,7 +138,7 @@ impl Call {
             let Ok(stream) = upgrade.await.map(TokioIo::new) else { return receiver.close().await };
             let socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
             let settling = JoinSet::new();
-            Consumer { call: &self, socket, settling, binary, is_in_message: false }
+            SocketConsumer { call: &self, socket, settling, binary, is_in_message: false }
                 .run(receiver)
                 .await;
         };
@@ -153,12 +153,12 @@ enum End {
     /// The connection has failed, or the client neither reads nor answers.
     Lost,
     /// The session or the subscription has ended, or the connection is drained.
-    Dismissed(Error),
+    Ended(Error),
     /// The client has sent an invalid frame.
     Failed(Error),
 }
 
-struct Consumer<'a> {
+struct SocketConsumer<'a> {
     call: &'a Call,
     socket: WebSocketStream<TokioIo<Upgraded>>,
     /// tasks, so that settlements do not wait while the client does not read
@@ -168,17 +168,17 @@ struct Consumer<'a> {
     is_in_message: bool,
 }
 
-impl Consumer<'_> {
+impl SocketConsumer<'_> {
     async fn run(mut self, mut receiver: Receiver) {
         let call = self.call;
         let end = tokio::select! {
             biased;
-            error = call.ended() => End::Dismissed(error),
+            error = call.ended() => End::Ended(error),
             Err(end) = self.serve(&mut receiver) => end,
         };
         // settlements that have arrived take effect before the remaining leases end
         receiver.set_credit(Credit { messages: 0, bytes: None });
-        let is_clean = matches!(end, End::Closed | End::Dismissed(_));
+        let is_clean = matches!(end, End::Closed | End::Ended(_));
         receiver.set_clean(is_clean);
         let within = call.deadlines.answer_within;
         let _ = timeout(within, async { while self.settling.join_next().await.is_some() {} }).await;
@@ -190,14 +190,14 @@ impl Consumer<'_> {
         match end {
             End::Lost => return,
             End::Closed => {}
-            End::Dismissed(error) | End::Failed(error) => drop(self.dismiss(error).await),
+            End::Ended(error) | End::Failed(error) => drop(self.close_with(error).await),
         }
         // completes the closing handshake
         let _ =
             timeout(within, async { while let Some(Ok(_)) = self.socket.next().await {} }).await;
     }
 
-    async fn dismiss(&mut self, error: Error) -> Result<(), End> {
+    async fn close_with(&mut self, error: Error) -> Result<(), End> {
         let code = match error.kind {
             ErrorKind::Stopping => CloseCode::Restart,
             ErrorKind::TooLarge => CloseCode::Size,
@@ -233,7 +233,7 @@ impl Consumer<'_> {
                     self.write(Message::Ping(Bytes::new())).await?;
                     (ping_at, is_pinged) = (Instant::now() + interval, true);
                 }
-                next = receiver.next() => self.deliver(next.map_err(End::Dismissed)?).await?,
+                next = receiver.next() => self.deliver(next.map_err(End::Ended)?).await?,
             }
         }
     }

@@ -56,21 +56,14 @@ declare -A killers=()
 mutate() {
   local label=$1 file=$3 mutated tests killer status=0 began=$SECONDS
   [[ $label =~ ${ONLY:-.} && $file =~ ${FILES:-.} ]] || return 0
-  mutated=$(OLD=$4 NEW=$5 python3 - "$file" <<'P'
-import os, re, sys
-text = open(sys.argv[1]).read()
-old = os.environ["OLD"]
-# ignores differences in spaces, line breaks and trailing commas, which the formatter may change
-pattern = r"\s*".join(
-    (",?\\s*" if token in ")]}" else "") + re.escape(token) for token in re.findall(r"\w+|[^\w\s]", old)
-)
-found = list(re.finditer(pattern, text))
-if len(found) != 1:
-    sys.exit(f"{sys.argv[1]}: found {len(found)} times: {old}")
-start, end = found[0].span()
-print(text[:start] + os.environ["NEW"].strip() + text[end:])
-P
-  ) || { failed=1; return; }
+  # ignores differences in spaces, line breaks and trailing commas, which the formatter may change
+  if ! mutated=$(OLD=$4 NEW=$5 perl -0777 -pe '
+    my $pattern = join "\\s*", map { (/[])}]/ ? ",?\\s*" : "") . quotemeta } $ENV{OLD} =~ /\w+|[^\w\s]/g;
+    my $found = s/$pattern/$ENV{NEW}/g || 0;
+    $found == 1 or die "$ARGV: found $found times: $ENV{OLD}\n"' "$file") || [ -z "$mutated" ]; then
+    failed=1
+    return
+  fi
   [ "$check" != --check ] || return 0
   cp "$file" ../original
   echo "$mutated" > "$file"

@@ -6,16 +6,19 @@
 #[rustfmt::skip]
 #[path = "gen/weir.v1.rs"]
 pub mod v1;
+#[allow(clippy::all)]
+#[rustfmt::skip]
+#[path = "gen/numbers.rs"]
+mod numbers;
 
 pub mod inproc;
 pub mod limits;
 pub mod log_filter;
-pub mod names;
 pub mod pages;
 mod records;
 mod secrets;
 
-pub use weir_pattern::is_pattern;
+pub use weir_pattern::{is_pattern, syntax as names};
 pub use weir_records::now_ms;
 
 /// Numbers of the feature levels that callers compare with `feature_level` in the metadata. The

@@ -1,249 +1,46 @@
-//! Bounds and defaults of the numbers and texts that users set: one table for resource definitions,
-//! the command line and brokers. A value outside its bounds is refused at the first component that
-//! receives it, with a message from this module. The number of messages or bytes and the waiting
-//! time that a reader requests are upper limits, and a broker may return less; weir.proto documents
-//! its limits.
+//! Checks of the specs of topics and subscriptions, which brokers, the operator and the command line
+//! share. The bounds and defaults are those of `weir-limits`.
 
 use crate::v1;
 use tonic::codegen::http::uri::Authority;
 use tonic::codegen::http::{HeaderName, Uri};
+pub use weir_limits::*;
 
-/// Format in which a number is shown to users.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unit {
-    /// A plain number.
-    Count,
-    /// A number of bytes, as a Kubernetes quantity such as `32Mi`.
-    Bytes,
-    /// A number of ms, as a duration such as `5m`.
-    Millis,
+/// A numeric field of a spec, with its value if it is set.
+pub type Number = (Limit, Option<u64>);
+
+/// Returns all numbers of a topic's spec.
+pub fn of_topic(spec: &v1::TopicSpec) -> Vec<Number> {
+    with_values(TOPIC, &spec.numbers())
 }
 
-/// Bounds of one field, both inclusive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limit {
-    /// Name of the field in `weir.v1`.
-    pub wire: &'static str,
-    /// Path of the field in a resource.
-    pub path: &'static str,
-    /// Stable error reason of a value outside the bounds.
-    pub reason: &'static str,
-    /// Smallest value.
-    pub min: u64,
-    /// Largest value.
-    pub max: u64,
-    /// Format of its values in messages.
-    pub unit: Unit,
+/// Returns all numbers of a subscription's spec.
+pub fn of_subscription(spec: &v1::SubscriptionSpec) -> Vec<Number> {
+    with_values(SUBSCRIPTION, &spec.numbers())
 }
 
-const SECOND_MS: u64 = 1_000;
-const DAY_MS: u64 = 86_400 * SECOND_MS;
-const TIB: u64 = 1 << 40;
-
-macro_rules! limits {
-    ($(
-        $(#[$doc:meta])*
-        $name:ident =
-            $wire:literal, $path:literal, $reason:literal, $min:expr, $max:expr, $unit:ident;
-    )*) => {
-        $(
-            $(#[$doc])*
-            pub const $name: Limit = Limit {
-                wire: $wire,
-                path: $path,
-                reason: $reason,
-                min: $min,
-                max: $max,
-                unit: Unit::$unit,
-            };
-        )*
-        /// All limits of this table.
-        pub const ALL: &[Limit] = &[$($name),*];
-    };
+fn with_values(limits: &[Limit], values: &[(&str, Option<u64>)]) -> Vec<Number> {
+    let value = |limit: &Limit| values.iter().find(|(wire, _)| *wire == limit.wire)?.1;
+    limits.iter().map(|limit| (*limit, value(limit))).collect()
 }
 
-limits! {
-    /// Number of partitions of a topic.
-    PARTITIONS = "partitions", "spec.partitions", "PARTITIONS", 1, 10_000, Count;
-    /// Number of replicas of each partition.
-    REPLICAS = "replicas", "spec.replicas", "REPLICAS", 1, 7, Count;
-    /// Age up to which records are retained; the maximum is a hundred years of 365 days.
-    RETENTION =
-        "retention_ms", "spec.retention.time", "RETENTION", SECOND_MS, 36_500 * DAY_MS, Millis;
-    /// Size up to which the records of a partition are retained.
-    RETENTION_BYTES = "retention_bytes", "spec.retention.bytes", "RETENTION", 1, 1_024 * TIB, Bytes;
-    /// Age below which a record is not compacted.
-    MIN_LAG = "cleanup.min_lag_ms", "spec.cleanup.minLag", "RETENTION", 0, 36_500 * DAY_MS, Millis;
-    /// Age of a record at which compaction begins.
-    MAX_LAG = "cleanup.max_lag_ms", "spec.cleanup.maxLag", "RETENTION", 1, 36_500 * DAY_MS, Millis;
-    /// Time for which tombstones are kept.
-    DELETE_RETENTION = "cleanup.delete_retention_ms", "spec.cleanup.deleteRetention", "RETENTION",
-        0, 36_500 * DAY_MS, Millis;
-    /// Share of new bytes at which compaction begins.
-    DIRTY = "cleanup.dirty_percent", "spec.cleanup.dirtyPercent", "RETENTION", 0, 100, Count;
-    /// Largest batch that a topic accepts. The maximum fits into every message between clients and
-    /// brokers; the minimum is slightly more than a batch's header of 61 bytes.
-    BATCH_BYTES = "message_bytes_max", "spec.maxMessageBytes", "MESSAGE_BYTES", 64, 32 << 20, Bytes;
-    /// Bytes published to a topic per second.
-    PUBLISH_RATE =
-        "publish_bytes_per_second", "spec.limits.publishBytesPerSecond", "RATE", 1, TIB, Bytes;
-    /// Time after which an unacknowledged message is redelivered.
-    ACK_DEADLINE = "ack_deadline_ms", "spec.ackDeadline", "ACK_DEADLINE", 1, DAY_MS, Millis;
-    /// Backoff before the first redelivery.
-    BACKOFF_MIN = "backoff_min_ms", "spec.redelivery.minBackoff", "BACKOFF", 0, DAY_MS, Millis;
-    /// Longest backoff before a redelivery.
-    BACKOFF_MAX = "backoff_max_ms", "spec.redelivery.maxBackoff", "BACKOFF", 1, DAY_MS, Millis;
-    /// Number of messages of a partition that are leased at one time.
-    IN_FLIGHT = "in_flight_max", "spec.maxInFlight", "IN_FLIGHT", 1, 1_000_000, Count;
-    /// Number of messages of a partition that one consumer holds at one time.
-    IN_FLIGHT_CONSUMER =
-        "in_flight_consumer_max", "spec.maxInFlightPerConsumer", "IN_FLIGHT", 1, 1_000_000, Count;
-    /// Number of failed deliveries after which a message is a dead letter.
-    DELIVERIES = "deliveries_max", "spec.deadLetter.maxDeliveries", "DELIVERIES", 1, 1_000, Count;
-    /// Age at which a message expires.
-    MESSAGE_TTL = "message_ttl_ms", "spec.messageTtl", "BACKLOG", 1, 36_500 * DAY_MS, Millis;
-    /// Number of unacknowledged messages in a partition.
-    BACKLOG_MESSAGES =
-        "backlog_quota.messages", "spec.backlogQuota.messages", "BACKLOG", 1, 10_u64.pow(12), Count;
-    /// Size of a backlog in a partition.
-    BACKLOG_BYTES =
-        "backlog_quota.bytes", "spec.backlogQuota.bytes", "BACKLOG", 1 << 20, 1_024 * TIB, Bytes;
-    /// Time after which a subscription that is not used is deleted. Resources need an hour.
-    EXPIRE_AFTER =
-        "expire_after_ms", "spec.expireAfter", "BACKLOG", SECOND_MS, 36_500 * DAY_MS, Millis;
-    /// Messages delivered per second.
-    MESSAGE_RATE =
-        "messages_per_second", "spec.rate.messagesPerSecond", "RATE", 1, 1_000_000_000, Count;
-    /// Bytes delivered per second.
-    BYTE_RATE = "bytes_per_second", "spec.rate.bytesPerSecond", "RATE", 1, TIB, Bytes;
-    /// Number of messages delivered at once after a pause.
-    BURST = "burst_messages", "spec.rate.burst", "RATE", 1, 1_000_000_000, Count;
-    /// Number of concurrent requests to a push endpoint.
-    PUSH_CONCURRENCY = "push.concurrency", "spec.push.concurrency", "PUSH", 1, 100, Count;
-    /// Timeout of a request to a push endpoint.
-    PUSH_TIMEOUT = "push.timeout_ms", "spec.push.timeout", "PUSH", 1, 600 * SECOND_MS, Millis;
-    /// Number of secret headers of push requests.
-    PUSH_HEADERS = "push.headers", "spec.push.headersSecretRef", "PUSH", 0, 16, Count;
-    /// Start of a subscription in ms since the epoch, up to the end of the year 9999.
-    START = "start_ms", "spec.startTime", "START", 0, 253_402_300_799_999, Count;
-    /// Length of a filter in characters.
-    FILTER = "filter", "spec.filter", "FILTER", 1, 2_048, Count;
-    /// Length of a selector in characters.
-    SELECTOR = "selector", "spec.selector", "FILTER", 1, 8_192, Count;
-    /// Number of routing-key patterns.
-    ROUTING_KEYS = "routing_keys", "spec.routingKeys", "ROUTING_KEYS", 0, 32, Count;
-    /// Length of the id of an adopted consumer group in characters.
-    GROUP_ID = "group_id", "spec.groupId", "NAME", 1, 255, Count;
-    /// Length of a push endpoint in characters.
-    ENDPOINT = "push.endpoint", "spec.push.endpoint", "ENDPOINT", 1, 2_048, Count;
-    /// Length of a log filter in characters.
-    LOG_FILTER = "filter", "spec.logLevel", "FILTER", 1, 200, Count;
-}
-
-/// Largest delay of a scheduled message, counted from the time of the request.
-pub const DELAY_MS_MAX: u64 = 3_650 * DAY_MS;
-/// Largest redelivery delay or acknowledgement deadline that a consumer may request.
-pub const WAIT_MS_MAX: u64 = DAY_MS;
-/// Length of a resource's uid in characters; uids of Kubernetes have 36.
-pub const OWNER_UID_CHARS_MAX: usize = 128;
-/// Length of a failure domain in characters; label values of Kubernetes have at most 63.
-pub const RACK_CHARS_MAX: usize = 255;
-/// Length of a consumer's name in characters.
-pub const CONSUMER_CHARS_MAX: usize = 255;
-/// Length of a page token in bytes; it holds two full names and a keyword.
-pub const PAGE_TOKEN_BYTES_MAX: usize = 1_200;
-/// Number of topics that one request may list.
-pub const TOPICS_ASKED_MAX: usize = 100_000;
-
-/// A refused value of a field.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OutOfBounds {
-    /// Limit of the field.
-    pub limit: Limit,
-    /// Message for users that names the accepted values.
-    pub message: String,
-}
-
-impl Limit {
-    /// Returns the value if it is within the bounds.
-    pub fn check(&self, value: u64) -> Result<u64, OutOfBounds> {
-        if (self.min..=self.max).contains(&value) {
-            return Ok(value);
-        }
-        Err(self.refuse(format!("must be {}, not {}", self.bounds(), self.text(value))))
-    }
-
-    /// Creates an error for this field.
-    pub fn refuse(&self, message: impl Into<String>) -> OutOfBounds {
-        OutOfBounds { limit: *self, message: message.into() }
-    }
-
-    /// Returns the bounds as users write them, such as `1s to 36500d`.
-    pub fn bounds(&self) -> String {
-        format!("{} to {}", self.text(self.min), self.text(self.max))
-    }
-
-    fn text(&self, value: u64) -> String {
-        match self.unit {
-            Unit::Count => value.to_string(),
-            Unit::Bytes => in_units(
-                value,
-                &[("Ti", TIB), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10)],
-                "",
-            ),
-            Unit::Millis => in_units(
-                value,
-                &[("d", DAY_MS), ("h", 3_600_000), ("m", 60_000), ("s", SECOND_MS)],
-                "ms",
-            ),
-        }
-    }
-
-    fn check_set(&self, value: Option<impl Into<u64>>) -> Result<(), OutOfBounds> {
-        value.map_or(Ok(()), |value| self.check(value.into()).map(drop))
-    }
-
-    /// Checks the number of characters of a text.
-    pub fn check_chars(&self, text: &str) -> Result<(), OutOfBounds> {
-        let chars = text.chars().count() as u64;
-        self.check(chars).map(drop).map_err(|_| {
-            self.refuse(format!("must have {} characters, not {chars}", self.bounds()))
-        })
-    }
-}
-
-/// Formats a number in the largest unit of which it is a multiple.
-fn in_units(value: u64, units: &[(&str, u64)], smallest: &str) -> String {
-    let unit = units.iter().find(|(_, size)| value > 0 && value.is_multiple_of(*size));
-    unit.map_or_else(
-        || format!("{value}{smallest}"),
-        |(name, size)| format!("{}{name}", value / size),
-    )
+fn check_numbers(numbers: &[Number]) -> Result<(), OutOfBounds> {
+    let mut checked = numbers.iter().filter_map(|(limit, value)| Some(limit.check((*value)?)));
+    checked.try_for_each(|result| result.map(drop))
 }
 
 /// Checks all numbers of a topic's spec.
 pub fn check_topic(spec: &v1::TopicSpec) -> Result<(), OutOfBounds> {
-    PARTITIONS.check(spec.partitions.into())?;
-    REPLICAS.check(spec.replicas.into())?;
-    RETENTION.check_set(spec.retention_ms)?;
-    RETENTION_BYTES.check_set(spec.retention_bytes)?;
-    PUBLISH_RATE.check_set(spec.publish_bytes_per_second)?;
-    spec.cleanup.as_ref().map_or(Ok(()), check_cleanup)?;
-    BATCH_BYTES.check_set(spec.message_bytes_max)
-}
-
-fn check_cleanup(cleanup: &v1::Cleanup) -> Result<(), OutOfBounds> {
+    check_numbers(&of_topic(spec))?;
+    let cleanup = spec.cleanup.unwrap_or_default();
     if v1::CleanupPolicy::try_from(cleanup.policy).is_err() {
         let policy = Limit { wire: "cleanup.policy", path: "spec.cleanup.policy", ..MIN_LAG };
         return Err(policy.refuse("must be delete, compact or compactAndDelete"));
     }
-    MIN_LAG.check_set(cleanup.min_lag_ms)?;
-    MAX_LAG.check_set(cleanup.max_lag_ms)?;
     if cleanup.max_lag_ms.is_some_and(|max| max < cleanup.min_lag_ms()) {
         return Err(MAX_LAG.refuse("must not be below the minimum lag"));
     }
-    DELETE_RETENTION.check_set(cleanup.delete_retention_ms)?;
-    DIRTY.check_set(cleanup.dirty_percent)
+    Ok(())
 }
 
 /// Checks that an endpoint is an absolute HTTP or HTTPS URL. The HTTP client would connect to port
@@ -283,8 +80,10 @@ const RESERVED_PREFIXES: [&str; 3] = ["content-", "ce-", "x-weir-"];
 fn check_headers(headers: &[v1::PushHeader]) -> Result<(), OutOfBounds> {
     let bytes: usize = headers.iter().map(|h| h.name.len() + h.value.len()).sum();
     if headers.len() as u64 > PUSH_HEADERS.max || bytes > PUSH_HEADERS_BYTES_MAX {
-        let (count, bytes) = (PUSH_HEADERS.max, PUSH_HEADERS_BYTES_MAX);
-        let text = format!("must have at most {count} headers with {bytes} bytes together");
+        let count = PUSH_HEADERS.max;
+        let text = format!(
+            "must have at most {count} headers with {PUSH_HEADERS_BYTES_MAX} bytes together"
+        );
         return Err(PUSH_HEADERS.refuse(text));
     }
     for v1::PushHeader { name, value } in headers {
@@ -336,11 +135,8 @@ fn check_adoption(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds> {
 /// Checks all numbers and lengths of a subscription's spec, its push endpoint, and that the
 /// smallest backoff does not exceed the largest.
 pub fn check_subscription(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds> {
-    START.check_set(spec.start_ms)?;
     check_adoption(spec)?;
-    ACK_DEADLINE.check_set(spec.ack_deadline_ms)?;
-    BACKOFF_MIN.check(spec.backoff_min_ms)?;
-    BACKOFF_MAX.check_set(spec.backoff_max_ms)?;
+    check_numbers(&of_subscription(spec))?;
     if let Some(most) = spec.backoff_max_ms.filter(|most| *most < spec.backoff_min_ms) {
         let text = |ms| BACKOFF_MIN.text(ms);
         let message = format!(
@@ -350,21 +146,9 @@ pub fn check_subscription(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds
         );
         return Err(BACKOFF_MIN.refuse(message));
     }
-    IN_FLIGHT.check_set(spec.in_flight_max)?;
-    IN_FLIGHT_CONSUMER.check_set(spec.in_flight_consumer_max)?;
-    DELIVERIES.check_set(spec.deliveries_max)?;
-    MESSAGE_TTL.check_set(spec.message_ttl_ms)?;
-    EXPIRE_AFTER.check_set(spec.expire_after_ms)?;
-    if let Some(quota) = spec.backlog_quota {
-        BACKLOG_MESSAGES.check_set(quota.messages)?;
-        BACKLOG_BYTES.check_set(quota.bytes)?;
-        if quota.messages.or(quota.bytes).is_none() {
-            return Err(BACKLOG_MESSAGES.refuse("must be set unless the quota has bytes"));
-        }
+    if spec.backlog_quota.is_some_and(|quota| quota.messages.or(quota.bytes).is_none()) {
+        return Err(BACKLOG_MESSAGES.refuse("must be set unless the quota has bytes"));
     }
-    MESSAGE_RATE.check_set(spec.messages_per_second)?;
-    BYTE_RATE.check_set(spec.bytes_per_second)?;
-    BURST.check_set(spec.burst_messages)?;
     if !spec.filter.is_empty() {
         FILTER.check_chars(&spec.filter)?;
     }
@@ -377,34 +161,25 @@ pub fn check_subscription(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds
     ROUTING_KEYS.check(spec.routing_keys.len() as u64)?;
     let Some(push) = &spec.push else { return Ok(()) };
     check_endpoint(&push.endpoint)?;
-    check_headers(&push.headers)?;
-    PUSH_CONCURRENCY.check_set(push.concurrency)?;
-    PUSH_TIMEOUT.check_set(push.timeout_ms)
+    check_headers(&push.headers)
 }
 
-/// Acknowledgement deadline of a subscription that sets none.
-const ACK_DEADLINE_MS_DEFAULT: u64 = 30 * SECOND_MS;
-/// Longest backoff of a subscription that sets none.
-const BACKOFF_MAX_MS_DEFAULT: u64 = 60 * SECOND_MS;
-/// Limit of the leased messages of a subscription that sets none.
-const IN_FLIGHT_DEFAULT: u32 = 100_000;
-/// Timeout of push requests of a subscription that sets none.
-const PUSH_TIMEOUT_MS_DEFAULT: u64 = 10 * SECOND_MS;
-
-/// Returns a subscription's spec as brokers store and report it: each field that has a default and
-/// is not set gets it. Specs can therefore be compared.
+/// Returns a subscription's spec as brokers store and report it, so that specs can be compared.
+/// Only the fields of the first feature level get their defaults here. A later field stays unset,
+/// or no subscription could be applied until all brokers know it.
 pub fn with_defaults(mut spec: v1::SubscriptionSpec) -> v1::SubscriptionSpec {
     if spec.mode() == v1::SubscriptionMode::Group {
         return spec; // the defaults concern delivery
     }
     let ordered = [v1::SubscriptionMode::Exclusive, v1::SubscriptionMode::Failover];
     let is_ordered = ordered.map(i32::from).contains(&spec.mode);
-    spec.ack_deadline_ms.get_or_insert(ACK_DEADLINE_MS_DEFAULT);
-    spec.backoff_max_ms.get_or_insert(BACKOFF_MAX_MS_DEFAULT.max(spec.backoff_min_ms));
-    spec.in_flight_max.get_or_insert(IN_FLIGHT_DEFAULT);
+    spec.ack_deadline_ms.get_or_insert(ACK_DEADLINE.default);
+    spec.backoff_max_ms.get_or_insert(BACKOFF_MAX.default.max(spec.backoff_min_ms));
+    spec.in_flight_max.get_or_insert(IN_FLIGHT.default as u32);
     if let Some(push) = &mut spec.push {
-        push.concurrency = push.concurrency.filter(|_| !is_ordered).or(Some(1));
-        push.timeout_ms.get_or_insert(PUSH_TIMEOUT_MS_DEFAULT);
+        let concurrency = if is_ordered { Some(1) } else { push.concurrency };
+        push.concurrency = concurrency.or(Some(PUSH_CONCURRENCY.default as u32));
+        push.timeout_ms.get_or_insert(PUSH_TIMEOUT.default);
     }
     spec
 }
@@ -412,6 +187,7 @@ pub fn with_defaults(mut spec: v1::SubscriptionSpec) -> v1::SubscriptionSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
 
     #[test]
     fn secret_headers_cannot_redirect_a_request_and_are_never_shown() {
@@ -436,25 +212,13 @@ mod tests {
     }
 
     #[test]
-    fn bounds_are_written_as_users_write_them() {
-        assert_eq!(RETENTION.bounds(), "1s to 36500d");
-        assert_eq!(BATCH_BYTES.bounds(), "64 to 32Mi");
-        assert_eq!(PUSH_TIMEOUT.bounds(), "1ms to 10m");
-        assert_eq!(RETENTION.check(384).unwrap_err().message, "must be 1s to 36500d, not 384ms");
-        assert_eq!(BACKOFF_MAX.check(0).unwrap_err().message, "must be 1ms to 1d, not 0ms");
-        assert_eq!(
-            RETENTION_BYTES.check(u64::MAX).unwrap_err().message,
-            "must be 1 to 1024Ti, not 18446744073709551615"
-        );
-    }
-
-    #[test]
-    fn both_bounds_are_accepted_and_the_values_next_to_them_are_refused() {
-        for limit in ALL {
-            assert!(limit.min <= limit.max, "{limit:?}");
-            assert!(limit.check(limit.min).is_ok() && limit.check(limit.max).is_ok(), "{limit:?}");
-            assert!(limit.check(limit.max + 1).is_err(), "{limit:?}");
-            assert!(limit.min == 0 || limit.check(limit.min - 1).is_err(), "{limit:?}");
+    fn the_table_has_exactly_the_numbers_of_the_specs() {
+        let topic = v1::TopicSpec::default().numbers();
+        let subscription = v1::SubscriptionSpec::default().numbers();
+        for (limits, numbers) in [(TOPIC, &topic[..]), (SUBSCRIPTION, &subscription[..])] {
+            let rows = BTreeSet::from_iter(limits.iter().map(|limit| limit.wire));
+            let fields = BTreeSet::from_iter(numbers.iter().map(|(wire, _)| *wire));
+            assert_eq!(rows, fields, "lib/limits/src/lib.rs differs from weir.proto");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Named bounds of the core.
 
 use crate::features::{FeatureLevel, LEVEL_MAX};
+pub use weir_limits as fields;
 
 /// Default of [`Limits::behind_bytes_min`].
 pub const BEHIND_BYTES_MIN: u64 = 64 << 20;

@@ -57,14 +57,23 @@ pub fn topics(names: Names<'_>, wanted: &[String]) -> Result<HashSet<String>, Er
 
 /// Checks the name of a consumer.
 pub fn consumer(name: &str) -> Result<&str, Error> {
-    let chars = name.chars().count();
-    let text =
-        || format!("consumer has {chars} characters, at most {CONSUMER_CHARS_MAX} are accepted");
-    if chars <= CONSUMER_CHARS_MAX {
-        Ok(name)
-    } else {
-        Err(Error::new(ErrorKind::InvalidConsumer, text()))
-    }
+    at_most(ErrorKind::InvalidConsumer, "consumer", CONSUMER_CHARS_MAX, name)
+}
+
+/// Checks the uid of the Kubernetes resource that owns an object.
+pub fn owner_uid(uid: String) -> Result<String, Error> {
+    at_most(ErrorKind::InvalidOwnerUid, "owner_uid", weir_proto::limits::OWNER_UID_CHARS_MAX, uid)
+}
+
+pub(crate) fn at_most<T: AsRef<str>>(
+    kind: ErrorKind,
+    field: &str,
+    max: usize,
+    text: T,
+) -> Result<T, Error> {
+    let chars = text.as_ref().chars().count();
+    let refusal = || format!("{field} has {chars} characters, at most {max} are accepted");
+    if chars <= max { Ok(text) } else { Err(Error::new(kind, refusal())) }
 }
 
 /// Number of producer ids to allocate.

@@ -3,7 +3,8 @@
 
 pub mod security;
 
-use crate::bounds;
+pub use crate::bounds::owner_uid;
+use crate::bounds::{self, at_most};
 use crate::names::full_name;
 use weir_core::delivery::Mode;
 use weir_core::machine::metadata::command::{ApplyTopic, Command, CommandKind};
@@ -24,15 +25,6 @@ use weir_security::Session;
 const ANNOTATION_BYTES_MAX: usize = 4 << 10;
 /// Longest full name, in characters.
 const NAME_CHARS_MAX: usize = weir_proto::names::CHARS_MAX + 1 + weir_proto::names::BYTES_MAX;
-
-// the core checks requests of consumers as well: both limits must be equal
-const _: () = assert!(limits::WAIT_MS_MAX == weir_core::delivery::WAIT_MS_MAX);
-const _: () =
-    assert!(weir_proto::names::CHARS_MAX == weir_core::machine::metadata::names::PART_BYTES_MAX);
-const _: () = assert!(
-    limits::ACK_DEADLINE.max <= limits::WAIT_MS_MAX
-        && limits::BACKOFF_MAX.max <= limits::WAIT_MS_MAX
-);
 
 /// Converts the refusal of a value that is out of its bounds.
 pub fn out_of_bounds(refused: OutOfBounds) -> Error {
@@ -71,10 +63,11 @@ pub fn topic(spec: Option<v1::TopicSpec>) -> Result<core::TopicSpec, Error> {
 /// Returns the spec of a topic that a client of another system's API creates without any value.
 pub fn topic_defaults(broker: &Broker, session: &Session) -> Result<v1::TopicSpec, Error> {
     let brokers = broker.cluster(session)?.brokers().count();
+    let replicas = if matches!(brokers, 1 | 2) { 1 } else { limits::REPLICAS.default as u32 };
     let defaults = &broker.settings().borrow().topic_defaults;
     Ok(v1::TopicSpec {
-        partitions: defaults.partitions.unwrap_or(1),
-        replicas: defaults.replicas.unwrap_or(if matches!(brokers, 1 | 2) { 1 } else { 3 }),
+        partitions: defaults.partitions.unwrap_or(limits::PARTITIONS.default as u32),
+        replicas: defaults.replicas.unwrap_or(replicas),
         retention_ms: defaults.retention_ms,
         retention_bytes: defaults.retention_bytes,
         ..Default::default()
@@ -219,9 +212,7 @@ fn topic_or_pattern(topic: &str) -> Result<String, Error> {
     }
     let (namespace, names) =
         topic.split_once('/').unwrap_or((weir_proto::names::NAMESPACE_DEFAULT, topic));
-    // replaces wildcards by a word, so that the rest can be checked as a name
-    let instance = names.replace(['*', '#'], "x");
-    full_name(&format!("{namespace}/{instance}"))?;
+    full_name(&format!("{namespace}/{}", pattern::instance(names)))?;
     if !pattern::is_well_formed(names) {
         let text = format!("'{topic}' is not a pattern: * and # replace whole words between dots");
         return Err(Error::new(ErrorKind::InvalidPattern, text));
@@ -362,13 +353,7 @@ pub fn snapshot_name(name: &str) -> Result<(), Error> {
 
 /// Checks a DNS name.
 pub fn part(name: &str) -> Result<(), Error> {
-    let refusal = || Error::new(ErrorKind::InvalidName, weir_proto::names::refusal(name));
-    if weir_proto::names::is_part(name) { Ok(()) } else { Err(refusal()) }
-}
-
-/// Checks the uid of the Kubernetes resource that owns an object.
-pub fn owner_uid(uid: String) -> Result<String, Error> {
-    at_most(ErrorKind::InvalidOwnerUid, "owner_uid", limits::OWNER_UID_CHARS_MAX, uid)
+    weir_proto::names::part(name).map(drop).map_err(|text| Error::new(ErrorKind::InvalidName, text))
 }
 
 /// Checks the name of a failure domain; it may be empty.
@@ -377,12 +362,6 @@ pub fn rack(rack: String) -> Result<String, Error> {
         return Err(Error::new(ErrorKind::InvalidRack, "rack has a control character; remove it"));
     }
     at_most(ErrorKind::InvalidRack, "rack", limits::RACK_CHARS_MAX, rack)
-}
-
-fn at_most(kind: ErrorKind, field: &str, max: usize, text: String) -> Result<String, Error> {
-    let chars = text.chars().count();
-    let refusal = || format!("{field} has {chars} characters, at most {max} are accepted");
-    if chars <= max { Ok(text) } else { Err(Error::new(kind, refusal())) }
 }
 
 #[cfg(test)]

@@ -48,6 +48,11 @@ pub fn decode(name: &str) -> Cow<'_, str> {
     String::from_utf8_lossy(&text).into_owned().into()
 }
 
+/// Returns the beginning of a text that may be no name, with escapes, for an error message.
+pub fn shown(text: &str) -> String {
+    text.chars().take(60).flat_map(char::escape_default).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -81,7 +81,10 @@ impl Default for Session {
 impl Session {
     /// Creates the session of a caller that is known by its connection.
     pub fn new(principal: Principal, origin: Arc<Origin>) -> Self {
-        let namespace = principal.namespace.clone().unwrap_or_else(|| "default".into());
+        let namespace = principal
+            .namespace
+            .clone()
+            .unwrap_or_else(|| weir_pattern::syntax::NAMESPACE_DEFAULT.into());
         let method = match origin.channel {
             Channel::InProcess | Channel::Unix(_) => "local",
             Channel::Internal(Some(_)) => Mechanism::Certificate.name(),

@@ -5,9 +5,11 @@
 mod check;
 mod declare;
 mod forms;
+mod protocols;
 mod unused;
 
 pub use declare::{Declare, DeclaredLimits, TopicDefaults};
+pub use protocols::{Protocol, ProtocolRow};
 
 use crate::action::Action;
 use crate::principal::Subject;
@@ -242,19 +244,6 @@ impl AddressLimits {
     pub fn any_rate() -> Self {
         Self { connections_per_second: 0, ..Self::default() }
     }
-}
-
-/// Protocol of a listener.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub enum Protocol {
-    /// gRPC, with the APIs that the listener names.
-    #[default]
-    Grpc,
-    /// JSON, server-sent events, WebSocket and gRPC-Web.
-    Http,
-    /// The protocol of Apache Kafka.
-    Kafka,
 }
 
 /// Whether the clients of a listener use TLS.

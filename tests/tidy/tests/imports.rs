@@ -12,9 +12,11 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 /// prefix `weir-`.
 const IMPORTS: &[(&str, &str)] = &[
     ("checker", ""),
+    ("harness", ""),
     ("interface-tests", ""),
+    ("limits", ""),
     ("pattern", ""),
-    ("core", "pattern"),
+    ("core", "limits pattern"),
     ("records", ""),
     ("reference", ""),
     ("security", "pattern"),
@@ -22,7 +24,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("system-tests", ""),
     ("tidy", ""),
     ("tls", ""),
-    ("proto", "pattern records"),
+    ("proto", "limits pattern records"),
     ("store", "core"),
     ("engine", "core records security stderr"),
     ("rpc", "core engine proto security"),
@@ -47,7 +49,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("client", "proto records security tls"),
     ("stories", "client"),
     ("cli", "broker checker client crds proto records security stderr tls"),
-    ("e2e", "crds proto tls"),
+    ("e2e", "crds harness proto tls"),
     ("sim", "checker core records store"),
     (
         "fuzz",
@@ -69,6 +71,7 @@ const NEVER_LINKED: &[(&str, &str)] = &[
     ("sim", "tokio tonic"),
     ("operator", "rocksdb"),
     ("client", "rocksdb"),
+    ("harness", "rocksdb tonic"),
 ];
 
 /// Libraries that a crate does not import itself, although its dependencies may.

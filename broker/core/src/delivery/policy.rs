@@ -3,8 +3,10 @@
 
 use crate::hash::mix;
 use crate::machine::metadata::state::SubscriptionSpec;
+use weir_limits::{ACK_DEADLINE, BACKOFF_MAX, IN_FLIGHT};
 
 pub use crate::machine::metadata::state::Mode;
+pub use weir_limits::WAIT_MS_MAX;
 
 /// Delivery policy of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,9 +47,6 @@ pub const OLDEST_EVERY: u64 = 8;
 /// With priorities, number of messages that are kept ready to choose from.
 pub const PRIORITY_AHEAD: u64 = 10_000;
 
-/// Longest delay or deadline that a consumer may request, ms: one day.
-pub const WAIT_MS_MAX: u64 = 86_400_000;
-
 /// Limit of exhausted messages that are not yet dead letters, for example because the dead-letter
 /// topic is missing. Beyond it, no further messages are delivered until some are moved. They do not
 /// count for any other limit. The replicated cursor contains them, too, and each checkpoint.
@@ -62,10 +61,10 @@ impl Default for Policy {
     fn default() -> Self {
         Self {
             mode: Mode::Exclusive,
-            ack_deadline_ms: 30_000,
+            ack_deadline_ms: ACK_DEADLINE.default,
             backoff_min_ms: 0,
-            backoff_max_ms: 60_000,
-            leased_max: 100_000,
+            backoff_max_ms: BACKOFF_MAX.default,
+            leased_max: IN_FLIGHT.default,
             deliveries_max: 0,
             leased_by_consumer_max: u64::MAX,
             priorities: false,
@@ -125,18 +124,11 @@ impl SubscriptionSpec {
         Policy {
             mode: self.mode(),
             // 0 is the value in the positions of redrives.
-            ack_deadline_ms: match self.ack_deadline_ms {
-                0 => Policy::default().ack_deadline_ms,
-                ms => ms,
-            },
+            ack_deadline_ms: ACK_DEADLINE.or_default(self.ack_deadline_ms),
             backoff_min_ms: self.backoff_min_ms,
             backoff_max_ms: self.backoff_max_ms,
             // 0 is the value of subscriptions from before this field existed.
-            leased_max: if self.in_flight_max == 0 {
-                Policy::default().leased_max
-            } else {
-                self.in_flight_max.into()
-            },
+            leased_max: IN_FLIGHT.or_default(self.in_flight_max),
             deliveries_max: self.deliveries_max,
             leased_by_consumer_max: match self.in_flight_consumer_max {
                 0 => u64::MAX,

@@ -1,7 +1,7 @@
 //! Conversion of policies, users, issuers and revocations between the protocol and the metadata.
 //! The core limits their number and size; their contents are checked here.
 
-use super::owner_uid;
+use crate::bounds::owner_uid;
 use prost::Message as _;
 use std::ops::RangeInclusive;
 use weir_core::machine::metadata::security::{
@@ -18,7 +18,6 @@ const SUBJECT_BYTES_MAX: usize = 1_024;
 /// Limit of a user's verifiers: those of four passwords for both mechanisms.
 const VERIFIERS_MAX: usize = 8;
 const SALT_BYTES: RangeInclusive<usize> = 8..=64;
-const LABEL_BYTES_MAX: usize = 63;
 /// Limits of an issuer's keys and of its other fields. A list of all issuers stays below 4 MiB.
 const KEYS_BYTES_MAX: usize = 64 << 10;
 const ISSUER_BYTES_MAX: usize = 48 << 10;
@@ -51,7 +50,7 @@ pub fn owned_name(name: &str) -> Result<String, Error> {
 
 /// Checks the name of an issuer, which is a part of the names of its principals.
 pub fn issuer_name(name: &str) -> Result<String, Error> {
-    if names::is_part(name) && name.len() <= LABEL_BYTES_MAX && !name.contains('.') {
+    if names::is_label(name) {
         return Ok(name.to_owned());
     }
     let text = "the name of an issuer is a DNS label: at most 63 characters of a-z, 0-9 and '-'";

@@ -7,11 +7,12 @@ use super::{
 use crate::action::Action;
 use crate::principal::Principal;
 use regex::Regex;
+use weir_pattern::syntax::{CHARS_MAX, is_label};
 
 /// Limit of the listeners of a broker.
 const LISTENERS_MAX: usize = 16;
 /// Longest advertised address, in bytes: a DNS name and a port.
-const ADDRESS_BYTES_MAX: usize = 253 + 6;
+const ADDRESS_BYTES_MAX: usize = CHARS_MAX + 6;
 /// Names of the other ports in metrics and in the audit log.
 const RESERVED: [&str; 3] = ["admin", "internal", "peer"];
 
@@ -29,11 +30,13 @@ impl Settings {
                 .map_err(|why| format!("listeners[{at}].{why}"))?;
         }
         let mut of_clients = self.listeners.iter().filter(|l| l.name != METRICS_LISTENER);
-        require(
-            self.listener(DEFAULT_LISTENER).is_some()
-                || of_clients.next().is_some_and(|main| main.protocol != Protocol::Kafka),
-            "listeners: the main listener cannot have the protocol kafka; put another one first",
-        )?;
+        let main = self.listener(DEFAULT_LISTENER).or(of_clients.next());
+        if let Some(main) = main.map(|main| main.protocol.row()).filter(|row| !row.may_be_main) {
+            return Err(format!(
+                "listeners: the main listener cannot have the protocol {}; put another one first",
+                main.name
+            ));
+        }
         for (at, mapping) in self.client_certificates.iter().flat_map(|c| &c.mappings).enumerate() {
             check_mapping(mapping)
                 .map_err(|why| format!("clientCertificates.mappings[{at}].{why}"))?;
@@ -60,12 +63,6 @@ impl Settings {
 
 fn require(holds: bool, otherwise: &str) -> Result<(), String> {
     if holds { Ok(()) } else { Err(otherwise.to_owned()) }
-}
-
-pub(super) fn is_label(text: &str) -> bool {
-    (1..=63).contains(&text.len())
-        && text.trim_matches('-') == text
-        && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
 }
 
 fn is_address(text: &str) -> bool {

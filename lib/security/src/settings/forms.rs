@@ -10,9 +10,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use std::borrow::Cow;
-
-/// Namespace of the subjects that name none.
-const NAMESPACE: &str = "default";
+use weir_pattern::syntax::NAMESPACE_DEFAULT;
 
 /// Reads a value of any type, and converts it.
 fn converted<'de, D: Deserializer<'de>, T>(
@@ -29,7 +27,7 @@ fn parsed<T: serde::de::DeserializeOwned>(value: Value) -> Result<T, String> {
 impl<'de> Deserialize<'de> for Subject {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         converted(from, |value| match value {
-            Value::Object(_) => parsed::<SubjectRef>(value)?.resolve(NAMESPACE),
+            Value::Object(_) => parsed::<SubjectRef>(value)?.resolve(NAMESPACE_DEFAULT),
             Value::String(text) => Self::try_from(text),
             other => Self::try_from(other.to_string()),
         })

@@ -1,9 +1,9 @@
 //! Settings that are valid, but have no effect. A broker warns of them instead of refusing them,
 //! because a refusal would also stop the renewal of its certificates.
 
-use super::check::is_label;
 use super::{Listener, METRICS_LISTENER, Mechanism, Settings, TlsMode};
 use std::net::IpAddr;
+use weir_pattern::syntax::is_label;
 
 impl Settings {
     /// Describes each setting without an effect at the broker of this name. A text begins with the

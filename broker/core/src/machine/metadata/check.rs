@@ -4,10 +4,9 @@
 //! broker.
 
 use super::command::{ApplySubscription, ApplyTopic, CommandKind, MetadataError};
-use super::names;
 use super::security::*;
-use super::state::{Broker, Phase};
-use crate::pattern;
+use super::state::{Broker, Phase, SubscriptionSpec, TopicSpec};
+use crate::pattern::{self, stored};
 use std::collections::BTreeSet;
 
 /// Limit of each text of a broker, for instance an address, in bytes.
@@ -72,20 +71,19 @@ fn size(object: &impl prost::Message) -> Result<(), MetadataError> {
 }
 
 fn part(name: &str) -> Result<(), MetadataError> {
-    if names::is_part(name) { Ok(()) } else { Err(not_a_name(name)) }
+    if stored::has_dns_characters(name) { Ok(()) } else { Err(not_a_name(name)) }
 }
 
 fn full_name(name: &str) -> Result<(), MetadataError> {
-    if names::is_full(name) { Ok(()) } else { Err(not_a_name(name)) }
+    if stored::is_full_dns_name(name) { Ok(()) } else { Err(not_a_name(name)) }
 }
 
 fn object_name(name: &str) -> Result<(), MetadataError> {
-    if names::is_full_object(name) { Ok(()) } else { Err(not_a_name(name)) }
+    if stored::is_full_name(name) { Ok(()) } else { Err(not_a_name(name)) }
 }
 
 fn not_a_name(name: &str) -> MetadataError {
-    let shown: String = name.chars().take(60).flat_map(char::escape_default).collect();
-    invalid(format!("'{shown}' is not a name"))
+    invalid(format!("'{}' is not a name", pattern::name::shown(name)))
 }
 
 fn texts(broker: &Broker) -> Result<(), MetadataError> {
@@ -100,7 +98,7 @@ fn texts(broker: &Broker) -> Result<(), MetadataError> {
 
 fn topic(change: &ApplyTopic) -> Result<(), MetadataError> {
     object_name(&change.name)?;
-    let (partitions, replicas) = (change.spec.partitions, change.spec.replicas);
+    let TopicSpec { partitions, replicas, .. } = change.spec;
     if partitions == 0 || replicas == 0 {
         return Err(invalid(format!(
             "{} would have {partitions} partitions of {replicas} replicas",
@@ -131,7 +129,7 @@ fn distinct(brokers: &[u64]) -> Result<(), MetadataError> {
 
 fn subscription(change: &ApplySubscription) -> Result<(), MetadataError> {
     object_name(&change.name)?;
-    let (topic, dead) = (&change.spec.topic, &change.spec.dead_letter_topic);
+    let SubscriptionSpec { topic, dead_letter_topic: dead, .. } = &change.spec;
     if !dead.is_empty() {
         object_name(dead)?;
     }
@@ -145,8 +143,7 @@ fn subscription(change: &ApplySubscription) -> Result<(), MetadataError> {
     if !pattern::is_well_formed(words) {
         return Err(not_a_name(topic));
     }
-    // A wildcard must be replaceable by a word.
-    object_name(&format!("{namespace}/{}", words.replace(['*', '#'], "x")))
+    object_name(&format!("{namespace}/{}", pattern::instance(words)))
 }
 
 #[cfg(test)]
@@ -156,7 +153,7 @@ mod tests {
         ApplySubscription, ApplyTopic, Command, Placement, Reassign, SetPhase, Settled,
         TakeSnapshot,
     };
-    use crate::machine::metadata::state::{MetadataState, SubscriptionSpec, TopicSpec};
+    use crate::machine::metadata::state::MetadataState;
     use crate::machine::partition::producer::OWN_PRODUCERS;
 
     fn broker(id: u64) -> Broker {

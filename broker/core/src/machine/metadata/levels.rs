@@ -3,13 +3,9 @@
 
 use super::command::*;
 use super::security::*;
-use super::state::{
-    AdoptedGroup, BacklogQuota, Broker, Cleanup, Push, SubscriptionSpec, TopicSpec,
-};
-use crate::features::{
-    FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_ADOPTION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_KAFKA_NAMES,
-    LEVEL_REACH, LEVEL_SECURITY,
-};
+use super::state::Broker;
+use super::state::specs::{of_name, of_subscription, of_topic, of_topic_name};
+use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_SECURITY};
 
 impl CommandKind {
     /// The lowest feature level at which brokers apply this command as meant.
@@ -120,98 +116,4 @@ fn of_broker(broker: &Broker) -> FeatureLevel {
         listeners,
     } = broker;
     if listeners.is_empty() { LEVEL_BASE } else { LEVEL_SECURITY }
-}
-
-fn of_topic(spec: &TopicSpec) -> FeatureLevel {
-    let TopicSpec {
-        partitions: _,
-        replicas: _,
-        retention_ms: _,
-        retention_bytes: _,
-        message_bytes_max: _,
-        quorum_memory: _,
-        schedule_for: _,
-        publish_bytes_per_second,
-        annotation,
-        cleanup,
-        log_append_time,
-    } = spec;
-    if *log_append_time {
-        return LEVEL_ADMINISTRATION;
-    }
-    if let Some(Cleanup {
-        policy: _,
-        min_lag_ms: _,
-        max_lag_ms: _,
-        delete_retention_ms: _,
-        dirty_percent: _,
-    }) = cleanup
-    {
-        return LEVEL_KAFKA;
-    }
-    if !annotation.is_empty() {
-        return LEVEL_REACH;
-    }
-    if *publish_bytes_per_second == 0 { LEVEL_BASE } else { LEVEL_SECURITY }
-}
-
-fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
-    let SubscriptionSpec {
-        topic,
-        outlives_topic,
-        annotation,
-        start: _,
-        ack_deadline_ms: _,
-        mode: _,
-        backoff_min_ms: _,
-        backoff_max_ms: _,
-        in_flight_max: _,
-        deliveries_max: _,
-        dead_letter_topic,
-        filter: _,
-        selector,
-        messages_per_second: _,
-        bytes_per_second: _,
-        burst_messages: _,
-        in_flight_consumer_max: _,
-        priorities: _,
-        routing_keys: _,
-        push,
-        start_ms: _,
-        message_ttl_ms,
-        backlog_quota:
-            quota @ (None | Some(BacklogQuota { messages: _, bytes: _, refuse_publish: _ })),
-        expire_after_ms,
-        group,
-    } = spec;
-    if let Some(AdoptedGroup { id: _, holds_retention: _ }) = group {
-        return LEVEL_ADOPTION;
-    }
-    let has_limits = *message_ttl_ms > 0 || quota.is_some() || *expire_after_ms > 0;
-    if has_limits || *outlives_topic || !annotation.is_empty() || !selector.is_empty() {
-        return LEVEL_REACH;
-    }
-    let names = of_topic_name(topic).max(of_topic_name(dead_letter_topic));
-    names.max(push.as_ref().map_or(LEVEL_BASE, of_push))
-}
-
-fn of_push(push: &Push) -> FeatureLevel {
-    let Push { endpoint: _, concurrency: _, timeout_ms: _, headers } = push;
-    if headers.is_empty() { LEVEL_BASE } else { LEVEL_SECURITY }
-}
-
-/// Older brokers refuse these characters when they apply a command. The name may be a pattern.
-fn of_topic_name(name: &str) -> FeatureLevel {
-    let of_byte = |byte| match byte {
-        b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'/' | b'*' | b'#' => LEVEL_BASE,
-        b'A'..=b'Z' | b'_' => LEVEL_KAFKA_NAMES,
-        _ => LEVEL_REACH,
-    };
-    let is_long = name.split('/').any(|part| part.len() > super::names::PART_BYTES_MAX);
-    name.bytes().map(of_byte).fold(if is_long { LEVEL_REACH } else { LEVEL_BASE }, Ord::max)
-}
-
-/// Subscriptions and snapshots have DNS names at lower levels.
-fn of_name(name: &str) -> FeatureLevel {
-    if of_topic_name(name) == LEVEL_BASE { LEVEL_BASE } else { LEVEL_REACH }
 }

@@ -13,26 +13,6 @@ pub const INTERNAL_NAMESPACE: &str = "weir-system";
 /// Topic whose partitions are the coordinators of consumer groups. It has no records.
 pub const COORDINATORS: &str = "weir-system/coordinators";
 
-/// Limit of a DNS name, bytes.
-pub const PART_BYTES_MAX: usize = 253;
-
-/// Returns true if a text can be a DNS name. Entry points have a stricter rule.
-pub fn is_part(part: &str) -> bool {
-    let letter = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'.';
-    (1..=PART_BYTES_MAX).contains(&part.len()) && part.bytes().all(letter)
-}
-
-/// Returns true if a text can be the full name of a policy or a user.
-pub fn is_full(name: &str) -> bool {
-    name.split_once('/').is_some_and(|(namespace, name)| is_part(namespace) && is_part(name))
-}
-
-/// Returns true if a text can be the full name of a topic or a subscription.
-pub fn is_full_object(name: &str) -> bool {
-    name.split_once('/')
-        .is_some_and(|(namespace, name)| is_part(namespace) && crate::pattern::name::is_valid(name))
-}
-
 /// Returns true if a full name, `namespace/name`, is that of an internal object.
 pub fn is_internal(full_name: &str) -> bool {
     full_name.strip_prefix(INTERNAL_NAMESPACE).is_some_and(|rest| rest.starts_with('/'))

@@ -5,11 +5,13 @@ mod adoption;
 mod assignment;
 mod backlog;
 mod cleanup;
+pub(super) mod specs;
 
 pub use adoption::AdoptedGroup;
 pub use assignment::{Assignment, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
 pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
+pub use specs::{Mode, Push, Start, SubscriptionSpec, TopicSpec};
 
 use crate::features::FeatureLevel;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
@@ -91,57 +93,6 @@ impl Broker {
     }
 }
 
-/// Declared properties of a topic.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct TopicSpec {
-    /// Number of partitions.
-    #[prost(uint32, tag = "1")]
-    pub partitions: u32,
-    /// Replicas of each partition.
-    #[prost(uint32, tag = "2")]
-    pub replicas: u32,
-    /// Age from which records may be removed, ms; 0 for no limit.
-    #[prost(uint64, tag = "3")]
-    pub retention_ms: u64,
-    /// Size from which a partition loses its oldest records, bytes; 0 for no limit.
-    #[prost(uint64, tag = "4")]
-    pub retention_bytes: u64,
-    /// Largest accepted batch, bytes.
-    #[prost(uint32, tag = "5")]
-    pub message_bytes_max: u32,
-    /// Whether a batch is acknowledged before a majority has synced it.
-    #[prost(bool, tag = "6")]
-    pub quorum_memory: bool,
-    /// For a topic with scheduled messages, the full name of the topic to which they are published;
-    /// otherwise empty.
-    #[prost(string, tag = "7")]
-    pub schedule_for: String,
-    /// Bytes that clients may publish each second; 0 for no limit.
-    #[prost(uint64, tag = "8")]
-    pub publish_bytes_per_second: u64,
-    /// Cleanup policy; `None` for retention alone. Feature level 5.
-    #[prost(message, optional, tag = "30")]
-    pub cleanup: Option<Cleanup>,
-    /// Whether the leader replaces the timestamps of records by their append time; feature level 6.
-    #[prost(bool, tag = "35")]
-    pub log_append_time: bool,
-    /// Settings that only the listener reads which declared the topic; feature level 4.
-    #[prost(bytes = "bytes", tag = "45")]
-    pub annotation: bytes::Bytes,
-}
-
-impl TopicSpec {
-    /// The settings of compaction, if the topic is compacted.
-    pub fn compaction(&self) -> Option<Cleanup> {
-        self.cleanup.filter(|cleanup| cleanup.policy() != CleanupPolicy::Delete)
-    }
-
-    /// Returns true if the start of the topic's logs may move, by retention or on request.
-    pub fn has_retention(&self) -> bool {
-        self.cleanup.is_none_or(|cleanup| cleanup.policy() != CleanupPolicy::Compact)
-    }
-}
-
 /// A topic.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Topic {
@@ -180,137 +131,6 @@ impl Topic {
     /// Returns true if a pattern of topics selects this one. Internal topics match no pattern.
     pub(crate) fn matches(&self, pattern: &str) -> bool {
         !self.is_internal() && pattern::matches_topic(pattern, &self.name)
-    }
-}
-
-/// Start of a new subscription.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
-#[repr(i32)]
-pub enum Start {
-    /// With records that are published after its creation.
-    Latest = 0,
-    /// With the oldest record that is kept.
-    Earliest = 1,
-}
-
-/// Distribution of messages among the consumers of a subscription.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
-#[repr(i32)]
-pub enum Mode {
-    /// One consumer receives all messages in order. Others are refused.
-    Exclusive = 0,
-    /// One consumer is active and receives all messages in order. The next one takes over when it
-    /// detaches.
-    Failover = 1,
-    /// Each message is delivered to any one consumer, without an order.
-    Shared = 2,
-    /// The messages of a key are delivered in order, to one consumer at a time.
-    KeyShared = 3,
-}
-
-/// Declared properties of a subscription.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct SubscriptionSpec {
-    /// Full name or pattern of its topics.
-    #[prost(string, tag = "1")]
-    pub topic: String,
-    /// Whether it remains, with an empty `topic`, when its topic is deleted; feature level 4.
-    #[prost(bool, tag = "46")]
-    pub outlives_topic: bool,
-    /// Settings that only the listener reads which declared the subscription; feature level 4.
-    #[prost(bytes = "bytes", tag = "45")]
-    pub annotation: bytes::Bytes,
-    /// Start of the subscription.
-    #[prost(enumeration = "Start", tag = "2")]
-    pub start: i32,
-    /// Duration of a lease, ms.
-    #[prost(uint64, tag = "3")]
-    pub ack_deadline_ms: u64,
-    /// Distribution of messages among consumers.
-    #[prost(enumeration = "Mode", tag = "4")]
-    pub mode: i32,
-    /// Backoff before the first redelivery, ms.
-    #[prost(uint64, tag = "5")]
-    pub backoff_min_ms: u64,
-    /// Longest backoff before a redelivery, ms.
-    #[prost(uint64, tag = "6")]
-    pub backoff_max_ms: u64,
-    /// Limit of leased messages in each partition.
-    #[prost(uint32, tag = "7")]
-    pub in_flight_max: u32,
-    /// Delivery attempts before a message becomes a dead letter; 0 for no limit.
-    #[prost(uint32, tag = "8")]
-    pub deliveries_max: u32,
-    /// Full name of the topic for dead letters; empty to drop them.
-    #[prost(string, tag = "9")]
-    pub dead_letter_topic: String,
-    /// CEL expression that selects messages; empty for all.
-    #[prost(string, tag = "10")]
-    pub filter: String,
-    /// SQL-92 condition that selects messages; empty for all.
-    #[prost(string, tag = "40")]
-    pub selector: String,
-    /// Limit of messages per second over all partitions; 0 for no limit.
-    #[prost(uint64, tag = "11")]
-    pub messages_per_second: u64,
-    /// Limit of bytes of keys and values per second over all partitions; 0 for no limit.
-    #[prost(uint64, tag = "12")]
-    pub bytes_per_second: u64,
-    /// Limit of messages delivered at once after a pause; 0 for those of a tenth of a second.
-    #[prost(uint64, tag = "13")]
-    pub burst_messages: u64,
-    /// Limit of messages leased to one consumer in each partition; 0 for no limit.
-    #[prost(uint32, tag = "14")]
-    pub in_flight_consumer_max: u32,
-    /// Whether messages are delivered by priority, only in [`Mode::Shared`].
-    #[prost(bool, tag = "15")]
-    pub priorities: bool,
-    /// Patterns of routing keys that select messages; empty for all.
-    #[prost(string, repeated, tag = "16")]
-    pub routing_keys: Vec<String>,
-    /// Destination of push delivery; `None` if consumers connect to the brokers.
-    #[prost(message, optional, tag = "17")]
-    pub push: Option<Push>,
-    /// Start with the first record that was appended at or after this time, ms since the epoch;
-    /// `None` to start as `start` declares.
-    #[prost(uint64, optional, tag = "18")]
-    pub start_ms: Option<u64>,
-    /// Age from which a message is not delivered, ms; 0 for no limit.
-    #[prost(uint64, tag = "19")]
-    pub message_ttl_ms: u64,
-    /// Limits of the backlog.
-    #[prost(message, optional, tag = "20")]
-    pub backlog_quota: Option<BacklogQuota>,
-    /// Time without a consumer or a seek after which the subscription is deleted, ms; 0 for never.
-    #[prost(uint64, tag = "21")]
-    pub expire_after_ms: u64,
-    /// Consumer group whose offsets the position follows; feature level 6. Nothing is delivered.
-    #[prost(message, optional, tag = "22")]
-    pub group: Option<AdoptedGroup>,
-}
-
-/// Push delivery.
-#[derive(Clone, PartialEq, prost::Message)]
-#[prost(skip_debug)]
-pub struct Push {
-    /// URL with the scheme `http` or `https`.
-    #[prost(string, tag = "1")]
-    pub endpoint: String,
-    /// Limit of concurrent requests for each partition.
-    #[prost(uint32, tag = "2")]
-    pub concurrency: u32,
-    /// Timeout of a request, ms.
-    #[prost(uint64, tag = "3")]
-    pub timeout_ms: u64,
-    /// Secret headers of each request, by name.
-    #[prost(btree_map = "string, string", tag = "4")]
-    pub headers: std::collections::BTreeMap<String, String>,
-}
-
-impl std::fmt::Debug for Push {
-    /// Omits the endpoint and the values of headers, which may be secrets.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Push").field("headers", &self.headers.keys()).finish_non_exhaustive()
     }
 }
 

@@ -1,9 +1,9 @@
 //! The cleanup policy of a topic: whether retention removes its records, or compaction, or both.
 
-/// Default of [`Cleanup::delete_retention_ms`], one day.
-pub const DELETE_RETENTION_MS_DEFAULT: u64 = 86_400_000;
+/// Default of [`Cleanup::delete_retention_ms`].
+pub const DELETE_RETENTION_MS_DEFAULT: u64 = weir_limits::DELETE_RETENTION.default;
 /// Default of [`Cleanup::dirty_percent`].
-pub const DIRTY_PERCENT_DEFAULT: u32 = 50;
+pub const DIRTY_PERCENT_DEFAULT: u32 = weir_limits::DIRTY.default as u32;
 
 /// The mechanism that removes the records of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]

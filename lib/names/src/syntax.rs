@@ -1,11 +1,11 @@
-//! Syntax of the names of topics, subscriptions, snapshots, brokers and hosts. Manifests, the
-//! command line and brokers share it.
+//! Syntax of the names of topics, subscriptions, snapshots, brokers and hosts, as manifests, the
+//! command line and listeners check it. It may change with the version, unlike [`stored`].
 
+pub use crate::name::{BYTES_MAX, decode, encode};
+pub use crate::stored::CHARS_MAX;
+use crate::{is_pattern, is_well_formed, name, stored};
 use std::net::IpAddr;
-pub use weir_pattern::name::{BYTES_MAX, decode, encode};
 
-/// Length of a DNS name, such as that of a namespace or a resource, in characters.
-pub const CHARS_MAX: usize = 253;
 /// Namespace of a name without a namespace.
 pub const NAMESPACE_DEFAULT: &str = "default";
 /// Syntax of a DNS name, for error messages.
@@ -15,27 +15,34 @@ const RULE: &str =
 const OBJECT_RULE: &str = "names have 1 to 255 bytes and are not '.' or '..'; write / % * # @ and \
     control characters, but no others, as %XX in upper case";
 
-/// Returns true if `part` is a DNS name: 1 to 253 characters of `a-z`, `0-9`, `-` and `.`.
+/// Returns true if `part` is a DNS name: 1 to 253 characters of `a-z`, `0-9`, `-` and `.`, with a
+/// letter or digit at both ends, and no two dots in a row.
 pub fn is_part(part: &str) -> bool {
-    let letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    (1..=CHARS_MAX).contains(&part.len())
-        && part.chars().all(|c| letter(c) || c == '-' || c == '.')
-        && part.starts_with(letter)
-        && part.ends_with(letter)
+    stored::has_dns_characters(part)
+        && part.trim_matches(['-', '.']) == part
         && !part.contains("..")
+}
+
+/// Returns true if `text` is a DNS label: a DNS name of at most 63 characters, without a dot.
+pub fn is_label(text: &str) -> bool {
+    text.len() <= 63 && !text.contains('.') && is_part(text)
+}
+
+/// Parses a DNS name. The error describes its syntax.
+pub fn part(text: &str) -> Result<String, String> {
+    if is_part(text) { Ok(text.to_owned()) } else { Err(refusal(text)) }
 }
 
 /// Validates the name of a topic, a subscription or a snapshot, without a namespace. `.` and `..`
 /// are refused, because HTTP clients remove them from paths.
 pub fn check_object(name: &str) -> Result<(), String> {
-    let is_valid = weir_pattern::name::is_valid(name) && !matches!(name, "." | "..");
+    let is_valid = name::is_valid(name) && !matches!(name, "." | "..");
     if is_valid { Ok(()) } else { Err(refusal_by(OBJECT_RULE, name)) }
 }
 
 /// Returns true if a text is the name of an object or a pattern of names, without a namespace.
 pub fn is_object_or_pattern(text: &str) -> bool {
-    (!weir_pattern::is_pattern(text) || weir_pattern::is_well_formed(text))
-        && check_object(&text.replace(['*', '#'], "x")).is_ok()
+    (!is_pattern(text) || is_well_formed(text)) && check_object(&crate::instance(text)).is_ok()
 }
 
 /// Validates the name of a topic or a subscription, and returns it with its namespace. The error
@@ -64,8 +71,7 @@ pub fn refusal(name: &str) -> String {
 }
 
 fn refusal_by(rule: &str, name: &str) -> String {
-    let shown: String = name.chars().take(60).flat_map(char::escape_default).collect();
-    format!("'{shown}' is not a valid name: {rule}")
+    format!("'{}' is not a valid name: {rule}", name::shown(name))
 }
 
 /// Parses a host without a port: a name or an IP address.

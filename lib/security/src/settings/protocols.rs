@@ -1,0 +1,78 @@
+//! The table of protocols. Settings, brokers, the operator and `weir serve` read it, and a test
+//! compares the chart with it.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Everything that is known about a protocol outside of its listener.
+#[derive(Clone, Copy, Debug)]
+pub struct ProtocolRow {
+    /// Its name in settings, resources and the chart's values, and that of its usual listener.
+    pub name: &'static str,
+    /// Its name in sentences.
+    pub title: &'static str,
+    /// Its clients, in the help of `weir serve`.
+    pub clients: &'static str,
+    /// The flag of `weir serve` with its port. A flag that is just `name` needs no value.
+    pub flag: &'static str,
+    /// Its usual port.
+    pub port: u16,
+    /// The names that TLS negotiates for it.
+    pub alpn: &'static [&'static str],
+    /// The `appProtocol` of a Service's port without TLS.
+    pub app_protocol: &'static str,
+    /// Whether its clients create topics without a spec, so that brokers need `topicDefaults`.
+    pub creates_topics: bool,
+    /// Whether its listener may be the one whose address the metadata has for each broker.
+    pub may_be_main: bool,
+}
+
+macro_rules! protocols {
+    ($($(#[$attribute:meta])* $variant:ident $row:tt)*) => {
+        /// Protocol of a listener.
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+        #[serde(rename_all = "camelCase")]
+        pub enum Protocol {
+            $($(#[$attribute])* $variant,)*
+        }
+
+        impl Protocol {
+            /// All protocols.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// Its row of the table.
+            pub const fn row(self) -> ProtocolRow {
+                match self {
+                    $(Self::$variant => ProtocolRow $row,)*
+                }
+            }
+        }
+    };
+}
+
+protocols! {
+    /// gRPC, with the APIs that the listener names.
+    #[default]
+    Grpc {
+        name: "grpc", title: "gRPC", clients: "gRPC clients", flag: "listen", port: 7420,
+        alpn: &["h2"], app_protocol: "kubernetes.io/h2c", creates_topics: false, may_be_main: true,
+    }
+    /// JSON, server-sent events, WebSocket and gRPC-Web.
+    Http {
+        name: "http", title: "HTTP", clients: "HTTP clients and browsers", flag: "http-port",
+        port: 7423,
+        alpn: &["h2", "http/1.1"], app_protocol: "http", creates_topics: false, may_be_main: true,
+    }
+    /// The protocol of Apache Kafka.
+    Kafka {
+        name: "kafka", title: "Kafka", clients: "Kafka's clients", flag: "kafka", port: 9092,
+        alpn: &[], app_protocol: "tcp", creates_topics: true, may_be_main: false,
+    }
+}
+
+impl Protocol {
+    /// The protocols that `weir serve` and the chart offer beside the listener `grpc`.
+    pub fn optional() -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied().filter(|protocol| *protocol != Self::Grpc)
+    }
+}

@@ -15,7 +15,7 @@ if [ "$check" != --check ]; then
   flock 9
   # The profile is that of the ordinary tests, so their libraries need not be compiled again.
   [ ! -d "$ordinary/debug/deps" ] || rsync --archive --ignore-existing --exclude '*weir*' \
-    --include '/deps/*.'{rlib,rmeta,so,d} --exclude '/deps/*' "$ordinary"/debug/{deps,build,.fingerprint} "$CARGO_TARGET_DIR/debug"
+    --include='/deps/*.'{rlib,rmeta,so,d} --exclude '/deps/*' "$ordinary"/debug/{deps,build,.fingerprint} "$CARGO_TARGET_DIR/debug"
   rsync --recursive --links --perms --checksum --delete --exclude=/.git --exclude=/target --filter=':- .gitignore' ./ "$CARGO_TARGET_DIR/tree"
   cd "$CARGO_TARGET_DIR/tree"
   : > .config/nextest.toml # its timeouts would count a slow machine as a failure
@@ -181,27 +181,27 @@ dispatcher=broker/engine/src/subscribe/dispatcher
 mutate "messages are delivered before more urgent ones are read" engine/subscribe::tests $dispatcher/read_ahead.rs 'let waits = more &&' 'let waits = false &&'
 mutate "a selector that is UNKNOWN selects the message" engine/subscribe::tests broker/engine/src/subscribe/selector.rs '== Some(true)' '!= Some(false)'
 mutate "older brokers ignore a selector" core/metadata:: $core/machine/metadata/state/specs.rs '|| !selector.is_empty()' ''
-mutate "a negative acknowledgement does not end the lease" engine/subscribe::tests $dispatcher/acks.rs 'self.delivery.give_back(nacks, now_ms);' 'drop(nacks);'
-mutate "messages that never left the broker count as failed deliveries" engine/subscribe::tests $dispatcher/consumers.rs 'self.delivery.take_back(id, &to.withdraw());' 'to.withdraw();'
-mutate "a rejection is forgotten at a failover" engine/subscribe::tests $dispatcher/acks.rs 'update.rejected.extend(self.delivery.take_rejected());' 'self.delivery.take_rejected();'
-mutate "any lease of a message settles it" engine/subscribe::tests $dispatcher/settle.rs 'self.lease_of(item.offset) == Some(item.lease)' 'self.lease_of(item.offset).is_some()'
+mutate "a negative acknowledgement does not end the lease" engine/subscribe::tests $dispatcher.rs 'self.delivery.give_back(nacks, now_ms);' 'drop(nacks);'
+mutate "messages that never left the broker count as failed deliveries" engine/subscribe::tests $dispatcher/consumers.rs 'delivery.take_back(id, &to.withdraw());' 'to.withdraw();'
+mutate "a rejection is forgotten at a failover" engine/subscribe::tests $dispatcher/acks.rs 'update.rejected.extend(delivery.take_rejected());' 'delivery.take_rejected();'
+mutate "any lease of a message settles it" engine/subscribe::tests $dispatcher/settle.rs 'scope.lease_of(delivery, self.offset) == Some(self.lease)' 'scope.lease_of(delivery, self.offset).is_some()'
 mutate "the second-oldest checkpoint is always dropped" scenarios/retention_cuts $core/replica/log.rs '(1..last).min_by_key(gap)?' '(1..last).min_by_key(|at| (*at, gap(at)))?'
 mutate "a full backlog loses leased messages" core/delivery:: $core/delivery/removal.rs 'matches!(slot.state, State::Ready | State::Waiting { .. })' 'slot.state != State::Finished'
 mutate "a message is delivered at its expiry" core/delivery:: $core/delivery/removal.rs '*at <= log_ms' '*at < log_ms'
 mutate "a subscription expires although it was used" core/metadata:: $core/machine/metadata/expiry.rs '*at_ms < due_ms' '*at_ms < due_ms / 2'
 mutate "a backlog quota ignores proposed batches" scenarios/a_backlog_quota $core/replica/backlog.rs 'end: lead.next_offset' 'end: self.machine().next_offset()'
-mutate "failed deliveries are forgotten at a failover" engine/subscribe::tests $dispatcher/acks.rs 'update.failed.extend(self.delivery.take_failed());' 'self.delivery.take_failed();'
+mutate "failed deliveries are forgotten at a failover" engine/subscribe::tests $dispatcher/acks.rs 'update.failed.extend(delivery.take_failed());' 'delivery.take_failed();'
 mutate "a stream still publishes after its grant has ended" engine/access::tests broker/engine/src/auth/access/mod.rs 'last.generation != generation || last.topic != topic' 'last.topic != topic'
-mutate "a consumer stays attached after its grant has ended" engine/subscribe::tests $dispatcher.rs 'self.check_grants(&meta, found)?;' ''
+mutate "a consumer stays attached after its grant has ended" engine/subscribe::tests $dispatcher.rs 'self.consumers.check_grants(&self.scope, &mut self.delivery, &meta, found)?;' ''
 cursor=$core/machine/partition/cursor.rs
-mutate "reach: losses are not written to the log" engine/subscribe::tests $dispatcher/acks.rs 'self.limits.take_losses().or(update.losses)' 'self.limits.take_losses().and(None)'
+mutate "reach: losses are not written to the log" engine/subscribe::tests $dispatcher/acks.rs 'update.losses = Some(self.losses);' ''
 mutate "reach: a checkpoint forgets the losses" core/machine::partition:: $cursor 'losses: c.losses,' 'losses: None,'
 mutate "reach: a seek forgets the losses" core/machine::partition:: $cursor 'Cursor { seeks, losses, plan: None, ..moved }' 'Cursor { seeks, losses: losses.and(None), plan: None, ..moved }'
 mutate "reach: older brokers ignore losses" core/an_older_broker $core/entry.rs 'overflowed: _ }| LEVEL_REACH' 'overflowed: _ }| LEVEL_BASE'
 mutate "reach: older brokers ignore rejections" core/an_older_broker $core/entry.rs 'reason: _ }| LEVEL_REACH' 'reason: _ }| LEVEL_BASE'
 mutate "reach: older brokers ignore the limits of a subscription" core/metadata:: $core/machine/metadata/state/specs.rs 'if has_limits ||' 'if has_limits && false ||'
 mutate "reach: a rejection is accepted before its feature level" engine/subscribe::tests $dispatcher/settle.rs 'if level < LEVEL_REACH {' 'if level < LEVEL_REACH && false {'
-mutate "reach: a header expires a message before its feature level" engine/subscribe::tests $dispatcher/limits.rs '>= LEVEL_REACH)' '>= LEVEL_REACH || true)'
+mutate "reach: a header expires a message before its feature level" engine/subscribe::tests $dispatcher/scope.rs '>= LEVEL_REACH)' '>= LEVEL_REACH || true)'
 mutate "adoption: the offsets of an adopted group expire" scenarios/an_adopted_group $core/node/coordinators.rs '.any(|s| s.as_deref() == Some(group))' '.any(|s| s.as_deref() == Some(group) && false)'
 mutate "adoption: retention ignores a group that holds it" scenarios/an_adopted_group $core/node/maintenance.rs '|group| !group.holds_retention' '|_| true'
 mutate "adoption: every adopted group holds retention" scenarios/an_adopted_group $core/node/maintenance.rs '|group| !group.holds_retention' '|_| false'

@@ -11,7 +11,7 @@ use crate::runtime::driver::Driver;
 use crate::runtime::readiness::why_not_ready;
 use crate::runtime::remote::Remote;
 use crate::runtime::view::{BrokerView, PartitionReader};
-use crate::subscribe::consumer_counts::Attendance;
+use crate::subscribe::consumer_counts::ConsumerCounts;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +58,7 @@ pub struct Engine {
     /// Grants in force; `grants.rs` updates them.
     pub(crate) access: Arc<Access>,
     /// Consumers of the partitions led here.
-    pub(crate) attendance: Arc<Attendance>,
+    pub(crate) consumer_counts: Arc<ConsumerCounts>,
     /// Append times of the records at the offsets of consumer groups, as of the last scrape.
     pub(crate) append_times: Arc<tokio::sync::Mutex<HashMap<(RaftGroupId, u64), u64>>>,
     /// Indexes of the partitions in which keys were looked up.
@@ -205,7 +205,7 @@ impl Engine {
             remote,
             settings,
             access,
-            attendance: Arc::default(),
+            consumer_counts: Arc::default(),
             key_indexes: Arc::default(),
             append_times: Arc::default(),
             producer_block: Arc::default(),

@@ -36,8 +36,10 @@ impl Engine {
         Some(Backlog {
             subscription: subscription.name.clone(),
             messages,
-            consumers: self.attendance.consumers((group.group, SubscriptionId(subscription.id))),
-            stall: self.attendance.stall((group.group, SubscriptionId(subscription.id))),
+            consumers: self
+                .consumer_counts
+                .consumers((group.group, SubscriptionId(subscription.id))),
+            stall: self.consumer_counts.stall((group.group, SubscriptionId(subscription.id))),
             is_full: quota
                 .is_some_and(|quota| quota.is_nearly_reached(messages, cursor.held_bytes)),
             bytes: u64::try_from(bytes).unwrap_or(u64::MAX),

@@ -386,6 +386,11 @@ impl Metrics {
         self.traffic.bytes_out.with_label_values(&[topic]).inc_by(bytes);
     }
 
+    /// Creates the series of a subscription with a filter.
+    pub(crate) fn create_filter_series(&self, subscription: &str) {
+        create_series(&self.unfiltered, &[subscription]);
+    }
+
     /// Counts what operators must hear of.
     pub fn alarm(&self, alarm: &Alarm) {
         match alarm {

@@ -5,9 +5,9 @@ use crate::Broker;
 use crate::facade::fetch::Position;
 use crate::memory::budget::PUBLISHES_BYTES_MAX;
 use crate::publish::Batch;
-use crate::subscribe::Receives;
 use crate::subscribe::dispatcher::{ToPublish, Update};
 use crate::subscribe::response::Content;
+use crate::subscribe::{Receives, Settlement};
 use crate::testing::{Dice, simulate};
 use futures::future::{join, join_all};
 use weir_core::delivery::Mode;
@@ -151,7 +151,12 @@ async fn a_throttled_consumer_loses_no_lease_and_does_not_hold_up_another() {
             let Content::Messages(messages) = &response.content else { panic!("{response:?}") };
             assert!(messages.iter().all(|message| message.delivery_attempt == 1));
             received += messages.len();
-            consumer.update(Update { acks: response.offsets(), ..Default::default() }).await;
+            consumer
+                .update(Update {
+                    settlements: Settlement::Ack.of(response.offsets()),
+                    ..Default::default()
+                })
+                .await;
         }
         (seconds(begun), consumer, inlet)
     };
@@ -172,7 +177,8 @@ async fn pulls_and_results_wait_with_their_leases_but_acknowledgements_do_not() 
     let pull = |max| subscriptions.pull(&place, "c", (max, Duration::from_secs(1)), &answers);
     let _pulled = (pull(1).await.unwrap(), pull(1).await.unwrap());
     assert!(broker.quotas().admit_pull(&session).await.is_err());
-    let acknowledged = subscriptions.acknowledge(&place, vec![OffsetRange::one(0)]).await;
+    let acknowledged =
+        subscriptions.settle_ranges(&place, Settlement::Ack.of([OffsetRange::one(0)])).await;
     assert_eq!((acknowledged.unwrap(), seconds(begun)), (1, 0));
     let result = ToPublish::Result { to: "default/t".into(), records: vec![record(1)] };
     let published = subscriptions.acknowledge_with_publish(&session, &place, 1, result);

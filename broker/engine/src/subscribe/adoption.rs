@@ -43,7 +43,7 @@ impl Engine {
                 let followed = futures::future::join_all(adopted.iter().map(follow)).await;
                 members.extend(followed.into_iter().flatten());
             }
-            self.attendance.set_members(members);
+            self.consumer_counts.set_members(members);
         }
     }
 
@@ -76,7 +76,8 @@ impl Engine {
             let written = self.driver.control(Leadership { group: key.0, term }, record);
             tokio::time::timeout(WRITTEN_WITHIN, written).await.ok()?.ok()?;
         }
-        let members = group.map(|group| group.members).or_else(|| self.attendance.members(key));
+        let members =
+            group.map(|group| group.members).or_else(|| self.consumer_counts.members(key));
         // No group has offsets before the coordinators exist.
         let has_coordinators = self.view.metadata().coordinators().next().is_some();
         Some((key, members.or((!has_coordinators).then_some(0))?))

@@ -1,11 +1,11 @@
 //! Requests of consumers to the dispatcher of a subscription in a partition led here.
 
 use super::dispatcher::{
-    AckOutcome, ConsumerCommand, Extension, Nack, Probe, PullLease, Pulled, Rejection, Settle,
-    Subscriptions, ToPublish, Update, check_rejections,
+    AckOutcome, ConsumerCommand, Probe, PullLease, Pulled, Settle, SettleRange, Settlement,
+    ToPublish, Update, check_rejections,
 };
 use super::outlet::{self, Inlet};
-use super::{Permitted, Resolved};
+use super::{Permitted, Subscriptions};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::memory::budget::Answers;
@@ -88,7 +88,7 @@ impl Subscriptions {
         answers: &Answers,
     ) -> Result<(Consumer, Inlet), Error> {
         let opened = Mutex::new(None);
-        let attach = |answer| {
+        let attach = |reply| {
             let (out, inlet) = outlet::open(answers.clone());
             let principal = place.session().principal.clone();
             let out = out.behind(ReadGate::new(self.engine.quotas.clone(), principal));
@@ -103,7 +103,7 @@ impl Subscriptions {
                 caller: Box::new(place.1.clone()),
                 messages,
                 out,
-                answer,
+                reply,
             }
         };
         let (id, dispatcher) = self.call_and_keep_dispatcher(place, attach).await?;
@@ -134,14 +134,14 @@ impl Subscriptions {
         lease: PullLease,
         answers: &Answers,
     ) -> Result<Pulled, Error> {
-        let pull = |answer| ConsumerCommand::Pull {
+        let pull = |reply| ConsumerCommand::Pull {
             name: place.consumer(name),
             caller: Box::new(place.1.clone()),
             max,
             wait,
             lease,
             answers: answers.clone(),
-            answer,
+            reply,
         };
         let pulled = self.call_dispatcher(place, pull).await?;
         let bytes = pulled.0.iter().map(|message| message.bytes_max()).sum();
@@ -158,23 +158,26 @@ impl Subscriptions {
         wait: Duration,
     ) -> Result<bool, Error> {
         let until = tokio::time::Instant::now() + wait;
-        let probe = |answer| ConsumerCommand::Probe {
+        let probe = |reply| ConsumerCommand::Probe {
             name: place.consumer(name),
             caller: Box::new(place.1.clone()),
-            probe: Probe { until, answer },
+            probe: Probe { until, reply },
         };
         self.call_dispatcher(place, probe).await
     }
 
-    /// Acknowledges messages. Returns the number of those that were not acknowledged before, once
-    /// the log contains the acknowledgements.
-    pub async fn acknowledge(
+    /// Settles messages, whichever consumer holds them. Returns the number of those that are
+    /// acknowledged or rejected now, once the log contains that.
+    pub async fn settle_ranges(
         &self,
         place: &Permitted,
-        ranges: Vec<OffsetRange>,
+        ranges: Vec<SettleRange>,
     ) -> Result<u64, Error> {
-        let acknowledge = |answer| ConsumerCommand::Acknowledge { ranges: ranges.clone(), answer };
-        self.call_dispatcher(place, acknowledge).await
+        if ranges.iter().any(|(_, how)| matches!(how, Settlement::Reject { .. })) {
+            check_rejections(&self.engine)?;
+        }
+        let settle = |reply| ConsumerCommand::SettleRanges { ranges: ranges.clone(), reply };
+        self.call_dispatcher(place, settle).await
     }
 
     /// Ends or extends leases, whichever consumer holds them. Returns the outcome of each item once
@@ -185,33 +188,8 @@ impl Subscriptions {
         place: &Permitted,
         items: Vec<Settle>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        let settle = |answer| ConsumerCommand::Settle { items: items.clone(), answer };
+        let settle = |reply| ConsumerCommand::Settle { items: items.clone(), reply };
         self.call_dispatcher(place, settle).await
-    }
-
-    /// Rejects leased messages. Returns their number once the log contains the rejections.
-    pub async fn reject(
-        &self,
-        place: &Permitted,
-        rejections: Vec<Rejection>,
-    ) -> Result<u64, Error> {
-        check_rejections(&self.engine)?;
-        let reject = |answer| ConsumerCommand::Reject { rejections: rejections.clone(), answer };
-        self.call_dispatcher(place, reject).await
-    }
-
-    /// Passes on negative acknowledgements and extended deadlines, without waiting for their
-    /// effect.
-    pub async fn adjust(
-        &self,
-        place: &Permitted,
-        nacks: Vec<Nack>,
-        extensions: Vec<Extension>,
-    ) -> Result<(), Error> {
-        let dispatcher = self.dispatcher(place).await?;
-        let adjust = ConsumerCommand::Adjust { nacks, extensions };
-        let _ = dispatcher.send(adjust.reserve(&self.engine.budget).await).await;
-        Ok(())
     }
 
     /// Publishes a result of a message, or the message itself, and then acknowledges the message.
@@ -226,31 +204,29 @@ impl Subscriptions {
         if let ToPublish::Result { to, .. } = &what {
             self.engine.authorize(session, Action::Publish, Resource::Topic(to))?;
         }
-        let publish = |answer| ConsumerCommand::AcknowledgeWithPublish {
+        let publish = |reply| ConsumerCommand::AcknowledgeWithPublish {
             session: session.clone(),
             offset,
             what: what.clone(),
-            answer,
+            reply,
         };
         self.call_dispatcher(place, publish).await
     }
 
     /// Returns the dispatcher of a subscription in a partition led here; starts it if necessary.
-    pub(super) async fn dispatcher(
-        &self,
-        place: &Permitted,
-    ) -> Result<mpsc::Sender<ConsumerCommand>, Error> {
+    async fn dispatcher(&self, place: &Permitted) -> Result<mpsc::Sender<ConsumerCommand>, Error> {
         // the task may end at any time; sending a command then fails
-        let Resolved { name, topic, group, subscription, spec } = self.resolve(place)?;
-        if let Some(adopted) = &spec.group {
+        let resolved = self.resolve(place)?;
+        if let Some(adopted) = &resolved.spec.group {
+            let name = &resolved.name;
             let text = format!(
                 "{name} follows the consumer group {}; consume with a Kafka client, and move its \
                  offsets with `weir subscription seek` or `weir group reset`",
-                adopted.name(&name)
+                adopted.name(name)
             );
-            return Err(Error::new(crate::error::ErrorKind::InvalidMode, text));
+            return Err(Error::new(ErrorKind::InvalidMode, text));
         }
-        self.find_or_start((group, subscription), &name, &topic, spec).await
+        self.find_or_start(resolved).await
     }
 
     /// Sends a command to a dispatcher and waits for the answer. Repeats the command at another
@@ -263,7 +239,7 @@ impl Subscriptions {
     where
         F: Fn(oneshot::Sender<Result<T, Error>>) -> ConsumerCommand,
     {
-        self.call_and_keep_dispatcher(place, command).await.map(|(answer, _)| answer)
+        self.call_and_keep_dispatcher(place, command).await.map(|(reply, _)| reply)
     }
 
     /// As [`Self::call_dispatcher`], and returns the dispatcher that answered.
@@ -277,14 +253,14 @@ impl Subscriptions {
     {
         for _ in 0..3 {
             let dispatcher = self.dispatcher(place).await?;
-            let (answer, wait) = oneshot::channel();
-            let command = command(answer).reserve(&self.engine.budget).await;
+            let (reply, wait) = oneshot::channel();
+            let command = command(reply).reserve(&self.engine.budget).await;
             if dispatcher.send(command).await.is_ok()
-                && let Ok(answer) = wait.await
+                && let Ok(reply) = wait.await
             {
-                match answer {
+                match reply {
                     Err(failure) if failure.kind == ErrorKind::Restarted => continue,
-                    other => return other.map(|answer| (answer, dispatcher)),
+                    other => return other.map(|reply| (reply, dispatcher)),
                 }
             }
         }

@@ -10,7 +10,7 @@ type Key = (RaftGroupId, SubscriptionId);
 
 /// Numbers of consumers, the bounds that keep messages from them, and recent uses.
 #[derive(Default)]
-pub(crate) struct Attendance {
+pub(crate) struct ConsumerCounts {
     consumers: Mutex<HashMap<Key, usize>>,
     /// Members of adopted groups, for the partitions whose cursors follow the group's offsets.
     members: Mutex<HashMap<Key, usize>>,
@@ -18,7 +18,7 @@ pub(crate) struct Attendance {
     used: Mutex<BTreeSet<SubscriptionId>>,
 }
 
-impl Attendance {
+impl ConsumerCounts {
     pub(crate) fn set_consumers(&self, key: Key, count: usize) {
         let mut all = self.consumers.lock();
         if count == 0 {

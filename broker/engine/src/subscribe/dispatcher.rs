@@ -1,267 +1,87 @@
 //! Dispatchers. A dispatcher is the task that delivers one subscription in one partition led here.
-//! It owns the [`Delivery`], reads the log ahead of its consumers, and writes their
-//! acknowledgements in groups into the log of the partition. It starts with the first consumer. It
-//! ends when leadership is lost, after a seek, or when the mode changes; consumers then reopen
-//! their streams. It also ends without consumers, unless there are leases, delays or limits of the
-//! backlog.
+//! It starts with the first consumer. It ends when leadership is lost, after a seek, or when the
+//! mode changes; consumers then reopen their streams. It also ends without consumers, unless there
+//! are leases, delays or limits of the backlog.
+//!
+//! The core's [`Delivery`] decides. Each other part of [`Dispatcher`] owns its state in a file of
+//! its own. This file has the loop, the commands, and the steps that involve several parts.
 
 mod acks;
-mod change;
 mod command;
 mod consumers;
 mod dead_letters;
-mod deliver;
-mod handle;
 mod limits;
-mod probes;
+mod outgoing;
 mod read_ahead;
+mod results;
+mod scope;
 mod settle;
+mod unreadable;
 
-pub use command::{
-    AckOutcome, Extension, Nack, PullLease, Pulled, Rejection, Release, ToPublish, Update,
-};
-pub(crate) use command::{ConsumerCommand, SeekTo};
-pub use deliver::owned;
-pub(super) use limits::has_limits;
-pub(crate) use probes::Probe;
+pub use super::response::owned;
+pub use command::{AckOutcome, PullLease, Pulled, Release, ToPublish, Update};
+pub(crate) use command::{ConsumerCommand, Probe, Running, SeekTo};
 pub use read_ahead::priority;
+pub(crate) use scope::{Resolved, has_limits};
 pub(super) use settle::check_rejections;
-pub use settle::{Settle, Settlement};
+pub use settle::{Settle, SettleRange, Settlement};
 
-use super::dead_letter::Source;
 use super::filter::Filters;
-use super::rate_limit::{Throttle, Throttles};
-use super::response::PassedOver;
+use super::rate_limit::Throttle;
+use super::response::{BatchResponses, Content, PassedOver, Response, split};
 use super::selection::Selection;
-use super::unreadable::{Reported, Unreadable};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
-use crate::memory::budget::Answers;
-use crate::runtime::driver::Promise;
-use crate::runtime::tasks::Tasks;
 use crate::runtime::view::PartitionReader;
-use acks::{Confirm, ResultPublished};
-use bytes::Bytes;
-use consumers::Consumer;
+use acks::{AckWriter, Confirm, Outcomes};
+use consumers::{Consumers, Out, PendingPull};
 use dead_letters::DeadLetters;
-use futures::future::BoxFuture;
 use limits::Limits;
-use read_ahead::{Ahead, Turns};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::pin::Pin;
-use std::sync::Arc;
+use outgoing::Outgoing;
+use read_ahead::ReadAhead;
+use results::Results;
+use scope::{Scope, TURN, TURN_MESSAGES};
+use settle::Sorted;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
-use tokio::task::JoinSet;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
-use weir_core::delivery::{ConsumerId, Delivery, Mode, Policy};
-use weir_core::ids::{RaftGroupId, SubscriptionId};
+use unreadable::Unreadable;
+use weir_core::batch::HEADER_BYTES;
+use weir_core::delivery::{
+    Cause, ConsumerId, Delivery, DeliveryStatus, Grant, Policy, Return, disjoint,
+};
 use weir_core::machine::metadata::state::SubscriptionSpec;
-use weir_core::machine::partition::cursor::{CursorUpdate, OffsetRange};
+use weir_core::machine::partition::cursor::OffsetRange;
 
-/// Limit of one read from the log and of one response, in bytes.
-const READ_BYTES: usize = 1 << 20;
-/// Limit of messages delivered before commands are handled again.
-const TURN_MESSAGES: usize = 1_024;
-/// Bytes of batches and decoded records in memory beyond which delivered ones are dropped.
-const KEPT_BYTES_MAX: usize = 256 << 10;
-/// Time limit of handling commands or records before other tasks on this thread have their turn.
-const TURN: Duration = Duration::from_micros(500);
 /// Capacity of the command queue.
 const COMMANDS_MAX: usize = 1_024;
 /// Limit of commands that are handled in one turn.
 const TURN_COMMANDS: usize = 1_024;
-/// Limit of skipped batches that are announced to consumers at one time.
-const ANNOUNCED_MAX: usize = 1_000;
 /// Interval of checking deadlines, leadership and the subscription.
 const TICK: Duration = Duration::from_millis(50);
+/// Interval at which limits are applied without consumers. Each time costs one control record at
+/// most, however many batches were published.
+const UNATTENDED_TICK: Duration = Duration::from_millis(250);
 /// A dispatcher without consumers ends after this time. Batches that are in memory for this time
 /// are dropped while memory is scarce.
 const IDLE: Duration = Duration::from_secs(5);
 
-type Key = (RaftGroupId, SubscriptionId);
-
-/// Running dispatchers, by Raft group and subscription.
-pub(super) type Running = Tasks<Key, ConsumerCommand>;
-
-/// Subscriptions in the partitions that this broker leads.
-#[derive(Clone)]
-pub struct Subscriptions {
-    pub(super) engine: Engine,
-    pub(super) running: Running,
-    throttles: Throttles,
-    /// Compiled filters.
-    pub filters: Filters,
-    /// See [`Policy::ready_max`]; simulations lower it.
-    pub(super) ready_max: u64,
-}
-
-impl Subscriptions {
-    /// Creates the state of the subscriptions of a broker.
-    pub(crate) fn new(engine: Engine) -> Self {
-        Self {
-            engine,
-            running: Running::default(),
-            throttles: Throttles::default(),
-            filters: Filters::default(),
-            ready_max: Policy::default().ready_max,
-        }
-    }
-
-    /// Compiles the criteria of a subscription in one partition.
-    async fn selection(
-        &self,
-        group: RaftGroupId,
-        name: &str,
-        topic: &str,
-        spec: &SubscriptionSpec,
-    ) -> Result<Arc<Selection>, Error> {
-        let engine = &self.engine;
-        let filter = self.filters.get(&spec.filter).await?;
-        if filter.is_some() {
-            // creates the series: Prometheus sees an increase only in an existing one
-            engine.metrics.unfiltered.with_label_values(&[name]);
-        }
-        Ok(Arc::new(Selection {
-            metrics: engine.metrics.clone(),
-            subscription: name.to_owned().into(),
-            filter,
-            filter_failures: engine.filter_failures(group, name),
-            selector: super::selector::Selector::parse(&spec.selector)?,
-            routing_keys: spec.routing_keys.clone(),
-            topic: topic.to_owned(),
-        }))
-    }
-
-    /// Returns the dispatcher; starts it if necessary.
-    pub(super) async fn find_or_start(
-        &self,
-        key: Key,
-        name: &str,
-        topic: &str,
-        spec: SubscriptionSpec,
-    ) -> Result<mpsc::Sender<ConsumerCommand>, Error> {
-        match self.running.find(key) {
-            Some(running) => Ok(running),
-            None => self.start(key, name, topic, spec).await,
-        }
-    }
-
-    fn start<'a>(
-        &'a self,
-        key: Key,
-        name: &'a str,
-        topic: &'a str,
-        spec: SubscriptionSpec,
-    ) -> BoxFuture<'a, Result<mpsc::Sender<ConsumerCommand>, Error>> {
-        Box::pin(async move {
-            let engine = &self.engine;
-            // before the cursor, which another dispatcher may change while the filter is compiled
-            let selection = self.selection(key.0, name, topic, &spec).await?;
-            let (term, cursor) = super::cursor(engine, key.0, key.1).await?;
-            let policy = Policy { ready_max: self.ready_max, ..spec.policy() };
-            let dispatcher = Dispatcher {
-                engine: engine.clone(),
-                subscriptions: self.clone(),
-                group: key.0,
-                term,
-                subscription: key.1,
-                topic: topic.to_owned(),
-                name: name.to_owned().into(),
-                policy,
-                selection,
-                spec,
-                throttle: self.throttles.of(key.1),
-                dead_letters: DeadLetters::default(),
-                unreadable: Unreadable::default(),
-                passed_over: Vec::new(),
-                reported: Reported::default(),
-                results: JoinSet::new(),
-                result_pending: BTreeSet::new(),
-                limits: Limits::new(cursor.losses()),
-                lease_base: settle::lease_base(key, term),
-                delivery: Delivery::new(policy, cursor),
-                begun: Instant::now(),
-                consumers: BTreeMap::new(),
-                last_consumer: 0,
-                probes: Default::default(),
-                generation: 0,
-                ahead: VecDeque::new(),
-                in_flight: Default::default(),
-                ticked_at: Instant::now(),
-                unwritten: Vec::new(),
-                confirm: Vec::new(),
-                writing: None,
-                idle_since: Instant::now(),
-                taken: Arc::default(),
-                extended: Instant::now(),
-                reads: engine.budget.answers(Default::default()),
-                permit: None,
-                permit_request: None,
-                turns: Turns::default(),
-            };
-            Ok(self.running.find_or_start(key, COMMANDS_MAX, |commands| dispatcher.run(commands)))
-        })
-    }
-}
-
-struct Dispatcher {
-    engine: Engine,
-    subscriptions: Subscriptions,
-    group: RaftGroupId,
-    /// term of the leadership that this dispatcher belongs to; nothing is written in another term
-    term: u64,
-    subscription: SubscriptionId,
-    topic: String,
-    /// full name of the subscription
-    name: Bytes,
-    spec: SubscriptionSpec,
-    policy: Policy,
-    selection: Arc<Selection>,
-    throttle: Throttle,
-    dead_letters: DeadLetters,
-    /// batches that are skipped because their records cannot be decoded
-    unreadable: Unreadable,
-    /// skipped batches to announce to consumers
-    passed_over: Vec<PassedOver>,
-    /// offsets of batches that consumers could not decode and that are not examined yet
-    reported: Reported,
-    /// results that are being published
-    results: JoinSet<ResultPublished>,
-    /// offsets of the messages in `results`
-    result_pending: BTreeSet<u64>,
+pub(super) struct Dispatcher {
+    scope: Scope,
     delivery: Delivery,
+    consumers: Consumers,
+    ahead: ReadAhead,
+    acks: AckWriter,
+    results: Results,
+    dead_letters: DeadLetters,
+    unreadable: Unreadable,
     limits: Limits,
-    /// distinguishes the leases of this dispatcher from those of all others
-    lease_base: u64,
-    begun: Instant,
-    consumers: BTreeMap<ConsumerId, Consumer>,
-    last_consumer: ConsumerId,
-    probes: probes::Probes,
-    /// generation of the grants in which the subscription and its consumers were last checked
-    generation: u64,
-    /// batches in memory, by offset
-    ahead: VecDeque<Ahead>,
-    /// content of the control record that is being written, or that must be repeated
-    in_flight: CursorUpdate,
+    throttle: Throttle,
+    filters: Filters,
     /// time of the last call of `on_tick`
     ticked_at: Instant,
-    /// acknowledgements for the next control record; `confirm` are their callers, `writing` the
-    /// outcome and the callers of the current one
-    unwritten: Vec<OffsetRange>,
-    confirm: Vec<Confirm>,
-    writing: Option<(Promise<()>, Vec<Confirm>)>,
     idle_since: Instant,
-    /// wakes this task when a connection takes a response that blocks its consumer
-    taken: Arc<Notify>,
-    /// time when the leases of messages that no connection has taken were last extended
-    extended: Instant,
-    /// budget of the batches in memory
-    reads: Answers,
-    /// permit to decode a batch; `permit_request` waits for one
-    permit: Option<OwnedSemaphorePermit>,
-    permit_request: Option<PermitRequest>,
-    turns: Turns,
 }
 
 /// Ticks of a dispatcher; a late tick delays the next ones.
@@ -271,11 +91,48 @@ fn ticks(period: Duration) -> Interval {
     ticks
 }
 
-type PermitRequest = Pin<Box<dyn Future<Output = OwnedSemaphorePermit> + Send>>;
+/// Returns true if two specs select the same messages.
+fn selects_alike(a: &SubscriptionSpec, b: &SubscriptionSpec) -> bool {
+    a.filter == b.filter && a.selector == b.selector && a.routing_keys == b.routing_keys
+}
 
+/// Returns true if two specs rank and remove messages in the same way.
+fn treats_alike(a: &SubscriptionSpec, b: &SubscriptionSpec) -> bool {
+    a.priorities == b.priorities
+        && a.deliveries_max == b.deliveries_max
+        && a.message_ttl_ms == b.message_ttl_ms
+        && a.backlog_quota == b.backlog_quota
+}
+
+/// The loop.
 impl Dispatcher {
-    fn now_ms(&self) -> u64 {
-        self.begun.elapsed().as_millis() as u64 + 1
+    /// Starts a dispatcher, unless another one has started meanwhile. Returns its queue.
+    pub(super) async fn start(
+        engine: &Engine,
+        running: &Running,
+        filters: &Filters,
+        throttle: Throttle,
+        resolved: Resolved,
+        ready_max: u64,
+    ) -> Result<mpsc::Sender<ConsumerCommand>, Error> {
+        let (scope, delivery) = Scope::open(engine, filters, resolved, ready_max).await?;
+        let key = scope.key();
+        let dispatcher = Self {
+            consumers: Consumers::new(running.clone()),
+            ahead: ReadAhead::new(&scope),
+            acks: AckWriter::new(delivery.cursor().losses()),
+            results: Results::default(),
+            dead_letters: DeadLetters::default(),
+            unreadable: Unreadable::default(),
+            limits: Limits::default(),
+            scope,
+            delivery,
+            throttle,
+            filters: filters.clone(),
+            ticked_at: Instant::now(),
+            idle_since: Instant::now(),
+        };
+        Ok(running.find_or_start(key, COMMANDS_MAX, |commands| dispatcher.run(commands)))
     }
 
     async fn run(mut self, mut commands: mpsc::Receiver<ConsumerCommand>) {
@@ -286,24 +143,20 @@ impl Dispatcher {
             }
             Err(failure) => failure,
         };
-        self.engine.attendance.set_consumers((self.group, self.subscription), 0);
-        self.engine.attendance.set_stall((self.group, self.subscription), None);
+        self.scope.engine.consumer_counts.set_consumers(self.scope.key(), 0);
+        self.scope.engine.consumer_counts.set_stall(self.scope.key(), None);
         commands.close(); // callers that find the queue closed start another dispatcher
-        for (_, mut consumer) in std::mem::take(&mut self.consumers) {
-            consumer.fail(failure.clone());
-        }
-        let in_flight = self.writing.take().map(|(_, confirm)| confirm).unwrap_or_default();
-        for confirm in self.confirm.drain(..).chain(in_flight) {
-            confirm.send(Some(failure.clone()));
-        }
+        self.consumers.fail(&failure);
+        self.acks.fail(&failure);
         while let Ok(command) = commands.try_recv() {
             command.fail(failure.clone());
         }
     }
 
     async fn serve(&mut self, commands: &mut mpsc::Receiver<ConsumerCommand>) -> Result<(), Error> {
-        let mut partition = self.engine.led_partition(self.group).await?;
-        self.throttle.adjust(&self.spec, &self.engine.view.metadata(), &self.engine.view);
+        let mut partition = self.scope.engine.led_partition(self.scope.group).await?;
+        let view = &self.scope.engine.view;
+        self.throttle.adjust(&self.scope.spec, &view.metadata(), view);
         let mut tick = ticks(TICK);
         loop {
             let (more, outgoing) = self.read_and_dispatch(&partition).await?;
@@ -315,9 +168,9 @@ impl Dispatcher {
                 continue;
             }
             self.move_undeliverable(&partition).await?;
-            let has_demand = self.has_demand();
-            if !has_demand && self.engine.unpacker.is_scarce() {
-                self.release_permit(); // others need the memory; the batch can be decoded again
+            let has_demand = self.delivery.wants() > 0 && !self.ahead.awaits_permit();
+            if !has_demand && self.scope.engine.unpacker.is_scarce() {
+                self.ahead.release_permit();
             }
             let pause = self.rate_pause();
             // Events that are rare or end by themselves come before commands, which a busy consumer
@@ -330,24 +183,21 @@ impl Dispatcher {
                     }
                     self.pace(&mut tick);
                 }
-                reply = async { (&mut self.writing.as_mut().expect("guarded").0).await },
-                    if self.writing.is_some() => self.written(reply)?,
-                Some(done) = self.results.join_next(), if !self.results.is_empty() => {
-                    self.on_result_published(done);
+                outcome = self.acks.next() => {
+                    self.acks.ended(&self.scope, &mut self.delivery, outcome)?;
                 }
-                moved = self.dead_letters.moved() => self.on_dead_letter_moved(moved),
+                done = self.results.next() => {
+                    self.results.ended(&self.scope, &mut self.delivery, &mut self.acks, done);
+                }
+                moved = self.dead_letters.next() => {
+                    self.dead_letters.ended(&self.scope, &mut self.delivery, &mut self.acks, moved);
+                }
                 moved = self.unreadable.next() => {
-                    let acked = self.unreadable.ended(&self.engine, &self.source(), moved);
-                    self.unwritten.extend(acked);
+                    self.unreadable.ended(&self.scope, &mut self.acks, moved);
                     self.write_acks();
                 }
-                permit = async { self.permit_request.as_mut().expect("guarded").await },
-                    if self.permit_request.is_some() =>
-                {
-                    self.permit_request = None;
-                    self.permit = Some(permit);
-                }
-                () = self.taken.notified() => self.resume(),
+                () = self.ahead.receive_permit() => {}
+                () = self.consumers.wake().notified() => self.consumers.resume(&mut self.delivery),
                 command = commands.recv() => {
                     let Some(command) = command else { return Ok(()) };
                     if !self.handle_all(command, commands).await {
@@ -361,7 +211,7 @@ impl Dispatcher {
                 }
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                 moved = partition.progress.changed(), if has_demand => {
-                    moved.map_err(|_| self.engine.view.not_leader(self.group))?;
+                    moved.map_err(|_| self.not_leader())?;
                 }
                 () = tokio::task::yield_now(), if more => {}
             }
@@ -374,19 +224,12 @@ impl Dispatcher {
         is_slowed.then(|| Duration::from_millis(self.throttle.wait_ms()))
     }
 
-    /// Returns true if consumers have credit for more messages, and one can be decoded.
-    fn has_demand(&self) -> bool {
-        self.delivery.wants() > 0 && self.permit_request.is_none()
+    fn not_leader(&self) -> Error {
+        self.scope.engine.view.not_leader(self.scope.group)
     }
 
-    /// Moves batches that cannot be decoded, and messages without delivery attempts left, to the
-    /// dead-letter topic.
-    async fn move_undeliverable(&mut self, partition: &PartitionReader) -> Result<(), Error> {
-        self.examine_reported(partition).await?;
-        if !self.unreadable.is_empty() {
-            self.unreadable.start(&self.engine, &self.source(), partition);
-        }
-        self.dead_letter(partition).await
+    fn write_acks(&mut self) {
+        self.acks.write(&self.scope, &mut self.delivery);
     }
 
     /// Checks deadlines, leadership and the subscription; returns false if this task should end.
@@ -394,72 +237,437 @@ impl Dispatcher {
         self.ticked_at = Instant::now();
         // Another leader may have written acknowledgements between two terms of this broker, so the
         // cursor must be read again.
-        if partition.serving() != Some(self.term) {
-            return Err(self.engine.view.not_leader(self.group));
+        if partition.serving() != Some(self.scope.term) {
+            return Err(self.not_leader());
         }
-        let meta = self.engine.view.metadata();
-        let Some(found) = meta.subscription_by_id(self.subscription) else {
+        let meta = self.scope.engine.view.metadata();
+        let Some(found) = meta.subscription_by_id(self.scope.subscription) else {
             return Err(Error::new(ErrorKind::UnknownSubscription, "the subscription was deleted"));
         };
-        if found.spec != self.spec && !Box::pin(self.change(found.spec.clone())).await? {
+        if found.spec != self.scope.spec && !Box::pin(self.change(found.spec.clone())).await? {
             return Ok(false);
         }
-        self.check_grants(&meta, found)?;
-        self.throttle.adjust(&self.spec, &meta, &self.engine.view);
-        if self.reads.is_stalled(IDLE) {
-            self.ahead.clear(); // others need the memory; the batches can be read again
+        self.consumers.check_grants(&self.scope, &mut self.delivery, &meta, found)?;
+        self.throttle.adjust(&self.scope.spec, &meta, &self.scope.engine.view);
+        if self.ahead.is_stalled(IDLE) {
+            self.ahead.clear();
         }
-        self.expire_consumers();
-        self.expire_leases();
-        self.report_consumers();
-        self.report_stall(partition);
-        self.limits.is_due = true;
-        self.advance_to(partition.tail.start_offset());
+        self.consumers.expire(&self.scope, &mut self.delivery);
+        self.consumers.expire_leases(&self.scope, &mut self.delivery);
+        let has_unread = self.delivery.next() < partition.tail.stable_offset();
+        self.consumers.report(&self.scope, self.delivery.stall().filter(|_| has_unread));
+        self.limits.tick();
+        // skips messages that retention has removed
+        self.acks.extend(self.delivery.advance_to(partition.tail.start_offset()));
         self.write_acks();
         let is_needed =
             !self.consumers.is_empty() || self.delivery.leased() > 0 || self.runs_unattended();
-        if is_needed || self.writing.is_some() || !self.unreadable.is_empty() {
+        if is_needed || self.acks.is_writing() || !self.unreadable.is_empty() {
             self.idle_since = Instant::now();
         }
         Ok(self.idle_since.elapsed() < IDLE)
     }
 
-    /// Skips messages that retention has removed.
-    fn advance_to(&mut self, start: u64) {
-        self.unwritten.extend(self.delivery.advance_to(start));
+    /// Returns true if limits, delays or suspect messages need this dispatcher without consumers.
+    fn runs_unattended(&self) -> bool {
+        has_limits(&self.scope.spec) || self.delivery.has_waiting() || self.delivery.has_suspects()
     }
 
-    fn wants_records(&self) -> bool {
-        !matches!(self.policy.mode, Mode::Exclusive | Mode::Failover) || self.needs_records()
-    }
-
-    /// Returns true if messages are selected or counted one by one, so that whole batches cannot be
-    /// delivered as they were published.
-    fn needs_records(&self) -> bool {
-        self.selection.filter.is_some()
-            || self.selection.selector.is_some()
-            || self.policy.deliveries_max > 0
-            || self.spec.message_ttl_ms > 0
-            || !self.spec.routing_keys.is_empty()
-    }
-
-    /// Full name of the subscription.
-    fn name_text(&self) -> String {
-        String::from_utf8_lossy(&self.name).into_owned()
-    }
-
-    /// Origin of the dead letters of this dispatcher.
-    fn source(&self) -> Source {
-        let meta = self.engine.view.metadata();
-        Source {
-            subscription: self.subscription,
-            subscription_name: self.name_text(),
-            dead_letter_topic: self.spec.dead_letter_topic.clone(),
-            topic: self.topic.clone(),
-            partition: meta.assignment(self.group).map_or(0, |a| a.partition),
-            group: self.group,
-            seeks: self.delivery.cursor().seeks(),
+    /// Slows the ticks while the dispatcher runs unattended.
+    fn pace(&self, tick: &mut Interval) {
+        let is_unattended = self.consumers.is_empty() && self.runs_unattended();
+        let period = if is_unattended { UNATTENDED_TICK } else { TICK };
+        if tick.period() != period {
+            *tick = ticks(period);
         }
+    }
+
+    /// Continues with another spec. Returns false if its mode needs another dispatcher.
+    async fn change(&mut self, spec: SubscriptionSpec) -> Result<bool, Error> {
+        let policy = Policy { ready_max: self.scope.policy.ready_max, ..spec.policy() };
+        if !policy.has_lanes_of(&self.scope.policy) {
+            return Ok(false);
+        }
+        self.scope.policy = policy;
+        self.delivery.set_policy(policy);
+        let has_selection = selects_alike(&spec, &self.scope.spec);
+        if !has_selection {
+            let Scope { engine, group, name, topic, .. } = &self.scope;
+            self.scope.selection =
+                Selection::compile(engine, &self.filters, *group, name, topic, &spec).await?;
+            self.ahead.clear(); // the batches contain the former verdicts
+        }
+        if !has_selection || !treats_alike(&spec, &self.scope.spec) {
+            self.delivery
+                .reread(|at| self.dead_letters.is_moving(at) || self.results.is_pending(at));
+            self.limits = Limits::default(); // it was measured for the former limits
+        }
+        if spec.dead_letter_topic != self.scope.spec.dead_letter_topic {
+            self.dead_letters.resume();
+            self.unreadable.resume();
+            self.consumers.forget_grants(); // the topic may need another grant
+        }
+        self.scope.spec = spec;
+        Ok(true)
+    }
+}
+
+/// Commands.
+impl Dispatcher {
+    /// Handles queued commands for one turn. Returns false after a seek: the dispatcher then ends.
+    async fn handle_all(
+        &mut self,
+        mut command: ConsumerCommand,
+        commands: &mut mpsc::Receiver<ConsumerCommand>,
+    ) -> bool {
+        let begun = Instant::now();
+        for _ in 0..TURN_COMMANDS {
+            if let ConsumerCommand::Seek { to, reply } = command {
+                self.scope.report_use();
+                let _ = reply.send(self.acks.seek(&self.scope, to).await);
+                return false;
+            }
+            self.handle(command);
+            if begun.elapsed() > TURN {
+                tokio::task::yield_now().await;
+                break;
+            }
+            match commands.try_recv() {
+                Ok(next) => command = next,
+                Err(_) => break,
+            }
+        }
+        true
+    }
+
+    fn handle(&mut self, command: ConsumerCommand) {
+        let Self { scope, delivery, consumers, acks, .. } = self;
+        match command {
+            ConsumerCommand::Attach { name, caller, messages, mut out, reply } => {
+                out.wakes(consumers.wake().clone());
+                let out = Out::Stream { to: Box::new(out), messages };
+                let _ = reply.send(consumers.attach(scope, delivery, name, *caller, out));
+            }
+            ConsumerCommand::Update(id, update) => self.update(id, update),
+            ConsumerCommand::Settle { items, reply } => self.settle(items, reply),
+            ConsumerCommand::SettleRanges { ranges, reply } => {
+                let sorted = Sorted::of(ranges);
+                // also waits if an earlier call has made the same acknowledgements
+                let is_written = !sorted.acks.is_empty() || !sorted.rejections.is_empty();
+                let count = self.apply(sorted);
+                if is_written {
+                    self.acks.confirm(Confirm::Acks(count, reply));
+                } else {
+                    let _ = reply.send(Ok(count));
+                }
+            }
+            ConsumerCommand::Detach { consumer, clean } => {
+                if let Some(stream) = consumers.end(delivery, consumer, clean).filter(|_| clean) {
+                    acks.close(scope, delivery, stream);
+                }
+            }
+            ConsumerCommand::Pull { name, caller, max, wait, lease, answers, reply } => {
+                let pull = PendingPull { reply, answers, until: Instant::now() + wait };
+                match consumers.of_pulls(scope, delivery, name, *caller) {
+                    Ok(id) => consumers.pull(scope, delivery, id, max, lease, pull),
+                    Err(failure) => drop(pull.reply.send(Err(failure))),
+                }
+            }
+            ConsumerCommand::Probe { name, caller, probe } => {
+                consumers.probe(scope, delivery, name, *caller, probe);
+            }
+            ConsumerCommand::Release(consumer, ranges) => delivery.take_back(consumer, &ranges),
+            ConsumerCommand::AcknowledgeWithPublish { session, offset, what, reply } => {
+                self.results.start(scope, delivery, session, offset, what, reply);
+            }
+            ConsumerCommand::Seek { .. } => unreachable!("handled by the caller"),
+            ConsumerCommand::Large(command, _permit) => self.handle(*command),
+        }
+    }
+
+    fn update(&mut self, id: ConsumerId, update: Update) {
+        if self.consumers.out(id).is_none() {
+            return;
+        }
+        if let Some(lease) = update.lease {
+            self.delivery.set_lease(id, lease);
+        }
+        if update.one_per_key {
+            self.delivery.set_one_per_lane(id, true);
+        }
+        if update.reports_starts {
+            self.delivery.expect_start_reports(id);
+        }
+        if let Some(limits) = update.outstanding {
+            self.delivery.set_outstanding(id, limits);
+        }
+        self.delivery.credit(id, update.credit);
+        let now_ms = self.scope.now_ms();
+        let Sorted { acks, rejections, nacks, extensions } = Sorted::of(update.settlements);
+        self.acks.ack(&mut self.delivery, &acks);
+        let started = update.started.into_iter().map(|range| (range, ())).collect();
+        for (range, ()) in self.delivery.held_by(id, started) {
+            self.delivery.start(range, now_ms);
+        }
+        if !rejections.is_empty() {
+            if let Err(failure) = check_rejections(&self.scope.engine) {
+                return self.consumers.evict(&mut self.delivery, id, failure);
+            }
+            let rejections = self.delivery.held_by(id, rejections);
+            self.reject(&rejections);
+        }
+        let nacks = self.delivery.held_by(id, nacks);
+        let extensions = self.delivery.held_by(id, extensions);
+        self.adjust(nacks, extensions, now_ms);
+        self.unreadable.report(&update.unreadable);
+        if update.report > 0
+            && let Some(leased) = self.delivery.outstanding(id)
+        {
+            let content = Content::Report(update.report, leased);
+            self.send(id, vec![Response::new(0, content)]);
+        }
+    }
+
+    /// Rejects leased messages; returns their number.
+    fn reject(&mut self, ranges: &[(OffsetRange, Cause)]) -> u64 {
+        let before = self.delivery.leased();
+        ranges.iter().for_each(|(range, cause)| self.delivery.remove_leased(*range, cause));
+        before - self.delivery.leased()
+    }
+
+    fn adjust(
+        &mut self,
+        mut nacks: Vec<(OffsetRange, Return)>,
+        extensions: Vec<(OffsetRange, u64)>,
+        now_ms: u64,
+    ) {
+        // a message whose result is being published will be acknowledged or redelivered
+        nacks.retain(|(range, _)| !self.results.has_pending_in(*range));
+        self.delivery.give_back(nacks, now_ms);
+        self.consumers.note_work(&self.delivery, &extensions);
+        for (range, deadline_ms) in disjoint(extensions) {
+            self.delivery.start(range, now_ms);
+            self.delivery.extend(range, deadline_ms, now_ms);
+        }
+    }
+
+    /// Settles messages, whoever holds them. Returns the number of those that are acknowledged or
+    /// rejected now.
+    fn apply(&mut self, sorted: Sorted) -> u64 {
+        let acked = self.acks.ack(&mut self.delivery, &sorted.acks);
+        let rejected = self.reject(&disjoint(sorted.rejections));
+        self.adjust(sorted.nacks, sorted.extensions, self.scope.now_ms());
+        acked + rejected
+    }
+
+    /// Applies the valid items. All are checked first, because the return of one message ends the
+    /// later leases of its lane.
+    fn settle(&mut self, items: Vec<Settle>, reply: oneshot::Sender<Result<Outcomes, Error>>) {
+        let mut sorted = Sorted::default();
+        let mut ended = HashSet::new();
+        let accept = |item: Settle| {
+            item.check(&self.scope, &self.delivery, &ended)?;
+            if self.results.is_pending(item.offset) {
+                let text = "a result of the message is being published";
+                return Err(Error::new(ErrorKind::UnderWay, text));
+            }
+            if !matches!(item.how, Settlement::Extend { .. }) {
+                ended.insert(item.offset);
+            }
+            sorted.add(OffsetRange::one(item.offset), item.how);
+            Ok(())
+        };
+        let outcomes: Outcomes = items.into_iter().map(accept).collect();
+        let has_failures = sorted.nacks.iter().any(|(_, how)| matches!(how, Return::Failed { .. }));
+        if self.apply(sorted) > 0 || has_failures {
+            self.acks.confirm(Confirm::Settled(outcomes, reply));
+        } else {
+            let _ = reply.send(Ok(outcomes)); // nothing is written
+        }
+    }
+}
+
+/// Delivery.
+impl Dispatcher {
+    /// Reads and delivers for one turn. Returns whether there is more to read at once, and the
+    /// number of delivered messages.
+    async fn read_and_dispatch(&mut self, at: &PartitionReader) -> Result<(bool, usize), Error> {
+        let Self { scope, delivery, consumers, ahead, acks, unreadable, limits, .. } = self;
+        if ahead.awaits_permit() {
+            return Ok((false, 0));
+        }
+        let more = ahead.fill(scope, delivery, acks, unreadable, at).await?;
+        let scans = limits.apply(scope, delivery, acks, !consumers.is_empty(), at).await?;
+        let outgoing = if ahead.awaits_choice(scope, more) { 0 } else { self.dispatch(at).await? };
+        self.consumers.respond_to_probes(&mut self.delivery, &self.throttle, self.ticked_at);
+        let is_behind = has_limits(&self.scope.spec) && !self.consumers.is_empty();
+        self.ahead.trim(&self.delivery, self.dead_letters.upcoming(&self.delivery), is_behind);
+        // a consumer may have credit left after the last message that was ready for it
+        let is_drained = outgoing > 0
+            && self.delivery.next() < at.tail.stable_offset()
+            && self.delivery.wants() > 0;
+        Ok(((more || scans || is_drained) && !self.ahead.awaits_permit(), outgoing))
+    }
+
+    /// Delivers messages to consumers; returns their number.
+    async fn dispatch(&mut self, partition: &PartitionReader) -> Result<usize, Error> {
+        let skipped = self.unreadable.take_announcements();
+        if !skipped.is_empty() {
+            let high_watermark = partition.tail.high_watermark();
+            self.consumers.announce(&self.scope, &mut self.delivery, &skipped, high_watermark);
+        }
+        let allowed = self.throttle.available().min(TURN_MESSAGES);
+        let grants = if allowed > 0 {
+            self.delivery.grants(self.scope.now_ms(), allowed)
+        } else {
+            Vec::new()
+        };
+        let count = grants.len();
+        if let Some(last) = grants.last() {
+            self.ahead.set_delivered(last.offset);
+            let mut each: BTreeMap<ConsumerId, Vec<Grant>> = BTreeMap::new();
+            for grant in grants {
+                each.entry(grant.consumer).or_default().push(grant);
+            }
+            for (id, grants) in each {
+                self.deliver_to(id, &grants, partition).await?;
+            }
+        }
+        Ok(count)
+    }
+
+    async fn deliver_to(
+        &mut self,
+        id: ConsumerId,
+        grants: &[Grant],
+        partition: &PartitionReader,
+    ) -> Result<(), Error> {
+        let by_message = match self.consumers.out(id) {
+            // whole batches only if no message needs a decision or fields of its own
+            Some(Out::Stream { messages, .. }) => *messages || self.scope.wants_records(),
+            Some(Out::Calls { .. }) => true,
+            None => return Ok(()),
+        };
+        let Self { scope, delivery, ahead, .. } = self;
+        let outgoing =
+            Outgoing::load(scope, delivery, ahead, partition, grants, by_message).await?;
+        let (grants, rest) = grants.split_at(outgoing.count);
+        // leased but not sent: they return with the credit that they used
+        delivery.take_back(id, &Vec::from_iter(rest.iter().map(|g| OffsetRange::one(g.offset))));
+        delivery.credit(id, rest.len() as u64);
+        self.charge(grants);
+        let high_watermark = partition.tail.high_watermark();
+        if !outgoing.by_message {
+            let mut responses =
+                BatchResponses::new(high_watermark, self.consumers.response_bytes(id));
+            for grant in grants {
+                if let Some(ahead) = self.ahead.get(grant.offset) {
+                    responses.add(&ahead.batch, grant.offset, grant.delivery_attempt);
+                }
+            }
+            self.send(id, responses.into_responses());
+            return Ok(());
+        }
+        for offset in &outgoing.expired {
+            self.delivery.remove_leased(OffsetRange::one(*offset), &Cause::Expired);
+            self.delivery.credit(id, 1);
+            self.consumers.wake().notify_one(); // another turn uses the credit
+        }
+        for offset in &outgoing.superseded {
+            self.acks.extend(self.delivery.skip(OffsetRange::one(*offset)));
+            self.delivery.credit(id, 1);
+            self.consumers.wake().notify_one();
+        }
+        // only in modes that lease messages before they decode them
+        let mut passed_over = Vec::new();
+        for offset in &outgoing.unreadable {
+            passed_over.extend(self.pass_over(*offset));
+            self.delivery.credit(id, 1);
+        }
+        if !passed_over.is_empty() {
+            let content = Content::PassedOver(passed_over);
+            self.send(id, vec![Response::new(high_watermark, content)]);
+        }
+        let messages = outgoing.into_messages();
+        if messages.is_empty() {
+            // none of the leased messages can be decoded: a pull call continues to wait
+            return Ok(());
+        }
+        if matches!(self.consumers.out(id), Some(Out::Calls { .. })) {
+            self.consumers.respond_to_pull(&self.scope, &mut self.delivery, id, messages);
+        } else {
+            let response = |messages| Response::new(high_watermark, Content::Messages(messages));
+            let parts = split(messages, self.consumers.response_bytes(id));
+            self.send(id, parts.into_iter().map(response).collect());
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, id: ConsumerId, responses: Vec<Response>) {
+        self.consumers.send(&self.scope, &mut self.delivery, id, responses);
+    }
+
+    /// Deducts delivered messages from the declared rate. Their bytes are estimated by the average
+    /// size of the records in each batch.
+    fn charge(&mut self, grants: &[Grant]) {
+        let mut bytes = 0;
+        if self.scope.spec.bytes_per_second > 0 {
+            for grant in grants {
+                let batch = self.ahead.get(grant.offset).map(|ahead| &ahead.batch);
+                bytes += batch.map_or(0, |b| {
+                    let records = b.data.len().saturating_sub(HEADER_BYTES);
+                    records as u64 / u64::from(b.count.max(1))
+                });
+            }
+        }
+        self.throttle.take(grants.len() as u64, bytes);
+    }
+
+    /// Moves batches that cannot be decoded, and messages without delivery attempts left, to the
+    /// dead-letter topic.
+    async fn move_undeliverable(&mut self, partition: &PartitionReader) -> Result<(), Error> {
+        self.examine_reported(partition).await?;
+        let Self { scope, delivery, ahead, acks, results, .. } = self;
+        if !self.unreadable.is_empty() {
+            self.unreadable.start(scope, delivery, partition);
+        }
+        self.dead_letters.start(scope, delivery, acks, ahead, results, partition).await
+    }
+
+    /// Skips the whole batch at `offset` if its records cannot be decoded.
+    fn pass_over(&mut self, offset: u64) -> Option<PassedOver> {
+        let Self { scope, delivery, acks, .. } = self;
+        let ahead = self.ahead.get(offset)?;
+        self.unreadable.pass_over(scope, delivery, acks, &ahead.batch, ahead.failure()?)
+    }
+
+    /// Examines batches that consumers could not decode; redelivers those that this broker can.
+    async fn examine_reported(&mut self, partition: &PartitionReader) -> Result<(), Error> {
+        while let Some(offset) = self.unreadable.first_reported() {
+            if self.ahead.awaits_permit() {
+                break;
+            }
+            let is_delivered = self.delivery.status(offset) == DeliveryStatus::Delivered;
+            if is_delivered && !self.ahead.ensure_unpacked(offset, partition).await? {
+                break; // retried when there is memory to decode it
+            }
+            self.unreadable.examined(offset);
+            let Some(ahead) = self.ahead.get(offset).filter(|_| is_delivered) else { continue };
+            if ahead.failure().is_some() {
+                // the consumer that reported the batch needs no announcement
+                self.pass_over(offset);
+            } else {
+                let range = OffsetRange { start: offset, end: ahead.batch.end_offset() };
+                let Scope { engine, name, topic, .. } = &self.scope;
+                if let Some(left_out) = engine.metrics.log_limiter.admit("reported", name) {
+                    let text = "a consumer cannot decode a batch that this broker can decode";
+                    tracing::warn!(subscription = name, topic, offset, left_out, "{text}");
+                }
+                let failed = Return::Failed { delay_ms: None };
+                self.delivery.give_back(vec![(range, failed)], self.scope.now_ms());
+            }
+        }
+        Ok(())
     }
 }
 
@@ -468,8 +676,9 @@ mod tests {
     use super::consumers::CONSUMERS_MAX;
     use super::*;
     use crate::memory::budget::PUBLISHES_BYTES_MAX;
-    use crate::subscribe::Permitted;
+    use crate::subscribe::{Permitted, Subscriptions};
     use crate::testing;
+    use weir_core::delivery::Mode;
     use weir_core::machine::metadata::state::Start;
     use weir_records::{self as records, Compression, Record};
     use weir_security::Session;
@@ -480,14 +689,14 @@ mod tests {
         (subscriptions, partition): (&Subscriptions, &Permitted),
         wait: Duration,
     ) -> Result<Vec<(u64, u32)>, Error> {
-        let pull = |answer| ConsumerCommand::Pull {
+        let pull = |reply| ConsumerCommand::Pull {
             name: name.into(),
             caller: Box::new(partition.1.clone()),
             max: 10,
             wait,
             lease: PullLease::default(),
             answers: subscriptions.engine.budget.answers(Default::default()),
-            answer,
+            reply,
         };
         let (messages, held) = subscriptions.call_dispatcher(partition, pull).await?;
         held.into_iter().for_each(|(_, release)| release.cancel());
@@ -533,9 +742,8 @@ mod tests {
         assert_eq!(pull("m", at, wait).await.unwrap(), [(0, 1)]);
         // until the lease is extended before it expires
         loop {
-            let extensions = vec![(OffsetRange::one(0), 3_600_000)];
-            let extend = ConsumerCommand::Adjust { nacks: Vec::new(), extensions };
-            assert!(subscriptions.dispatcher(&partition).await.unwrap().send(extend).await.is_ok());
+            let extend = Settlement::Extend { deadline_ms: 3_600_000 }.of([OffsetRange::one(0)]);
+            subscriptions.settle_ranges(&partition, extend).await.unwrap();
             if pull("m", at, Duration::from_secs(1)).await.unwrap().is_empty() {
                 break;
             }
@@ -544,14 +752,14 @@ mod tests {
         let publishers = subscriptions.engine.budget.publishes.take(PUBLISHES_BYTES_MAX).await;
         let (caller, place) = (subscriptions.clone(), partition.clone());
         let published = tokio::spawn(async move {
-            let result = |answer| ConsumerCommand::AcknowledgeWithPublish {
+            let result = |reply| ConsumerCommand::AcknowledgeWithPublish {
                 session: Session::default(),
                 offset: 0,
                 what: ToPublish::Result {
                     to: "default/t".into(),
                     records: vec![Record::default()],
                 },
-                answer,
+                reply,
             };
             caller.call_dispatcher(&place, result).await
         });

@@ -15,21 +15,24 @@ pub mod seek;
 pub mod selection;
 pub mod selector;
 mod supervisor;
-mod unreadable;
+
+pub use consumer::{Consumer, Receives};
+pub use dispatcher::{PullLease, Settle, SettleRange, Settlement};
+pub(crate) use positions::cursor;
 
 use crate::auth::access::{Caller, Needs};
 use crate::engine::{Engine, Found, check_id};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
-pub use consumer::{Consumer, Receives};
-pub use dispatcher::{PullLease, Settle, Settlement, Subscriptions};
-
-use std::time::Duration;
-use weir_core::ids::{RaftGroupId, SubscriptionId};
+use dispatcher::{ConsumerCommand, Dispatcher, Resolved, Running};
+use filter::Filters;
+use futures::future::BoxFuture;
+use rate_limit::Throttles;
+use tokio::sync::mpsc;
+use weir_core::delivery::Policy;
+use weir_core::ids::SubscriptionId;
 use weir_core::machine::metadata::index::Metadata;
-use weir_core::machine::metadata::state::{MetadataState, Subscription, SubscriptionSpec};
-use weir_core::machine::partition::cursor::Cursor;
-use weir_core::node::Node;
+use weir_core::machine::metadata::state::{MetadataState, Subscription};
 use weir_core::pattern;
 use weir_security::{Action, Resource, Session};
 
@@ -79,51 +82,16 @@ impl Permitted {
     }
 }
 
-/// The objects that a [`SubscriptionPartition`] names.
-pub(crate) struct Resolved {
-    /// Full name of the subscription.
-    pub(crate) name: String,
-    /// Full name of the topic.
-    pub(crate) topic: String,
-    /// Raft group of the partition.
-    pub(crate) group: RaftGroupId,
-    /// Id of the subscription.
-    pub(crate) subscription: SubscriptionId,
-    /// Spec of the subscription.
-    pub(crate) spec: SubscriptionSpec,
-}
-
-/// Reads the cursor of a subscription as applied here, with the term in which this broker leads the
-/// partition. The cursor of a new subscription is created within moments.
-pub(crate) async fn cursor(
-    engine: &Engine,
-    group: RaftGroupId,
-    subscription: SubscriptionId,
-) -> Result<(u64, Cursor), Error> {
-    // all acknowledgements of earlier dispatchers are before the current end of the log
-    let mut upto = None;
-    for _ in 0..200 {
-        let read = move |node: &Node| {
-            let group = node.group(group).filter(|g| g.is_leader())?;
-            let state = group.machine().partition()?;
-            let wanted = upto
-                .filter(|(term, _)| *term == group.term())
-                .map_or(group.last_index(), |(_, index)| index);
-            let applied = group.applied() >= wanted;
-            Some((
-                (group.term(), wanted),
-                applied.then(|| state.cursors.get(subscription.0).cloned()),
-            ))
-        };
-        let seen = engine.driver.inspect(read).await?;
-        upto = seen.as_ref().map(|(at, _)| *at);
-        match seen.map(|((term, _), cursor)| (term, cursor.flatten())) {
-            None if !engine.view.leads(group) => return Err(engine.view.not_leader(group)),
-            Some((term, Some(cursor))) => return Ok((term, cursor)),
-            None | Some((_, None)) => tokio::time::sleep(Duration::from_millis(10)).await,
-        }
-    }
-    Err(Error::new(ErrorKind::NoCursor, "the subscription has no position yet; retry"))
+/// Subscriptions in the partitions that this broker leads.
+#[derive(Clone)]
+pub struct Subscriptions {
+    engine: Engine,
+    running: Running,
+    throttles: Throttles,
+    /// Compiled filters.
+    pub filters: Filters,
+    /// See [`Policy::ready_max`]; simulations lower it.
+    ready_max: u64,
 }
 
 /// Refuses a topic that a subscription does not read.
@@ -140,6 +108,31 @@ fn wrong_topic(found: &Subscription, topic: &str) -> Error {
 }
 
 impl Subscriptions {
+    /// Creates the state of the subscriptions of a broker.
+    pub(crate) fn new(engine: Engine) -> Self {
+        Self {
+            engine,
+            running: Running::default(),
+            throttles: Throttles::default(),
+            filters: Filters::default(),
+            ready_max: Policy::default().ready_max,
+        }
+    }
+
+    /// Returns the queue of a dispatcher; starts the dispatcher if necessary.
+    async fn find_or_start(&self, of: Resolved) -> Result<mpsc::Sender<ConsumerCommand>, Error> {
+        match self.running.find((of.group, of.subscription)) {
+            Some(running) => Ok(running),
+            None => self.start(of).await,
+        }
+    }
+
+    fn start(&self, of: Resolved) -> BoxFuture<'_, Result<mpsc::Sender<ConsumerCommand>, Error>> {
+        let Self { engine, running, filters, ready_max, .. } = self;
+        let throttle = self.throttles.of(of.subscription);
+        Box::pin(Dispatcher::start(engine, running, filters, throttle, of, *ready_max))
+    }
+
     /// Decides whether the session may consume a subscription.
     pub fn permit(
         &self,
@@ -156,7 +149,8 @@ impl Subscriptions {
     fn check_topic(
         &self,
         session: &Session,
-        (meta, found): (&Metadata, &Subscription),
+        meta: &Metadata,
+        found: &Subscription,
         topic: &str,
     ) -> Result<(), Error> {
         let access = &self.engine.access;
@@ -168,7 +162,7 @@ impl Subscriptions {
     }
 
     /// Finds the subscription and the partition, which must be led here.
-    pub(crate) fn resolve(&self, Permitted(place, caller): &Permitted) -> Result<Resolved, Error> {
+    fn resolve(&self, Permitted(place, caller): &Permitted) -> Result<Resolved, Error> {
         let SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id } =
             place;
         let meta = self.engine.view.recent_metadata()?;
@@ -192,7 +186,7 @@ impl Subscriptions {
                 topic.to_owned()
             }
         };
-        self.check_topic(&caller.session, (&meta, found), &topic)?;
+        self.check_topic(&caller.session, &meta, found, &topic)?;
         let Found { group, topic, .. } =
             self.engine.find_partition(&topic, *partition)?.of_topic(*topic_id)?;
         check_reads(&meta, found, &topic)?;
@@ -241,7 +235,7 @@ impl Subscriptions {
         let only = Some(found.spec.topic.as_str()).filter(|topic| !pattern::is_pattern(topic));
         if let Some(topic) = topic.or(only) {
             check_not_internal(topic)?;
-            self.check_topic(session, (&meta, found), topic)?;
+            self.check_topic(session, &meta, found, topic)?;
             self.engine.find_partition(topic, partition.unwrap_or(0))?;
             check_reads(&meta, found, topic)?;
         }

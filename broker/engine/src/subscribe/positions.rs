@@ -1,4 +1,4 @@
-//! Positions of new subscriptions. The leader of each partition decides where a subscription
+//! Positions of subscriptions. The leader of each partition decides where a new subscription
 //! starts, shortly after the metadata names it. A request that creates one is answered only then:
 //! everything that its caller publishes later is delivered, and a snapshot contains no later
 //! acknowledgement.
@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::partition::cursor::Cursor;
+use weir_core::node::Node;
 
 /// Time to wait for the leaders of all partitions.
 const DECIDED_WITHIN: Duration = Duration::from_secs(5);
@@ -21,6 +23,39 @@ fn partitions(meta: &Metadata, subscription: &str) -> Option<(SubscriptionId, Ve
     let found = meta.subscriptions.get(subscription)?;
     let groups = meta.topics_of(&found.spec).flat_map(|topic| &topic.groups);
     Some((SubscriptionId(found.id), groups.map(|group| RaftGroupId(*group)).collect()))
+}
+
+/// Reads the cursor of a subscription as applied here, with the term in which this broker leads the
+/// partition. The cursor of a new subscription is created within moments.
+pub(crate) async fn cursor(
+    engine: &Engine,
+    group: RaftGroupId,
+    subscription: SubscriptionId,
+) -> Result<(u64, Cursor), Error> {
+    // all acknowledgements of earlier dispatchers are before the current end of the log
+    let mut upto = None;
+    for _ in 0..200 {
+        let read = move |node: &Node| {
+            let group = node.group(group).filter(|g| g.is_leader())?;
+            let state = group.machine().partition()?;
+            let wanted = upto
+                .filter(|(term, _)| *term == group.term())
+                .map_or(group.last_index(), |(_, index)| index);
+            let applied = group.applied() >= wanted;
+            Some((
+                (group.term(), wanted),
+                applied.then(|| state.cursors.get(subscription.0).cloned()),
+            ))
+        };
+        let seen = engine.driver.inspect(read).await?;
+        upto = seen.as_ref().map(|(at, _)| *at);
+        match seen.map(|((term, _), cursor)| (term, cursor.flatten())) {
+            None if !engine.view.leads(group) => return Err(engine.view.not_leader(group)),
+            Some((term, Some(cursor))) => return Ok((term, cursor)),
+            None | Some((_, None)) => tokio::time::sleep(Duration::from_millis(10)).await,
+        }
+    }
+    Err(Error::new(ErrorKind::NoCursor, "the subscription has no position yet; retry"))
 }
 
 impl Engine {
@@ -62,7 +97,7 @@ impl Engine {
     pub async fn positioned_here(&self, id: SubscriptionId) -> Result<Vec<RaftGroupId>, Error> {
         let mut groups = self.driver.inspect(move |node| node.positioned(id)).await?;
         if self.view.metadata().subscription_by_id(id).is_some_and(|s| s.spec.group.is_some()) {
-            groups.retain(|group| self.attendance.members((*group, id)).is_some());
+            groups.retain(|group| self.consumer_counts.members((*group, id)).is_some());
         }
         Ok(groups)
     }

@@ -39,6 +39,18 @@ pub struct Message {
     pub record: Record,
 }
 
+/// Copies all parts of a record, so that it does not share the memory of its batch.
+pub fn owned(record: Record) -> Record {
+    let part = |bytes: Option<Bytes>| bytes.map(|b| Bytes::copy_from_slice(&b));
+    let headers = record.headers.into_iter().map(|(name, value)| (name, part(value))).collect();
+    Record {
+        key: part(record.key),
+        value: part(record.value),
+        headers,
+        timestamp_ms: record.timestamp_ms,
+    }
+}
+
 /// A skipped range of records that cannot be decoded.
 #[derive(Clone, Debug)]
 pub struct PassedOver {

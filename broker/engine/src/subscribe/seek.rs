@@ -1,7 +1,7 @@
 //! Moving the position of a subscription.
 
-use super::dispatcher::{ConsumerCommand, SeekTo, Subscriptions};
-use super::{Permitted, Resolved, SubscriptionPartition};
+use super::dispatcher::{ConsumerCommand, Resolved, SeekTo};
+use super::{Permitted, SubscriptionPartition, Subscriptions};
 use crate::auth::access::Caller;
 use crate::engine::check_range;
 use crate::error::{Error, ErrorKind};
@@ -64,7 +64,7 @@ impl Subscriptions {
         };
         check_range(&self.engine, &mut partition, offset).await?;
         // through the dispatcher, so that no earlier acknowledgement follows the seek in the log
-        let seek = |answer| ConsumerCommand::Seek { to: SeekTo::Offset(offset), answer };
+        let seek = |reply| ConsumerCommand::Seek { to: SeekTo::Offset(offset), reply };
         self.call_dispatcher(place, seek).await.map(Some)
     }
 
@@ -83,7 +83,7 @@ impl Subscriptions {
         };
         let found = meta.snapshot(subscription, snapshot).ok_or_else(missing)?;
         let to = SeekTo::Snapshot(SubscriptionId(found.id));
-        let seek = |answer| ConsumerCommand::Seek { to, answer };
+        let seek = |reply| ConsumerCommand::Seek { to, reply };
         self.call_dispatcher(place, seek).await.map(drop)
     }
 }

@@ -3,14 +3,18 @@
 //! that other tasks have their turn.
 
 use super::dead_letter::ONLY_FOR;
-use super::filter::{Evaluator, Filter, Verdict};
+use super::filter::{Evaluator, Filter, Filters, Verdict};
 use super::selector::Selector;
+use crate::engine::Engine;
+use crate::error::Error;
 use crate::metrics::Metrics;
 use bytes::Bytes;
 use prometheus::IntCounter;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use weir_core::ids::RaftGroupId;
+use weir_core::machine::metadata::state::SubscriptionSpec;
 use weir_core::pattern;
 use weir_records::Record;
 
@@ -60,6 +64,30 @@ pub struct Limit {
 }
 
 impl Selection {
+    /// Compiles the criteria of a subscription in one partition.
+    pub(super) async fn compile(
+        engine: &Engine,
+        filters: &Filters,
+        group: RaftGroupId,
+        name: &str,
+        topic: &str,
+        spec: &SubscriptionSpec,
+    ) -> Result<Arc<Self>, Error> {
+        let filter = filters.get(&spec.filter).await?;
+        if filter.is_some() {
+            engine.metrics.create_filter_series(name);
+        }
+        Ok(Arc::new(Self {
+            metrics: engine.metrics.clone(),
+            subscription: name.to_owned().into(),
+            filter,
+            filter_failures: engine.filter_failures(group, name),
+            selector: Selector::parse(&spec.selector)?,
+            routing_keys: spec.routing_keys.clone(),
+            topic: topic.to_owned(),
+        }))
+    }
+
     /// Returns true if the subscription has criteria of its own.
     pub(super) fn is_selective(&self) -> bool {
         self.filter.is_some() || self.selector.is_some() || !self.routing_keys.is_empty()

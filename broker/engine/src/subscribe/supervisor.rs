@@ -1,7 +1,8 @@
 //! Work for subscriptions that no request causes: dispatchers for backlogs with limits, the expiry
 //! of subscriptions that are not used, and the review of stored filters.
 
-use super::dispatcher::{Subscriptions, has_limits};
+use super::Subscriptions;
+use super::dispatcher::{Resolved, has_limits};
 use crate::auth::access::Needs;
 use crate::engine::Engine;
 use std::collections::BTreeMap;
@@ -56,18 +57,19 @@ impl Subscriptions {
             let mut starts = Vec::new();
             for found in meta.subscriptions.values().filter(|s| has_limits(&s.spec)) {
                 for group in groups(&meta, found) {
-                    let key = (group, SubscriptionId(found.id));
+                    let subscription = SubscriptionId(found.id);
                     if view.serves(group)
-                        && self.running.find(key).is_none()
+                        && self.running.find((group, subscription)).is_none()
                         && let Some(topic) = meta.topic_of(group)
                         && access.check_subscription(Needs::of(&meta, found, &topic.name)).is_ok()
                     {
-                        starts.push(self.find_or_start(
-                            key,
-                            &found.name,
-                            &topic.name,
-                            found.spec.clone(),
-                        ));
+                        starts.push(self.find_or_start(Resolved {
+                            name: found.name.clone(),
+                            topic: topic.name.clone(),
+                            group,
+                            subscription,
+                            spec: found.spec.clone(),
+                        }));
                     }
                 }
             }
@@ -114,7 +116,7 @@ impl Expiry {
 
     /// Records the uses at this broker. The metadata leader starts the time of new subscriptions.
     async fn record_uses(&self, meta: &Metadata, at_ms: u64) {
-        let (used, is_controller) = (self.engine.attendance.take_uses(), self.is_controller());
+        let (used, is_controller) = (self.engine.consumer_counts.take_uses(), self.is_controller());
         let needs_record = |s: &&Subscription| {
             let is_used = used.contains(&SubscriptionId(s.id)) || (s.used_ms == 0 && is_controller);
             s.spec.expire_after_ms > 0
@@ -130,7 +132,7 @@ impl Expiry {
                 .await
                 .is_err()
             {
-                part.iter().for_each(|s| self.engine.attendance.add_use(SubscriptionId(s.id)));
+                part.iter().for_each(|s| self.engine.consumer_counts.add_use(SubscriptionId(s.id)));
             }
         }
     }

@@ -1,28 +1,18 @@
-//! Acknowledgements of a dispatcher, which are written in groups into the log of the partition.
+//! Writes the acknowledgements of a dispatcher into the log of the partition, one control record at
+//! a time. Those that arrive during a write are batched into the next record.
 
+use super::command::{AckOutcome, SeekTo};
 use super::consumers::CONSUMERS_MAX;
-use super::{AckOutcome, Dispatcher, Extension, Nack, SeekTo, ToPublish};
-use crate::engine::Engine;
+use super::scope::Scope;
 use crate::error::{Error, ErrorKind};
-use crate::publish::forward::{self, Limit, Origin, Published, Reason};
-use crate::quota::{Charge, Usage};
 use crate::runtime::driver::{Leadership, Promise};
-use crate::subscribe::dead_letter;
 use crate::subscribe::outlet::Outlet;
+use crate::subscribe::{dead_letter, positions};
 use tokio::sync::oneshot;
-use weir_core::delivery::{DeliveryStatus, WAIT_MS_MAX, disjoint};
+use weir_core::delivery::{Cause, Delivery, disjoint};
 use weir_core::entry::Control;
 use weir_core::ids::SubscriptionId;
-use weir_core::machine::partition::cursor::{CursorUpdate, OffsetRange};
-use weir_records::Compression;
-use weir_security::Session;
-
-/// Outcome of publishing a result, and the caller to answer once the message is acknowledged.
-pub(super) struct ResultPublished {
-    pub(super) offset: u64,
-    published: Result<Option<Published>, Error>,
-    pub(super) answer: oneshot::Sender<Result<AckOutcome, Error>>,
-}
+use weir_core::machine::partition::cursor::{CursorUpdate, Losses, OffsetRange};
 
 /// Outcome of each item of a settlement.
 pub(super) type Outcomes = Vec<Result<(), Error>>;
@@ -37,67 +27,49 @@ pub(super) enum Confirm {
 }
 
 impl Confirm {
-    pub(super) fn send(self, failure: Option<Error>) {
+    fn send(self, failure: Option<Error>) {
         match self {
-            Self::Acks(count, answer) => drop(answer.send(failure.map_or(Ok(count), Err))),
-            Self::Settled(each, answer) => drop(answer.send(failure.map_or(Ok(each), Err))),
-            Self::Result(outcome, answer) => drop(answer.send(failure.map_or(Ok(outcome), Err))),
+            Self::Acks(count, reply) => drop(reply.send(failure.map_or(Ok(count), Err))),
+            Self::Settled(each, reply) => drop(reply.send(failure.map_or(Ok(each), Err))),
+            Self::Result(outcome, reply) => drop(reply.send(failure.map_or(Ok(outcome), Err))),
             Self::Closed(stream) => failure.into_iter().for_each(|failure| stream.end(failure)),
         }
     }
 }
 
-/// Waits for the quotas of a result for the topic `to`, and then reserves its memory.
-async fn admit_result(
-    engine: &Engine,
-    session: &Session,
-    to: &str,
-    bytes: usize,
-) -> Result<tokio::sync::OwnedSemaphorePermit, Error> {
-    engine.quotas.admit(Charge::call(session, Usage::Publish(bytes, Some(to)))).await?;
-    Ok(engine.budget.publishes.take(bytes).await)
+/// Changes of the cursor that the log does not contain yet, and the callers that wait for them.
+#[derive(Default)]
+pub(super) struct AckWriter {
+    /// acknowledgements for the next control record, and their callers
+    unwritten: Vec<OffsetRange>,
+    confirm: Vec<Confirm>,
+    /// content of the control record that is being written, or that must be repeated
+    in_flight: CursorUpdate,
+    /// outcome and callers of that record
+    writing: Option<(Promise<()>, Vec<Confirm>)>,
+    losses: Losses,
+    /// totals that were last passed to the log
+    written_losses: Losses,
 }
 
-impl Dispatcher {
-    /// Moves the cursor. No acknowledgement of this dispatcher may follow the seek in the log: the
-    /// current control record is waited for, and the others are dropped.
-    pub(super) async fn seek(&mut self, to: SeekTo) -> Result<u64, Error> {
-        if let Some((written, confirm)) = self.writing.take() {
-            let written = written.await.is_ok();
-            confirm.into_iter().for_each(|c| c.send((!written).then(Error::stopping)));
-        }
-        self.unwritten.clear();
-        // A new snapshot holds the position before the seek. Every partition creates its part
-        // within moments; a partition that is added later starts at its beginning, also in the
-        // snapshot.
-        let meta = self.engine.view.metadata();
-        for snapshot in meta.subscriptions.values().filter(|s| s.snapshot_of == self.subscription.0)
-        {
-            crate::subscribe::cursor(&self.engine, self.group, SubscriptionId(snapshot.id)).await?;
-        }
-        let mut update = CursorUpdate { subscription: self.subscription.0, ..Default::default() };
-        let offset = match to {
-            SeekTo::Offset(offset) => *update.seek.insert(offset),
-            SeekTo::Snapshot(snapshot) => {
-                update.return_to = snapshot.0;
-                0
-            }
-        };
-        self.write(update).await?;
-        Ok(offset)
+/// Writes a change of the cursor into the log, unless another term has begun.
+fn propose(scope: &Scope, update: CursorUpdate) -> Promise<()> {
+    let update = CursorUpdate { subscription: scope.subscription.0, ..update };
+    let control = Control { cursors: vec![update], ..Default::default() };
+    scope.engine.driver.control(Leadership { group: scope.group, term: scope.term }, control)
+}
+
+impl AckWriter {
+    pub(super) fn new(losses: Losses) -> Self {
+        Self { losses, written_losses: losses, ..Self::default() }
     }
 
-    /// Writes a change of the cursor into the log, unless another term has begun.
-    fn write(&self, update: CursorUpdate) -> Promise<()> {
-        let control = Control { cursors: vec![update], ..Default::default() };
-        self.engine.driver.control(Leadership { group: self.group, term: self.term }, control)
-    }
-
-    pub(super) fn ack(&mut self, ranges: &[OffsetRange]) -> u64 {
+    /// Acknowledges messages; returns the number of those that were not acknowledged before.
+    pub(super) fn ack(&mut self, delivery: &mut Delivery, ranges: &[OffsetRange]) -> u64 {
         let mut count = 0;
         let ranges = ranges.iter().map(|range| (*range, ())).collect();
         for (range, ()) in disjoint(ranges) {
-            for acked in self.delivery.ack(range) {
+            for acked in delivery.ack(range) {
                 count += acked.end - acked.start;
                 acked.push_to(&mut self.unwritten);
             }
@@ -105,102 +77,41 @@ impl Dispatcher {
         count
     }
 
-    pub(super) fn acknowledge_with_publish(
-        &mut self,
-        session: Session,
-        offset: u64,
-        what: ToPublish,
-        mut answer: oneshot::Sender<Result<AckOutcome, Error>>,
-    ) {
-        match self.delivery.status(offset) {
-            DeliveryStatus::Acked => return drop(answer.send(Ok(AckOutcome::Already))),
-            DeliveryStatus::Other => {
-                let text = "the message is not outstanding at this leader; it will be redelivered";
-                return drop(answer.send(Err(Error::new(ErrorKind::NotDelivered, text))));
-            }
-            DeliveryStatus::Delivered => {}
-        }
-        if !self.result_pending.insert(offset) {
-            let text = "a result of the message is already being published";
-            return drop(answer.send(Err(Error::new(ErrorKind::UnderWay, text))));
-        }
-        // the lease lasts until the result is published, however long it must wait
-        self.delivery.extend(OffsetRange::one(offset), WAIT_MS_MAX, self.now_ms());
-        let seeks = self.delivery.cursor().seeks();
-        let origin = Origin {
-            subscription: self.subscription,
-            group: self.group,
-            offset,
-            seeks,
-            reason: Reason::Result,
-        };
-        let engine = self.engine.clone();
-        self.results.spawn(async move {
-            let bytes = what.batch_bytes();
-            let published = match what {
-                ToPublish::Result { to, records } => tokio::select! {
-                    reserved = admit_result(&engine, &session, &to, bytes) => match reserved {
-                        Ok(_budget) => {
-                            let (codec, limit) = (Compression::None, Limit::Topic);
-                            forward::publish(&engine, &to, records, codec, origin, limit).await
-                        }
-                        Err(throttled) => Err(throttled),
-                    },
-                    () = answer.closed() => Err(Error::stopping()), // its caller has left
-                },
-                ToPublish::GiveBack => dead_letter::give_back(&engine, &session, origin).await,
-            };
-            ResultPublished { offset, published, answer }
-        });
+    /// Adds messages that the delivery has removed; joins them to the previous range if they follow.
+    pub(super) fn push(&mut self, acked: OffsetRange) {
+        acked.push_to(&mut self.unwritten);
     }
 
-    /// Acknowledges a message whose result is published.
-    pub(super) fn on_result_published(
-        &mut self,
-        done: Result<ResultPublished, tokio::task::JoinError>,
-    ) {
-        let Ok(ResultPublished { offset, published, answer }) = done else { return };
-        self.result_pending.remove(&offset);
-        match published {
-            Ok(at) => {
-                self.ack(&[OffsetRange::one(offset)]);
-                // if the lease expired in the meantime after the last allowed attempt, the message
-                // must not become a dead letter
-                self.unwritten.extend(self.delivery.dead_letter(offset));
-                let outcome = at.map_or(AckOutcome::Already, AckOutcome::Published);
-                self.confirm.push(Confirm::Result(outcome, answer));
-                self.write_acks();
-            }
-            Err(failure) => {
-                // The position of a redrive declares no deadline. A letter that cannot return stays
-                // leased until the redrive ends, or its redelivery would revoke all later leases.
-                let deadline_ms = match self.spec.ack_deadline_ms {
-                    0 => WAIT_MS_MAX,
-                    ms => ms,
-                };
-                self.delivery.extend(OffsetRange::one(offset), deadline_ms, self.now_ms());
-                drop(answer.send(Err(failure)));
-            }
+    pub(super) fn extend(&mut self, acked: impl IntoIterator<Item = OffsetRange>) {
+        self.unwritten.extend(acked);
+    }
+
+    /// Adds a caller that waits for the next control record.
+    pub(super) fn confirm(&mut self, caller: Confirm) {
+        self.confirm.push(caller);
+    }
+
+    /// Counts messages that no consumer has decided about.
+    pub(super) fn count_lost(&mut self, cause: &Cause, messages: u64) {
+        match cause {
+            Cause::Expired => self.losses.expired += messages,
+            Cause::Overflowed => self.losses.overflowed += messages,
+            Cause::Exhausted | Cause::Rejected(_) => {}
         }
     }
 
-    pub(super) fn adjust(&mut self, mut nacks: Vec<Nack>, extensions: Vec<Extension>, now_ms: u64) {
-        // a message whose result is being published will be acknowledged or redelivered
-        nacks.retain(|(range, _)| {
-            let offsets = range.start..range.end.max(range.start);
-            self.result_pending.range(offsets).next().is_none()
-        });
-        self.delivery.give_back(nacks, now_ms);
-        self.note_work(&extensions);
-        for (range, deadline_ms) in disjoint(extensions) {
-            self.delivery.start(range, now_ms);
-            self.delivery.extend(range, deadline_ms, now_ms);
-        }
+    /// Counts messages that are lost without a dead letter.
+    pub(super) fn count_dropped(&mut self, scope: &Scope, cause: &Cause, messages: u64) {
+        self.count_lost(cause, messages);
+        let metrics = &scope.engine.metrics;
+        metrics.dead_letters.with_label_values(&[&*scope.topic, "dropped"]).inc_by(messages);
+        let labels = [&*scope.name, dead_letter::label(cause)];
+        metrics.backlogs.dropped.with_label_values(&labels).inc_by(messages);
     }
 
     /// Ends a stream that its consumer has closed, once earlier acknowledgements are in the log.
-    pub(super) fn end_after_acks(&mut self, stream: Box<Outlet>) {
-        self.write_acks();
+    pub(super) fn close(&mut self, scope: &Scope, delivery: &mut Delivery, stream: Box<Outlet>) {
+        self.write(scope, delivery);
         let waiting = match &mut self.writing {
             None => return,
             Some((_, waiting)) if self.unwritten.is_empty() => waiting,
@@ -214,26 +125,44 @@ impl Dispatcher {
         }
     }
 
-    /// Writes one control record at a time; acknowledgements that arrive during a write are batched
-    /// into the next.
-    pub(super) fn write_acks(&mut self) {
-        if self.writing.is_some() {
+    pub(super) fn is_writing(&self) -> bool {
+        self.writing.is_some()
+    }
+
+    /// Starts the next control record, unless one is being written or nothing has changed.
+    pub(super) fn write(&mut self, scope: &Scope, delivery: &mut Delivery) {
+        if self.is_writing() {
             return;
         }
         let update = &mut self.in_flight;
         update.acked.append(&mut self.unwritten);
         // newer counts of the same messages are higher and must come last
-        update.failed.extend(self.delivery.take_failed());
-        update.rejected.extend(self.delivery.take_rejected());
-        update.losses = self.limits.take_losses().or(update.losses);
+        update.failed.extend(delivery.take_failed());
+        update.rejected.extend(delivery.take_rejected());
+        if std::mem::replace(&mut self.written_losses, self.losses) != self.losses {
+            update.losses = Some(self.losses);
+        }
         if *update == CursorUpdate::default() && self.confirm.is_empty() {
             return;
         }
-        let update = CursorUpdate { subscription: self.subscription.0, ..update.clone() };
-        self.writing = Some((self.write(update), std::mem::take(&mut self.confirm)));
+        self.writing = Some((propose(scope, update.clone()), std::mem::take(&mut self.confirm)));
     }
 
-    pub(super) fn written(&mut self, outcome: Result<(), Error>) -> Result<(), Error> {
+    /// Waits for the outcome of the current control record; pending if there is none.
+    pub(super) async fn next(&mut self) -> Result<(), Error> {
+        match &mut self.writing {
+            Some((outcome, _)) => outcome.await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Passes the outcome of a control record to its callers, and starts the next one.
+    pub(super) fn ended(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        outcome: Result<(), Error>,
+    ) -> Result<(), Error> {
         let (_, confirm) = self.writing.take().expect("a control record is being written");
         if outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::Overloaded) {
             // the leader is overloaded by publishers: retry with the next control record
@@ -242,7 +171,44 @@ impl Dispatcher {
         }
         self.in_flight = CursorUpdate::default();
         confirm.into_iter().for_each(|c| c.send(outcome.clone().err()));
-        self.write_acks();
+        self.write(scope, delivery);
         outcome
+    }
+
+    /// Moves the cursor. No acknowledgement of this dispatcher may follow the seek in the log: the
+    /// current control record is waited for, and the others are dropped.
+    pub(super) async fn seek(&mut self, scope: &Scope, to: SeekTo) -> Result<u64, Error> {
+        if let Some((written, confirm)) = self.writing.take() {
+            let written = written.await.is_ok();
+            confirm.into_iter().for_each(|c| c.send((!written).then(Error::stopping)));
+        }
+        self.unwritten.clear();
+        // A new snapshot holds the position before the seek. Every partition creates its part
+        // within moments; a partition that is added later starts at its beginning, also in the
+        // snapshot.
+        let meta = scope.engine.view.metadata();
+        for snapshot in
+            meta.subscriptions.values().filter(|s| s.snapshot_of == scope.subscription.0)
+        {
+            positions::cursor(&scope.engine, scope.group, SubscriptionId(snapshot.id)).await?;
+        }
+        let mut update = CursorUpdate::default();
+        let offset = match to {
+            SeekTo::Offset(offset) => *update.seek.insert(offset),
+            SeekTo::Snapshot(snapshot) => {
+                update.return_to = snapshot.0;
+                0
+            }
+        };
+        propose(scope, update).await?;
+        Ok(offset)
+    }
+
+    /// Fails all waiting callers, because the dispatcher ends.
+    pub(super) fn fail(&mut self, failure: &Error) {
+        let in_flight = self.writing.take().map(|(_, confirm)| confirm).unwrap_or_default();
+        for confirm in self.confirm.drain(..).chain(in_flight) {
+            confirm.send(Some(failure.clone()));
+        }
     }
 }

@@ -1,17 +1,19 @@
 //! Commands of consumers to the dispatcher of their subscription and partition.
 
-use super::{Probe, Settle};
+use super::settle::{Settle, SettleRange};
 use crate::auth::access::Caller;
 use crate::error::Error;
 use crate::memory::budget::{Answers, Budget, Held};
 use crate::publish::forward::Published;
+use crate::runtime::tasks::Tasks;
 use crate::subscribe::outlet::Outlet;
 use crate::subscribe::response::Message;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
-use weir_core::delivery::{ConsumerId, Lease, Outstanding, Return};
-use weir_core::ids::SubscriptionId;
+use tokio::time::Instant;
+use weir_core::delivery::{ConsumerId, Lease, Outstanding};
+use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{self as records, Record};
 use weir_security::Session;
@@ -19,7 +21,7 @@ use weir_security::Session;
 /// Commands up to this size, in bytes, are in the queue without a part of the budget.
 const SMALL_BYTES: usize = 16 << 10;
 /// Size of a range of offsets in a command, with the copy that is made to handle it, in bytes.
-const RANGE_BYTES: usize = 2 * size_of::<Nack>();
+const RANGE_BYTES: usize = 2 * size_of::<SettleRange>();
 
 /// How a pull leases its messages.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,28 +34,16 @@ pub struct PullLease {
 
 /// Messages that answer a pull, their part of the budget, and their release.
 pub type Pulled = (Vec<Message>, Option<(Held, Release)>);
-/// A negative acknowledgement.
-pub type Nack = (OffsetRange, Return);
-/// Messages and their new acknowledgement deadline, in ms from now.
-pub type Extension = (OffsetRange, u64);
-/// Messages that become dead letters now, and the reason.
-pub type Rejection = (OffsetRange, String);
 
 /// Request of a consumer with an open stream.
 #[derive(Debug, Default)]
 pub struct Update {
     /// Number of messages that the consumer accepts in addition to earlier credit.
     pub credit: u64,
-    /// Acknowledged messages.
-    pub acks: Vec<OffsetRange>,
-    /// Negatively acknowledged messages.
-    pub nacks: Vec<Nack>,
-    /// Messages with a new deadline.
-    pub extensions: Vec<Extension>,
+    /// What happens to messages. All but acknowledgements affect only those that it holds.
+    pub settlements: Vec<SettleRange>,
     /// First offsets of batches that the consumer cannot decode.
     pub unreadable: Vec<u64>,
-    /// Rejected messages.
-    pub rejections: Vec<Rejection>,
     /// New limits, which replace the credit.
     pub outstanding: Option<Outstanding>,
     /// Duration of the leases; it should not follow the first credit.
@@ -68,15 +58,25 @@ pub struct Update {
     pub report: u64,
 }
 
+/// A call that waits until a message is ready for a consumer, and leases nothing. A consumer may
+/// have several, in many partitions, and cancel them at no cost.
+pub(crate) struct Probe {
+    pub(crate) until: Instant,
+    pub(crate) reply: oneshot::Sender<Result<bool, Error>>,
+}
+
+/// Running dispatchers, by Raft group and subscription.
+pub(crate) type Running = Tasks<(RaftGroupId, SubscriptionId), ConsumerCommand>;
+
 /// Commands accepted by a dispatcher.
 pub(crate) enum ConsumerCommand {
-    /// Opens a stream. The answer is the id of its consumer.
+    /// Opens a stream. The reply is the id of its consumer.
     Attach {
         name: String,
         caller: Box<Caller>,
         messages: bool,
         out: Outlet,
-        answer: oneshot::Sender<Result<ConsumerId, Error>>,
+        reply: oneshot::Sender<Result<ConsumerId, Error>>,
     },
     /// Request of an open stream: credit, acknowledgements, lease extensions and reports.
     Update(ConsumerId, Update),
@@ -90,20 +90,17 @@ pub(crate) enum ConsumerCommand {
         wait: Duration,
         lease: PullLease,
         answers: Answers,
-        answer: oneshot::Sender<Result<Pulled, Error>>,
+        reply: oneshot::Sender<Result<Pulled, Error>>,
     },
     /// Waits until a pull would deliver a message.
     Probe { name: String, caller: Box<Caller>, probe: Probe },
     /// Returns messages of a consumer whose answer was not handed out.
     Release(ConsumerId, Vec<OffsetRange>),
-    /// Acknowledges messages. The answer is their number, sent once the log contains them.
-    Acknowledge { ranges: Vec<OffsetRange>, answer: oneshot::Sender<Result<u64, Error>> },
-    /// Settles exact leases. The answer has the outcome of each, once the log contains them.
-    Settle { items: Vec<Settle>, answer: oneshot::Sender<Result<Vec<Result<(), Error>>, Error>> },
-    /// Rejects messages. The answer is their number, sent once the log contains them.
-    Reject { rejections: Vec<Rejection>, answer: oneshot::Sender<Result<u64, Error>> },
-    /// Negative acknowledgements and extended deadlines.
-    Adjust { nacks: Vec<Nack>, extensions: Vec<Extension> },
+    /// Settles messages, whoever holds them. The reply is the number of those that are acknowledged
+    /// or rejected now, sent once the log contains that.
+    SettleRanges { ranges: Vec<SettleRange>, reply: oneshot::Sender<Result<u64, Error>> },
+    /// Settles exact leases. The reply has the outcome of each, once the log contains them.
+    Settle { items: Vec<Settle>, reply: oneshot::Sender<Result<Vec<Result<(), Error>>, Error>> },
     /// Publishes a result of a message and then acknowledges the message. Answered once the log
     /// contains the acknowledgement.
     AcknowledgeWithPublish {
@@ -111,11 +108,11 @@ pub(crate) enum ConsumerCommand {
         session: Session,
         offset: u64,
         what: ToPublish,
-        answer: oneshot::Sender<Result<AckOutcome, Error>>,
+        reply: oneshot::Sender<Result<AckOutcome, Error>>,
     },
     /// Moves the cursor. Answered once the log contains the new position; the dispatcher then
     /// restarts.
-    Seek { to: SeekTo, answer: oneshot::Sender<Result<u64, Error>> },
+    Seek { to: SeekTo, reply: oneshot::Sender<Result<u64, Error>> },
     /// A large command, and its part of the budget until it is handled.
     Large(Box<ConsumerCommand>, OwnedSemaphorePermit),
 }
@@ -134,34 +131,30 @@ impl ConsumerCommand {
     /// Answers a command that is not handled.
     pub(super) fn fail(self, failure: Error) {
         match self {
-            Self::Attach { answer, .. }
-            | Self::Acknowledge { answer, .. }
-            | Self::Reject { answer, .. }
-            | Self::Seek { answer, .. } => drop(answer.send(Err(failure))),
-            Self::Pull { answer, .. } => drop(answer.send(Err(failure))),
-            Self::Settle { answer, .. } => drop(answer.send(Err(failure))),
-            Self::AcknowledgeWithPublish { answer, .. } => drop(answer.send(Err(failure))),
-            Self::Probe { probe, .. } => drop(probe.answer.send(Err(failure))),
+            Self::Attach { reply, .. }
+            | Self::SettleRanges { reply, .. }
+            | Self::Seek { reply, .. } => drop(reply.send(Err(failure))),
+            Self::Pull { reply, .. } => drop(reply.send(Err(failure))),
+            Self::Settle { reply, .. } => drop(reply.send(Err(failure))),
+            Self::AcknowledgeWithPublish { reply, .. } => drop(reply.send(Err(failure))),
+            Self::Probe { probe, .. } => drop(probe.reply.send(Err(failure))),
             Self::Large(command, _) => command.fail(failure),
-            Self::Update(..) | Self::Detach { .. } | Self::Adjust { .. } | Self::Release(..) => {}
+            Self::Update(..) | Self::Detach { .. } | Self::Release(..) => {}
         }
     }
 
     /// Size of the lists that a client sent, in bytes.
     fn bytes(&self) -> usize {
-        let of_rejections = |all: &[Rejection]| -> usize {
-            all.iter().map(|(_, reason)| 1 + reason.len().div_ceil(RANGE_BYTES)).sum()
+        let of = |all: &[SettleRange]| -> usize {
+            all.iter().map(|(_, how)| RANGE_BYTES + how.bytes()).sum()
         };
-        let ranges = match self {
+        match self {
             Self::Update(_, r) => {
-                let ranges = r.acks.len() + r.nacks.len() + r.extensions.len() + r.unreadable.len();
-                ranges + r.started.len() + of_rejections(&r.rejections)
+                of(&r.settlements) + RANGE_BYTES * (r.unreadable.len() + r.started.len())
             }
-            Self::Reject { rejections, .. } => of_rejections(rejections),
-            Self::Settle { items, .. } => return items.iter().map(Settle::bytes).sum(),
-            Self::Acknowledge { ranges, .. } => ranges.len(),
-            Self::Adjust { nacks, extensions } => nacks.len() + extensions.len(),
-            Self::AcknowledgeWithPublish { what, .. } => return what.batch_bytes(),
+            Self::SettleRanges { ranges, .. } => of(ranges),
+            Self::Settle { items, .. } => items.iter().map(Settle::bytes).sum(),
+            Self::AcknowledgeWithPublish { what, .. } => what.batch_bytes(),
             Self::Attach { .. }
             | Self::Detach { .. }
             | Self::Pull { .. }
@@ -169,8 +162,7 @@ impl ConsumerCommand {
             | Self::Release(..)
             | Self::Seek { .. }
             | Self::Large(..) => 0,
-        };
-        ranges * RANGE_BYTES
+        }
     }
 }
 
@@ -255,6 +247,7 @@ pub(crate) enum SeekTo {
 mod tests {
     use super::*;
     use crate::memory::budget::{PART_BYTES_MAX, PUBLISHES_BYTES_MAX};
+    use crate::subscribe::Settlement;
     use futures::FutureExt as _;
 
     #[tokio::test]
@@ -262,18 +255,16 @@ mod tests {
         let budget = Budget::default();
         let _publishers = budget.publishes.take(PUBLISHES_BYTES_MAX).await;
         let is_free = || budget.commands.try_take(PART_BYTES_MAX).is_some();
-        let acks = |count| vec![OffsetRange { start: 1, end: 2 }; count];
-        let update = |acks| ConsumerCommand::Update(1, Update { acks, ..Default::default() });
+        let acks = |count| Settlement::Ack.of(vec![OffsetRange::one(1); count]);
+        let update =
+            |settlements| ConsumerCommand::Update(1, Update { settlements, ..Default::default() });
         let small = update(acks(10)).reserve(&budget).await;
         assert!(is_free(), "usual acknowledgements need no memory");
-        let (answer, _wait) = oneshot::channel();
+        let (reply, _wait) = oneshot::channel();
         for large in [
             update(acks(100_000)),
-            ConsumerCommand::Acknowledge { ranges: acks(100_000), answer },
-            ConsumerCommand::Adjust {
-                nacks: vec![(OffsetRange::one(1), Return::Uncounted); 100_000],
-                extensions: Vec::new(),
-            },
+            ConsumerCommand::SettleRanges { ranges: acks(100_000), reply },
+            update(Settlement::reject(&"r".repeat(255)).of([OffsetRange::one(1); 100])),
         ] {
             let large = large.reserve(&budget).now_or_never().expect("memory is free");
             assert!(!is_free());

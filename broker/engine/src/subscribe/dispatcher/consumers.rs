@@ -1,14 +1,19 @@
-//! Consumers of a dispatcher: streams and pull calls.
+//! Consumers of a dispatcher: their streams, their pull calls and their probes.
 
-use super::{Dispatcher, Extension, PullLease, Pulled};
+use super::command::{Probe, PullLease, Pulled, Release, Running};
+use super::scope::{READ_BYTES, Scope};
 use crate::auth::access::{Caller, Needs};
 use crate::error::{Error, ErrorKind};
-use crate::memory::budget::Answers;
+use crate::memory::budget::{ANSWER_BYTES_MAX, Answers};
 use crate::subscribe::outlet::Outlet;
+use crate::subscribe::rate_limit::Throttle;
+use crate::subscribe::response::{Content, Message, PassedOver, Response, split};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
-use weir_core::delivery::{ConsumerId, ExclusiveConflict, Lease, Mode};
+use weir_core::delivery::{ConsumerId, Delivery, ExclusiveConflict, Lease, Mode, Stall};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::Subscription;
 use weir_core::machine::partition::cursor::OffsetRange;
@@ -17,175 +22,232 @@ use weir_security::{Action, Resource, Session};
 /// Limit of consumers of one partition, with or without a stream. Each call of one of them takes
 /// time for all.
 pub(super) const CONSUMERS_MAX: usize = 5_000;
+/// Limit of waiting probes in one partition.
+const PROBES_MAX: usize = 20_000;
 
 /// Destination of the messages of a consumer.
 pub(super) enum Out {
     /// A stream of whole batches or of single messages.
     Stream { to: Box<Outlet>, messages: bool },
     /// Pull calls; `waiting` is the current one.
-    Calls { waiting: Option<Waiting>, last: Instant },
+    Calls { waiting: Option<PendingPull>, last: Instant },
 }
 
-pub(super) struct Waiting {
-    pub(super) answer: oneshot::Sender<Result<Pulled, Error>>,
+pub(super) struct PendingPull {
+    pub(super) reply: oneshot::Sender<Result<Pulled, Error>>,
     pub(super) answers: Answers,
     pub(super) until: Instant,
 }
 
-pub(super) struct Consumer {
-    pub(super) name: String,
+struct Attached {
+    name: String,
     caller: Caller,
-    pub(super) out: Out,
+    out: Out,
 }
 
-impl Consumer {
+impl Attached {
     /// Ends its stream or its waiting call with an error.
-    pub(super) fn fail(&mut self, failure: Error) {
+    fn fail(&mut self, failure: Error) {
         match &mut self.out {
             Out::Stream { to, .. } => to.end(failure),
-            Out::Calls { waiting, .. } => drop(waiting.take().map(|w| w.answer.send(Err(failure)))),
-        }
-    }
-
-    /// Messages that its connection has not taken yet.
-    pub(super) fn untaken(&mut self) -> Vec<OffsetRange> {
-        match &mut self.out {
-            Out::Stream { to, .. } => to.untaken().collect(),
-            Out::Calls { .. } => Vec::new(),
+            Out::Calls { waiting, .. } => drop(waiting.take().map(|w| w.reply.send(Err(failure)))),
         }
     }
 }
 
-impl Dispatcher {
+/// The consumers of one dispatcher.
+pub(super) struct Consumers {
+    attached: BTreeMap<ConsumerId, Attached>,
+    last_id: ConsumerId,
+    /// in the order of their arrival
+    probes: Vec<(ConsumerId, Probe)>,
+    /// the tick after which probes have last expired
+    probes_expired_at: Option<Instant>,
+    /// generation of the grants in which the subscription and its consumers were last checked
+    generation: u64,
+    /// wakes the dispatcher when a connection takes a response that blocks its consumer
+    wake: Arc<Notify>,
+    /// time when the leases of messages that no connection has taken were last extended
+    extended: Instant,
+    /// the number of consumers and the stall that were last reported
+    reported_count: usize,
+    reported_stall: Option<Stall>,
+    /// has the queue to which a pull returns messages that it did not hand out
+    running: Running,
+}
+
+/// Only a caller that may ask about other principals learns which of them is the holder.
+fn exclusive(scope: &Scope, session: &Session, mut held: ExclusiveConflict) -> Error {
+    let is_own = held.holder.ends_with(&format!(" ({})", session.principal));
+    let access = &scope.engine.access;
+    if !is_own && !access.shows(session, Action::Manage, Resource::Subscription(&scope.name)) {
+        held.holder = "a consumer of another principal".to_owned();
+    }
+    Error::new(ErrorKind::Exclusive, held.to_string())
+}
+
+impl Consumers {
+    pub(super) fn new(running: Running) -> Self {
+        Self {
+            attached: BTreeMap::new(),
+            last_id: 0,
+            probes: Vec::new(),
+            probes_expired_at: None,
+            generation: 0,
+            wake: Arc::default(),
+            extended: Instant::now(),
+            reported_count: 0,
+            reported_stall: None,
+            running,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.attached.is_empty()
+    }
+
+    /// Destination of the messages of a consumer; `None` if it is not attached.
+    pub(super) fn out(&self, id: ConsumerId) -> Option<&Out> {
+        self.attached.get(&id).map(|consumer| &consumer.out)
+    }
+
+    /// Notified when a consumer may accept more messages.
+    pub(super) fn wake(&self) -> &Arc<Notify> {
+        &self.wake
+    }
+
+    /// Makes the next [`Self::check_grants`] check, even if no grant has changed.
+    pub(super) fn forget_grants(&mut self) {
+        self.generation = u64::MAX;
+    }
+
     /// Removes the consumers that have lost their grant; their deliveries do not count as failed.
     /// Fails if the subscription has lost a grant.
-    pub(super) fn check_grants(&mut self, meta: &Metadata, of: &Subscription) -> Result<(), Error> {
-        let (access, mut denied) = (&self.engine.access, Vec::new());
+    pub(super) fn check_grants(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        meta: &Metadata,
+        of: &Subscription,
+    ) -> Result<(), Error> {
+        let access = &scope.engine.access;
         let generation = access.generation();
         if std::mem::replace(&mut self.generation, generation) == generation {
             return Ok(());
         }
-        access.authorize_subscription(Needs::of(meta, of, &self.topic))?;
-        for (id, consumer) in &mut self.consumers {
+        access.authorize_subscription(Needs::of(meta, of, &scope.topic))?;
+        let mut denied = Vec::new();
+        for (id, consumer) in &mut self.attached {
             if let Err(failure) = access.confirm(&mut consumer.caller, &of.name) {
                 consumer.fail(failure);
                 denied.push(*id);
             }
         }
-        denied.into_iter().for_each(|id| drop(self.end(id, true)));
+        denied.into_iter().for_each(|id| drop(self.end(delivery, id, true)));
         Ok(())
-    }
-
-    /// Refuses a caller that has lost its grant since its request began.
-    fn confirm_caller(&self, caller: &mut Caller) -> Result<(), Error> {
-        self.engine.access.confirm(caller, &String::from_utf8_lossy(&self.name))
-    }
-
-    /// Only a caller that may ask about other principals learns which of them is the holder.
-    fn exclusive(&self, session: &Session, mut held: ExclusiveConflict) -> Error {
-        let name = String::from_utf8_lossy(&self.name);
-        let is_own = held.holder.ends_with(&format!(" ({})", session.principal));
-        let access = &self.engine.access;
-        if !is_own && !access.shows(session, Action::Manage, Resource::Subscription(&name)) {
-            held.holder = "a consumer of another principal".to_owned();
-        }
-        Error::new(ErrorKind::Exclusive, held.to_string())
     }
 
     pub(super) fn attach(
         &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
         name: String,
         mut caller: Caller,
         out: Out,
     ) -> Result<ConsumerId, Error> {
-        self.confirm_caller(&mut caller)?;
-        if self.consumers.len() >= CONSUMERS_MAX {
+        // it may have lost its grant since its request began
+        scope.engine.access.confirm(&mut caller, &scope.name)?;
+        if self.attached.len() >= CONSUMERS_MAX {
             let text = format!(
                 "the partition has {CONSUMERS_MAX} consumers; \
                  use one name for all calls of a client"
             );
             return Err(Error::new(ErrorKind::Overloaded, text));
         }
-        let id = self.last_consumer + 1;
-        if self.policy.mode == Mode::Exclusive {
-            for (before, consumer) in self.consumers.iter_mut().filter(|(_, m)| m.name == name) {
+        let id = self.last_id + 1;
+        if scope.policy.mode == Mode::Exclusive {
+            for (before, consumer) in self.attached.iter_mut().filter(|(_, m)| m.name == name) {
                 if let Out::Stream { to, .. } = &mut consumer.out {
-                    self.delivery.take_back(*before, &to.withdraw());
+                    delivery.take_back(*before, &to.withdraw());
                 }
             }
         }
-        self.delivery.attach(id, &name).map_err(|held| self.exclusive(&caller.session, held))?;
-        self.last_consumer = id;
+        delivery.attach(id, &name).map_err(|held| exclusive(scope, &caller.session, held))?;
+        self.last_id = id;
         // in the exclusive mode, the new stream of a consumer replaces its old one
-        let delivery = &self.delivery;
         let replaced: Vec<ConsumerId> =
-            self.consumers.keys().copied().filter(|m| !delivery.is_attached(*m)).collect();
+            self.attached.keys().copied().filter(|m| !delivery.is_attached(*m)).collect();
         for old in replaced {
             let text = "the consumer opened the partition in another stream";
             let failure = Error::new(ErrorKind::Replaced, text);
-            if let Some(mut old) = self.consumers.remove(&old) {
+            if let Some(mut old) = self.attached.remove(&old) {
                 old.fail(failure);
             }
         }
-        self.consumers.insert(id, Consumer { name, caller, out });
-        self.report_use();
+        self.attached.insert(id, Attached { name, caller, out });
+        scope.report_use();
         Ok(id)
     }
 
     /// Removes a consumer with an error; its deliveries do not count as failed.
-    pub(super) fn dismiss(&mut self, id: ConsumerId, failure: Error) {
-        if let Some(consumer) = self.consumers.get_mut(&id) {
+    pub(super) fn evict(&mut self, delivery: &mut Delivery, id: ConsumerId, failure: Error) {
+        if let Some(consumer) = self.attached.get_mut(&id) {
             consumer.fail(failure);
         }
-        self.end(id, true);
+        self.end(delivery, id, true);
     }
 
     /// Ends backoffs and leases whose time is over.
-    pub(super) fn expire_leases(&mut self) {
-        for id in self.delivery.tick(self.now_ms()) {
+    pub(super) fn expire_leases(&mut self, scope: &Scope, delivery: &mut Delivery) {
+        for id in delivery.tick(scope.now_ms()) {
             let text = "a message was held for longer than the stream allows; \
                         settle messages sooner, or raise the limit";
-            self.dismiss(id, Error::new(ErrorKind::LeaseTooLong, text));
+            self.evict(delivery, id, Error::new(ErrorKind::LeaseTooLong, text));
         }
     }
 
     /// Removes a consumer. Messages that its connection has not taken are returned uncounted,
     /// whatever the reason of the end. Returns its stream, which ends when it is dropped.
-    pub(super) fn end(&mut self, id: ConsumerId, clean: bool) -> Option<Box<Outlet>> {
-        let mut stream = match self.consumers.remove(&id)?.out {
+    pub(super) fn end(
+        &mut self,
+        delivery: &mut Delivery,
+        id: ConsumerId,
+        clean: bool,
+    ) -> Option<Box<Outlet>> {
+        let mut stream = match self.attached.remove(&id)?.out {
             Out::Stream { to, .. } => Some(to),
             Out::Calls { .. } => None,
         };
         if let Some(to) = &mut stream {
-            self.delivery.take_back(id, &to.withdraw());
+            delivery.take_back(id, &to.withdraw());
         }
         if clean {
-            self.delivery.leave(id);
+            delivery.leave(id);
         } else {
-            self.delivery.detach(id);
+            delivery.detach(id);
         }
         stream
     }
 
     /// Resumes consumers whose connections have taken responses.
-    pub(super) fn resume(&mut self) {
-        for (id, consumer) in &mut self.consumers {
+    pub(super) fn resume(&mut self, delivery: &mut Delivery) {
+        for (id, consumer) in &mut self.attached {
             if let Out::Stream { to, .. } = &mut consumer.out {
-                self.delivery.pause(*id, to.is_full());
+                delivery.pause(*id, to.is_full());
             }
         }
     }
 
     /// Keeps the streams whose leases are extended: a consumer may read nothing while its handler
     /// works.
-    pub(super) fn note_work(&mut self, extensions: &[Extension]) {
+    pub(super) fn note_work(&mut self, delivery: &Delivery, extensions: &[(OffsetRange, u64)]) {
         if extensions.is_empty() {
             return;
         }
-        for (id, consumer) in &mut self.consumers {
+        for (id, consumer) in &mut self.attached {
             if let Out::Stream { to, .. } = &mut consumer.out
                 && to.is_still(Duration::ZERO)
-                && !self.delivery.held_by(*id, extensions.to_vec()).is_empty()
+                && !delivery.held_by(*id, extensions.to_vec()).is_empty()
             {
                 to.note_activity();
             }
@@ -193,15 +255,18 @@ impl Dispatcher {
     }
 
     /// Finds or attaches the consumer to which the calls with a name belong.
-    pub(super) fn caller_of_pulls(
+    pub(super) fn of_pulls(
         &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
         name: String,
         mut caller: Caller,
     ) -> Result<ConsumerId, Error> {
-        self.confirm_caller(&mut caller)?;
-        let is_it = |known: &Consumer| known.name == name && matches!(known.out, Out::Calls { .. });
-        let Some((id, known)) = self.consumers.iter_mut().find(|(_, known)| is_it(known)) else {
-            return self.attach(name, caller, Out::Calls { waiting: None, last: Instant::now() });
+        scope.engine.access.confirm(&mut caller, &scope.name)?;
+        let is_it = |known: &Attached| known.name == name && matches!(known.out, Out::Calls { .. });
+        let Some((id, known)) = self.attached.iter_mut().find(|(_, known)| is_it(known)) else {
+            let out = Out::Calls { waiting: None, last: Instant::now() };
+            return self.attach(scope, delivery, name, caller, out);
         };
         known.caller = caller;
         Ok(*id)
@@ -209,66 +274,66 @@ impl Dispatcher {
 
     pub(super) fn pull(
         &mut self,
-        name: String,
-        caller: Caller,
-        (max, lease): (u64, PullLease),
-        waiting: Waiting,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        id: ConsumerId,
+        max: u64,
+        lease: PullLease,
+        waiting: PendingPull,
     ) {
-        let id = match self.caller_of_pulls(name, caller) {
-            Ok(id) => id,
-            Err(failure) => return drop(waiting.answer.send(Err(failure))),
-        };
-        self.delivery.set_one_per_lane(id, lease.one_per_key);
-        let ms = lease.ms.unwrap_or(self.policy.ack_deadline_ms);
-        self.delivery.set_lease(id, Lease::Deadline { ms });
-        self.delivery.revoke_credit(id);
-        self.delivery.credit(id, max);
+        delivery.set_one_per_lane(id, lease.one_per_key);
+        let ms = lease.ms.unwrap_or(scope.policy.ack_deadline_ms);
+        delivery.set_lease(id, Lease::Deadline { ms });
+        delivery.revoke_credit(id);
+        delivery.credit(id, max);
         let waiting = Some(waiting);
-        if let Some(consumer) = self.consumers.get_mut(&id) {
+        if let Some(consumer) = self.attached.get_mut(&id) {
             let before =
                 std::mem::replace(&mut consumer.out, Out::Calls { waiting, last: Instant::now() });
             if let Out::Calls { waiting: Some(w), .. } = before {
                 // one call at a time: the previous one ends without messages
-                let _ = w.answer.send(Ok((Vec::new(), None)));
+                let _ = w.reply.send(Ok((Vec::new(), None)));
             }
         }
     }
 
-    pub(super) fn expire_consumers(&mut self) {
-        let (now, deadline) = (Instant::now(), Duration::from_millis(self.policy.ack_deadline_ms));
+    /// Ends calls whose time is over, and removes consumers that are lost or idle.
+    pub(super) fn expire(&mut self, scope: &Scope, delivery: &mut Delivery) {
+        let now = Instant::now();
+        let deadline = Duration::from_millis(scope.policy.ack_deadline_ms);
         // a lease starts when its message is handed out
-        let shortest = self.consumers.keys().filter_map(|id| self.delivery.lease_ms(*id)).min();
+        let shortest = self.attached.keys().filter_map(|id| delivery.lease_ms(*id)).min();
         let extend =
             shortest.is_some_and(|ms| self.extended.elapsed() > Duration::from_millis(ms) / 4);
         let mut gone = Vec::new();
         let mut untaken = Vec::new();
-        for (id, consumer) in &mut self.consumers {
-            if extend && let Some(ms) = self.delivery.lease_ms(*id) {
-                untaken.extend(consumer.untaken().into_iter().map(|range| (range, ms)));
-            }
+        for (id, consumer) in &mut self.attached {
             match &mut consumer.out {
                 Out::Stream { to, .. } => {
-                    self.delivery.pause(*id, to.is_full());
+                    if extend && let Some(ms) = delivery.lease_ms(*id) {
+                        untaken.extend(to.untaken().map(|range| (range, ms)));
+                    }
+                    delivery.pause(*id, to.is_full());
                     if to.is_abandoned() {
                         gone.push(*id);
                     } else if to.is_still(deadline) {
                         // its messages go to other consumers; a live client can open another stream
-                        self.engine.metrics.rejected.with_label_values(&["READS_NOTHING"]).inc();
+                        scope.engine.metrics.rejected.with_label_values(&["READS_NOTHING"]).inc();
                         gone.push(*id);
                     }
                 }
                 Out::Calls { waiting, last } => {
-                    self.delivery.pause(*id, false); // the budget may be free again
-                    if waiting.as_ref().is_some_and(|w| w.until <= now || w.answer.is_closed())
+                    delivery.pause(*id, false); // the budget may be free again
+                    if waiting.as_ref().is_some_and(|w| w.until <= now || w.reply.is_closed())
                         && let Some(w) = waiting.take()
                     {
-                        self.delivery.revoke_credit(*id);
-                        let _ = w.answer.send(Ok((Vec::new(), None)));
+                        delivery.revoke_credit(*id);
+                        let _ = w.reply.send(Ok((Vec::new(), None)));
                     }
                     if waiting.is_none()
                         && last.elapsed() > deadline
-                        && self.delivery.leased_by(*id) == 0
-                        && !self.probes.has_one_of(*id)
+                        && delivery.leased_by(*id) == 0
+                        && !self.probes.iter().any(|(of, _)| of == id)
                     {
                         gone.push(*id);
                     }
@@ -277,9 +342,178 @@ impl Dispatcher {
         }
         if extend {
             self.extended = now;
-            let now_ms = self.now_ms();
-            untaken.into_iter().for_each(|(range, ms)| self.delivery.extend(range, ms, now_ms));
+            let now_ms = scope.now_ms();
+            untaken.into_iter().for_each(|(range, ms)| delivery.extend(range, ms, now_ms));
         }
-        gone.into_iter().for_each(|id| drop(self.end(id, false)));
+        gone.into_iter().for_each(|id| drop(self.end(delivery, id, false)));
+    }
+
+    pub(super) fn probe(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        name: String,
+        caller: Caller,
+        probe: Probe,
+    ) {
+        if self.probes.len() >= PROBES_MAX {
+            let text = format!("{PROBES_MAX} pulls wait for the partition; use streams");
+            return drop(probe.reply.send(Err(Error::new(ErrorKind::Overloaded, text))));
+        }
+        match self.of_pulls(scope, delivery, name, caller) {
+            Ok(id) => self.probes.push((id, probe)),
+            Err(failure) => drop(probe.reply.send(Err(failure))),
+        }
+        delivery.set_probes(self.probes.len() as u64);
+    }
+
+    /// Answers the oldest probes that have a message, at most one for each ready message. Once in
+    /// each tick, it also answers those whose time is over.
+    pub(super) fn respond_to_probes(
+        &mut self,
+        delivery: &mut Delivery,
+        throttle: &Throttle,
+        ticked_at: Instant,
+    ) {
+        if self.probes.is_empty() {
+            return;
+        }
+        let mut ready = delivery.ready().min(throttle.available() as u64);
+        if self.probes_expired_at.replace(ticked_at) == Some(ticked_at) && ready == 0 {
+            return;
+        }
+        for (id, probe) in std::mem::take(&mut self.probes) {
+            let Some(Out::Calls { last, .. }) = self.attached.get_mut(&id).map(|c| &mut c.out)
+            else {
+                continue; // the call is repeated, and then meets the reason for the removal
+            };
+            *last = ticked_at.max(*last);
+            if ready > 0 && delivery.is_ready_for(id) {
+                ready -= u64::from(probe.reply.send(Ok(true)).is_ok());
+            } else if probe.until <= ticked_at || probe.reply.is_closed() {
+                let _ = probe.reply.send(Ok(false));
+            } else {
+                self.probes.push((id, probe));
+            }
+        }
+        delivery.set_probes(self.probes.len() as u64);
+    }
+
+    /// Limit of the next response to a consumer, in bytes.
+    pub(super) fn response_bytes(&self, id: ConsumerId) -> usize {
+        match self.out(id) {
+            Some(Out::Stream { to, .. }) => to.response_bytes().min(READ_BYTES),
+            _ => READ_BYTES,
+        }
+    }
+
+    /// Answers the pull call of a consumer with as many messages as one answer and the budget
+    /// allow; the others are returned.
+    pub(super) fn respond_to_pull(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        id: ConsumerId,
+        messages: Vec<Message>,
+    ) {
+        delivery.revoke_credit(id);
+        let Some(Attached { out: Out::Calls { waiting, .. }, .. }) = self.attached.get_mut(&id)
+        else {
+            return;
+        };
+        let offsets = |messages: &[Message]| -> Vec<OffsetRange> {
+            messages.iter().map(|m| OffsetRange::one(m.offset)).collect()
+        };
+        let Some(call) = waiting.take() else {
+            return delivery.take_back(id, &offsets(&messages));
+        };
+        let all = offsets(&messages);
+        let mut parts =
+            split(messages, call.answers.answer_bytes_max().min(ANSWER_BYTES_MAX)).into_iter();
+        let messages = parts.next().unwrap_or_default();
+        let kept = messages.len();
+        let bytes = messages.iter().map(Message::bytes_max).sum();
+        let Some(held) = call.answers.try_take(bytes) else {
+            // retried with the next turn
+            let credit = all.len() as u64;
+            delivery.take_back(id, &all);
+            delivery.credit(id, credit);
+            delivery.pause(id, true);
+            *waiting = Some(call);
+            return;
+        };
+        delivery.take_back(id, &all[kept..]);
+        let dispatcher = self.running.find(scope.key());
+        let release = Release::new(dispatcher, id, all[..kept].to_vec());
+        // if the caller has left, other consumers can have the messages
+        let _ = call.reply.send(Ok((messages, Some((held, release)))));
+    }
+
+    /// Sends responses to a stream. If it is full or closed, the rest is returned with its credit.
+    pub(super) fn send(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        id: ConsumerId,
+        responses: Vec<Response>,
+    ) {
+        let Some(Attached { out: Out::Stream { to, .. }, .. }) = self.attached.get_mut(&id) else {
+            return;
+        };
+        let mut full = false;
+        let mut returned = Vec::new();
+        for mut response in responses {
+            let ranges = response.offsets();
+            response.confirm_starts =
+                ranges.iter().any(|range| delivery.needs_confirmed_start(*range));
+            let (records, bytes) = response.delivered();
+            // after a message was returned, those behind it must not overtake it
+            full = full || to.send(response, &ranges).is_err();
+            if full {
+                returned.extend(ranges);
+            } else {
+                scope.engine.metrics.delivered(&scope.topic, records, bytes);
+            }
+        }
+        let full = to.is_full() || full;
+        delivery.take_back(id, &returned);
+        delivery.credit(id, returned.iter().map(|r| r.end - r.start).sum());
+        delivery.pause(id, full);
+    }
+
+    /// Announces skipped batches to all streams. Streams without space miss the announcement;
+    /// skipped batches are counted and logged in any case.
+    pub(super) fn announce(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        passed_over: &[PassedOver],
+        high_watermark: u64,
+    ) {
+        for id in Vec::from_iter(self.attached.keys().copied()) {
+            let content = Content::PassedOver(passed_over.to_vec());
+            self.send(scope, delivery, id, vec![Response::new(high_watermark, content)]);
+        }
+    }
+
+    /// Reports the number of consumers, and a bound of memory that keeps messages from being read.
+    pub(super) fn report(&mut self, scope: &Scope, stall: Option<Stall>) {
+        let count = self.attached.len();
+        if std::mem::replace(&mut self.reported_count, count) != count {
+            scope.engine.consumer_counts.set_consumers(scope.key(), count);
+        }
+        if count > 0 {
+            scope.report_use();
+        }
+        if std::mem::replace(&mut self.reported_stall, stall) != stall {
+            scope.engine.consumer_counts.set_stall(scope.key(), stall);
+        }
+    }
+
+    /// Ends all streams and calls, because the dispatcher ends.
+    pub(super) fn fail(&mut self, failure: &Error) {
+        for mut consumer in std::mem::take(&mut self.attached).into_values() {
+            consumer.fail(failure.clone());
+        }
     }
 }

@@ -2,10 +2,14 @@
 //! until then. They are tried in turn. After a failure all of them wait, because a topic that is
 //! missing or not available refuses them all.
 
-use super::{Dispatcher, owned};
+use super::acks::AckWriter;
+use super::read_ahead::ReadAhead;
+use super::results::Results;
+use super::scope::Scope;
 use crate::error::Error;
 use crate::runtime::view::PartitionReader;
 use crate::subscribe::dead_letter::{self, DeadLetter, Source};
+use crate::subscribe::response::owned;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -32,7 +36,7 @@ pub(super) struct DeadLetters {
     /// offsets of the messages in `moving`
     offsets: BTreeSet<u64>,
     /// offset from which the next message is chosen
-    pub(super) next: u64,
+    next: u64,
     retry_at: Option<Instant>,
     backoff: Duration,
     /// successful moves since the last failure
@@ -48,23 +52,22 @@ impl DeadLetters {
 
     /// Chooses the next exhausted message. A message whose result is being published is left out,
     /// because the outcome of its result decides.
-    fn choose(&mut self, delivery: &Delivery, result_pending: &BTreeSet<u64>) -> Option<Failed> {
-        let is_free = |failed: &Failed| {
-            !self.offsets.contains(&failed.offset) && !result_pending.contains(&failed.offset)
-        };
+    fn choose(&mut self, delivery: &Delivery, has_result: impl Fn(u64) -> bool) -> Option<Failed> {
+        let is_free =
+            |failed: &Failed| !self.offsets.contains(&failed.offset) && !has_result(failed.offset);
         let later = delivery.exhausted(self.next).find(is_free);
         let chosen = later.or_else(|| delivery.exhausted(0).find(is_free))?;
         self.next = chosen.offset + 1;
         Some(chosen)
     }
 
-    fn start(&mut self, failed: Failed, moves: impl Future<Output = Moved> + Send + 'static) {
+    fn spawn(&mut self, failed: Failed, moves: impl Future<Output = Moved> + Send + 'static) {
         self.offsets.insert(failed.offset);
         self.moving.spawn(moves);
     }
 
     /// Waits for the next finished move; pending if none is running.
-    pub(super) async fn moved(&mut self) -> Moved {
+    pub(super) async fn next(&mut self) -> Moved {
         loop {
             match self.moving.join_next().await {
                 Some(Ok(moved)) => {
@@ -94,53 +97,66 @@ impl DeadLetters {
     /// Ends the backoff, after a successful move or a change of the topic.
     pub(super) fn resume(&mut self) {
         self.successes += 1;
-        (self.retry_at, self.backoff) = (None, Duration::ZERO);
+        self.retry_at = None;
+        self.backoff = Duration::ZERO;
     }
-}
 
-impl Dispatcher {
+    /// Offset of the exhausted message that is tried next.
+    pub(super) fn upcoming(&self, delivery: &Delivery) -> Option<u64> {
+        delivery.exhausted(self.next).next().map(|dead| dead.offset)
+    }
+
     /// Moves exhausted messages to the dead-letter topic, a limited number at a time. Without a
     /// dead-letter topic they are dropped.
-    pub(super) async fn dead_letter(&mut self, partition: &PartitionReader) -> Result<(), Error> {
-        if self.delivery.exhausted(0).next().is_none() {
+    pub(super) async fn start(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        acks: &mut AckWriter,
+        ahead: &mut ReadAhead,
+        results: &Results,
+        partition: &PartitionReader,
+    ) -> Result<(), Error> {
+        if delivery.exhausted(0).next().is_none() {
             return Ok(());
         }
-        while self.dead_letters.may_start()
-            && let Some(failed) = self.dead_letters.choose(&self.delivery, &self.result_pending)
+        while self.may_start()
+            && let Some(failed) = self.choose(delivery, |offset| results.is_pending(offset))
         {
-            if self.spec.dead_letter_topic.is_empty() {
-                self.drop_message(failed.offset);
+            if scope.spec.dead_letter_topic.is_empty() {
+                drop_message(scope, delivery, acks, failed.offset);
                 continue;
             }
-            if !self.ensure_unpacked(failed.offset, partition).await? {
-                self.dead_letters.next = failed.offset; // retried when there is memory to decode it
+            if !ahead.ensure_unpacked(failed.offset, partition).await? {
+                self.next = failed.offset; // retried when there is memory to decode it
                 break;
             }
-            let (engine, source) = (self.engine.clone(), self.source());
-            let Some(letter) = self.build_dead_letter(&source, failed) else {
+            let engine = scope.engine.clone();
+            let source = scope.source(delivery);
+            let Some(letter) = build(delivery, ahead, &source, failed) else {
                 if partition.tail.start_offset() > failed.offset
-                    || self.is_superseded(failed.offset)
+                    || ahead.is_superseded(failed.offset)
                 {
                     // removed by retention or by compaction
-                    self.unwritten.extend(self.delivery.dead_letter(failed.offset));
+                    acks.extend(delivery.dead_letter(failed.offset));
                 } else {
-                    self.dead_letters.back_off(); // it could not be read just now
+                    self.back_off(); // it could not be read just now
                 }
                 continue;
             };
             if letter.is_circling() {
-                self.drop_message(failed.offset);
+                drop_message(scope, delivery, acks, failed.offset);
                 continue;
             }
             // For the copy and its encoding. A single dead letter waits in the queue of the budget,
             // so that publishers cannot keep it out forever.
             let bytes = 2 * letter.bytes();
-            let permit = self.engine.budget.publishes.try_take(bytes);
-            if permit.is_none() && !self.dead_letters.moving.is_empty() {
-                self.dead_letters.next = failed.offset;
+            let permit = scope.engine.budget.publishes.try_take(bytes);
+            if permit.is_none() && !self.moving.is_empty() {
+                self.next = failed.offset;
                 break;
             }
-            self.dead_letters.start(failed, async move {
+            self.spawn(failed, async move {
                 let _permit = match permit {
                     Some(permit) => permit,
                     None => engine.budget.publishes.take(bytes).await,
@@ -148,62 +164,71 @@ impl Dispatcher {
                 (failed, dead_letter::publish(&engine, &source, letter, failed.offset).await)
             });
         }
-        self.write_acks();
+        acks.write(scope, delivery);
         Ok(())
     }
 
-    fn drop_message(&mut self, offset: u64) {
-        let cause = self.delivery.cause(offset).cloned();
-        if let Some((cause, range)) = cause.zip(self.delivery.dead_letter(offset)) {
-            self.count_dropped(&cause, 1);
-            range.push_to(&mut self.unwritten);
-        }
-    }
-
     /// Acknowledges a message that was moved, or reports the failure.
-    pub(super) fn on_dead_letter_moved(&mut self, (failed, outcome): Moved) {
+    pub(super) fn ended(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        acks: &mut AckWriter,
+        moved: Moved,
+    ) {
+        let (failed, outcome) = moved;
+        let metrics = &scope.engine.metrics;
+        let count =
+            |outcome| metrics.dead_letters.with_label_values(&[&*scope.topic, outcome]).inc();
         let Err(failure) = outcome else {
-            self.dead_letters.resume();
-            self.count_dead_letter("moved");
-            if let Some(cause) = self.delivery.cause(failed.offset) {
-                self.limits.count(cause, 1);
+            self.resume();
+            count("moved");
+            if let Some(cause) = delivery.cause(failed.offset) {
+                acks.count_lost(cause, 1);
             }
-            self.unwritten.extend(self.delivery.dead_letter(failed.offset));
-            return self.write_acks();
+            acks.extend(delivery.dead_letter(failed.offset));
+            return acks.write(scope, delivery);
         };
-        self.dead_letters.back_off();
-        self.count_dead_letter("failed");
-        let subscription = self.name_text();
-        if let Some(left_out) = self.engine.metrics.log_limiter.admit("dead letter", &subscription)
-        {
+        self.back_off();
+        count("failed");
+        if let Some(left_out) = metrics.log_limiter.admit("dead letter", &scope.name) {
             tracing::warn!(
-                subscription,
-                topic = self.topic,
+                subscription = scope.name,
+                topic = scope.topic,
                 offset = failed.offset,
-                to = self.spec.dead_letter_topic,
+                to = scope.spec.dead_letter_topic,
                 why = failure.message,
                 left_out,
                 "cannot move a message to the dead-letter topic; retrying"
             );
         }
     }
+}
 
-    fn count_dead_letter(&self, outcome: &str) {
-        self.engine.metrics.dead_letters.with_label_values(&[&*self.topic, outcome]).inc();
+fn drop_message(scope: &Scope, delivery: &mut Delivery, acks: &mut AckWriter, offset: u64) {
+    let cause = delivery.cause(offset).cloned();
+    if let Some((cause, range)) = cause.zip(delivery.dead_letter(offset)) {
+        acks.count_dropped(scope, &cause, 1);
+        acks.push(range);
     }
+}
 
-    /// Builds the dead letter of a message whose batch is in memory. If the batch cannot be
-    /// decoded, the dead letter contains all of it.
-    fn build_dead_letter(&self, source: &Source, failed: Failed) -> Option<DeadLetter> {
-        let ahead = &self.ahead[self.find(failed.offset)?];
-        let compression = Compression::of_batch(&ahead.batch.data).unwrap_or_default();
-        if ahead.is_unreadable() {
-            return Some(dead_letter::of_batch(source, &ahead.batch));
-        }
-        let record = owned(ahead.record(failed.offset)?.clone());
-        let cause = self.delivery.cause(failed.offset)?;
-        Some(dead_letter::of_message(source, record, failed, cause, compression))
+/// Builds the dead letter of a message whose batch is in memory. If the batch cannot be
+/// decoded, the dead letter contains all of it.
+fn build(
+    delivery: &Delivery,
+    ahead: &ReadAhead,
+    source: &Source,
+    failed: Failed,
+) -> Option<DeadLetter> {
+    let ahead = ahead.get(failed.offset)?;
+    let compression = Compression::of_batch(&ahead.batch.data).unwrap_or_default();
+    if ahead.failure().is_some() {
+        return Some(dead_letter::of_batch(source, &ahead.batch));
     }
+    let record = owned(ahead.record(failed.offset)?.clone());
+    let cause = delivery.cause(failed.offset)?;
+    Some(dead_letter::of_message(source, record, failed, cause, compression))
 }
 
 #[cfg(test)]
@@ -228,21 +253,20 @@ mod tests {
     #[tokio::test]
     async fn exhausted_messages_are_tried_in_turn_and_not_while_they_are_moved() {
         let (delivery, mut letters) = (exhausted(), DeadLetters::default());
-        let with_result = BTreeSet::from([1]);
         let choose = |letters: &mut DeadLetters| {
-            letters.choose(&delivery, &with_result).map(|failed| failed.offset)
+            letters.choose(&delivery, |offset| offset == 1).map(|failed| failed.offset)
         };
         assert_eq!([0; 4].map(|_| choose(&mut letters)), [Some(0), Some(2), Some(3), Some(0)]);
         for failed in delivery.exhausted(2) {
-            letters.start(failed, async move { (failed, Ok(())) });
+            letters.spawn(failed, async move { (failed, Ok(())) });
         }
         assert_eq!([0; 2].map(|_| choose(&mut letters)), [Some(0), Some(0)]);
-        drop(letters.moved().await);
-        drop(letters.moved().await);
+        drop(letters.next().await);
+        drop(letters.next().await);
         assert_eq!(choose(&mut letters), Some(2));
     }
 
-    /// A missing topic once cost a read of its batch for each of many messages, again and again.
+    /// Otherwise a missing topic costs a read of a batch for each of many messages, without end.
     #[test]
     fn after_a_failure_all_messages_wait_until_the_backoff_ends() {
         let mut letters = DeadLetters::default();

@@ -1,21 +1,22 @@
 //! Batches that a dispatcher reads ahead of its consumers, decodes and filters.
 
-use super::{
-    ANNOUNCED_MAX, Dispatcher, KEPT_BYTES_MAX, READ_BYTES, TURN, TURN_MESSAGES, has_limits,
-};
+use super::acks::AckWriter;
+use super::scope::{KEPT_BYTES_MAX, READ_BYTES, Scope, TURN, TURN_MESSAGES};
+use super::unreadable::Unreadable;
 use crate::error::Error;
-use crate::memory::budget::Held;
+use crate::memory::budget::{Answers, Held};
 use crate::memory::unpack::{Need, Unpacked, Unpacker};
 use crate::runtime::view::PartitionReader;
 use crate::subscribe::selection::{self, Stopped};
+use futures::future::BoxFuture;
+use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
-use weir_core::delivery::{Arrival, NEVER};
+use weir_core::delivery::{Arrival, Delivery, NEVER};
 use weir_core::entry::OffsetRange;
 use weir_core::replica::tail::LogBatch;
-use weir_records as records;
-use weir_records::Record;
+use weir_records::{self as records, Record};
 
 /// Header with the priority of a message, one digit.
 const PRIORITY: &str = "weir-priority";
@@ -32,32 +33,29 @@ const CHOICE_TURNS_MAX: u32 = 100;
 /// A batch in memory; its records are decoded if the subscription needs them.
 pub(super) struct Ahead {
     pub(super) batch: LogBatch,
-    pub(super) unpacked: Option<Unpacked>,
+    unpacked: Option<Unpacked>,
     /// results of the filter for the first records
-    pub(super) judged: Vec<bool>,
+    judged: Vec<bool>,
     /// memory needed to decode it, once that is known
-    pub(super) need: Option<Need>,
-    pub(super) _held: Option<Held>,
+    need: Option<Need>,
+    _held: Option<Held>,
 }
 
 impl Ahead {
-    pub(super) fn of(batch: LogBatch, held: Option<Held>) -> Self {
-        Self { batch, unpacked: None, judged: Vec::new(), need: None, _held: held }
-    }
-
     /// The decoded records, or the decoding error; `None` if the batch is not decoded yet.
-    pub(super) fn records(&self) -> Option<Result<&[Record], &str>> {
+    fn records(&self) -> Option<Result<&[Record], &str>> {
         Some(self.unpacked.as_ref()?.records.as_deref().map_err(String::as_str))
     }
 
-    pub(super) fn is_unreadable(&self) -> bool {
-        matches!(self.records(), Some(Err(_)))
+    /// Why its records cannot be decoded, if that was tried and has failed.
+    pub(super) fn failure(&self) -> Option<&str> {
+        self.records()?.err()
     }
 
     /// The decoded record at an offset.
     pub(super) fn record(&self, offset: u64) -> Option<&Record> {
-        let (unpacked, delta) =
-            (self.unpacked.as_ref()?, offset.checked_sub(self.batch.base_offset)?);
+        let unpacked = self.unpacked.as_ref()?;
+        let delta = offset.checked_sub(self.batch.base_offset)?;
         unpacked.records.as_ref().ok()?.get(unpacked.index(delta).ok()?)
     }
 
@@ -80,74 +78,107 @@ impl Ahead {
     }
 
     /// Size in memory, in bytes.
-    pub(super) fn bytes(&self) -> usize {
+    fn bytes(&self) -> usize {
         self.batch.data.len() + self.unpacked.as_ref().map_or(0, Unpacked::bytes)
     }
 }
 
-/// Turns of reading.
-#[derive(Default)]
-pub(super) struct Turns {
+/// The batches that one dispatcher has in memory.
+pub(super) struct ReadAhead {
+    /// by offset
+    batches: VecDeque<Ahead>,
+    budget: Answers,
+    unpacker: Unpacker,
+    /// permit to decode a batch; `permit_request` waits for one
+    permit: Option<OwnedSemaphorePermit>,
+    permit_request: Option<BoxFuture<'static, OwnedSemaphorePermit>>,
     /// filtering used up the last turn
     is_busy: bool,
     /// turns since the last delivery in which messages waited for more urgent ones
     waited: u32,
     /// offset of the message that was delivered last
-    pub(super) delivered: u64,
+    delivered: u64,
 }
 
-impl Dispatcher {
-    /// Reads and delivers for one turn. Returns whether there is more to read at once, and the
-    /// number of delivered messages.
-    pub(super) async fn read_and_dispatch(
-        &mut self,
-        at: &PartitionReader,
-    ) -> Result<(bool, usize), Error> {
-        if self.permit_request.is_some() {
-            return Ok((false, 0)); // nothing can be decoded without a permit
+impl ReadAhead {
+    pub(super) fn new(scope: &Scope) -> Self {
+        Self {
+            batches: VecDeque::new(),
+            budget: scope.engine.budget.answers(Default::default()),
+            unpacker: scope.engine.unpacker.clone(),
+            permit: None,
+            permit_request: None,
+            is_busy: false,
+            waited: 0,
+            delivered: 0,
         }
-        let more = self.read_ahead(at).await?;
-        let scans = self.apply_limits(at).await?;
-        let outgoing = if self.awaits_choice(more) { 0 } else { self.dispatch(at).await? };
-        self.answer_probes();
-        self.drop_batches();
-        // a consumer may have credit left after the last message that was ready for it
-        let is_drained = outgoing > 0
-            && self.delivery.next() < at.tail.stable_offset()
-            && self.delivery.wants() > 0;
-        Ok(((more || scans || is_drained) && self.permit_request.is_none(), outgoing))
+    }
+
+    /// The batch that contains an offset, if it is in memory.
+    pub(super) fn get(&self, offset: u64) -> Option<&Ahead> {
+        self.find(offset).map(|at| &self.batches[at])
+    }
+
+    /// Drops all batches; they can be read again.
+    pub(super) fn clear(&mut self) {
+        self.batches.clear();
+    }
+
+    /// Returns true if others need the memory of batches that were not used for this time.
+    pub(super) fn is_stalled(&self, so_long: Duration) -> bool {
+        self.budget.is_stalled(so_long)
+    }
+
+    /// Returns true while nothing can be decoded.
+    pub(super) fn awaits_permit(&self) -> bool {
+        self.permit_request.is_some()
+    }
+
+    /// Waits for the requested permit; pending if none is requested.
+    pub(super) async fn receive_permit(&mut self) {
+        let Some(request) = &mut self.permit_request else { return std::future::pending().await };
+        self.permit = Some(request.await);
+        self.permit_request = None;
     }
 
     /// Reads messages until the credit of all consumers is covered or the turn is over. Returns
     /// true if there is more to do at once.
-    async fn read_ahead(&mut self, partition: &PartitionReader) -> Result<bool, Error> {
-        let (mut bytes, begun) = (0, Instant::now());
-        while self.delivery.wants() > 0 && self.delivery.next() < partition.tail.stable_offset() {
+    pub(super) async fn fill(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        acks: &mut AckWriter,
+        unreadable: &mut Unreadable,
+        partition: &PartitionReader,
+    ) -> Result<bool, Error> {
+        let begun = Instant::now();
+        let mut bytes = 0;
+        while delivery.wants() > 0 && delivery.next() < partition.tail.stable_offset() {
             if bytes >= AHEAD_BYTES_MAX || begun.elapsed() > TURN {
                 return Ok(true);
             }
-            let next = self.delivery.next();
+            let next = delivery.next();
             let Some(at) = self.find(next) else {
                 let read = self.read(next, partition).await?;
                 let Some(first_offset) = read else { return Ok(false) };
                 if first_offset > next {
-                    self.advance_to(first_offset); // removed by retention
+                    acks.extend(delivery.advance_to(first_offset)); // removed by retention
                 }
-                bytes += self.ahead.back().map_or(0, |a| a.batch.data.len());
+                bytes += self.batches.back().map_or(0, |a| a.batch.data.len());
                 continue;
             };
-            if !self.wants_records() && !self.ahead[at].is_compacted() {
-                self.feed(at);
+            if !scope.wants_records() && !self.batches[at].is_compacted() {
+                self.feed(at, scope, delivery, acks, unreadable);
                 continue;
             }
             if !self.unpack(at).await {
                 return Ok(false);
             }
-            let (Ok(inside) | Err(inside)) = self.ahead[at].index(next);
-            let is_open = self.wants_records() && self.ahead[at].judged.len() <= inside;
-            let is_over = is_open && self.judge(at).await;
-            self.reads.progressed(); // a costly filter may need longer for a batch than `IDLE`
-            self.feed(at);
+            let (Ok(inside) | Err(inside)) = self.batches[at].index(next);
+            let is_open = scope.wants_records() && self.batches[at].judged.len() <= inside;
+            let is_over = is_open && self.judge(at, scope, delivery.wants()).await;
+            self.budget.progressed(); // a costly filter may need longer for a batch than a stall lasts
+            self.feed(at, scope, delivery, acks, unreadable);
             if is_over {
                 return Ok(true);
             }
@@ -156,75 +187,79 @@ impl Dispatcher {
     }
 
     /// With priorities, returns true while no message is delivered because more urgent ones may
-    /// follow. `more` is the result of [`Self::read_ahead`].
-    fn awaits_choice(&mut self, more: bool) -> bool {
-        let waits = more && self.policy.priorities && self.turns.waited < CHOICE_TURNS_MAX;
-        self.turns.waited = if waits { self.turns.waited + 1 } else { 0 };
+    /// follow. `more` is the result of [`Self::fill`].
+    pub(super) fn awaits_choice(&mut self, scope: &Scope, more: bool) -> bool {
+        let waits = more && scope.policy.priorities && self.waited < CHOICE_TURNS_MAX;
+        self.waited = if waits { self.waited + 1 } else { 0 };
         waits
     }
 
+    pub(super) fn set_delivered(&mut self, offset: u64) {
+        self.delivered = offset;
+    }
+
     /// Drops the batches that are acknowledged. Of the others, a limited number is kept, and the
-    /// rest is read again when it is needed.
-    fn drop_batches(&mut self) {
-        let (position, next) = (self.delivery.cursor().position(), self.delivery.next());
-        let mut kept = self.bytes_ahead();
+    /// rest is read again when it is needed. `dead` is the next message to become a dead letter.
+    pub(super) fn trim(&mut self, delivery: &Delivery, dead: Option<u64>, is_behind: bool) {
+        let position = delivery.cursor().position();
+        let next = delivery.next();
+        let mut kept = self.bytes();
         // Far behind the reading, each message would otherwise cost the decoding of its batch.
-        let dead = self.delivery.exhausted(self.dead_letters.next).next().map(|dead| dead.offset);
-        let is_behind = has_limits(&self.spec) && !self.consumers.is_empty();
-        let needed = [dead, is_behind.then_some(self.turns.delivered + 1)];
+        let needed = [dead, is_behind.then_some(self.delivered + 1)];
         let mut spared = Vec::new();
-        while let Some(first) = self.ahead.front().filter(|a| {
+        while let Some(first) = self.batches.front().filter(|a| {
             let end = a.batch.end_offset();
-            let many = self.ahead.len() > KEPT_MAX || kept > KEPT_BYTES_MAX;
+            let many = self.batches.len() > KEPT_MAX || kept > KEPT_BYTES_MAX;
             end <= position || (end <= next && many)
         }) {
             kept -= first.bytes();
             let offsets = first.batch.base_offset.max(position)..first.batch.end_offset();
             let is_needed = needed.iter().flatten().any(|offset| offsets.contains(offset));
-            spared.extend(self.ahead.pop_front().filter(|_| is_needed));
+            spared.extend(self.batches.pop_front().filter(|_| is_needed));
         }
-        spared.into_iter().rev().for_each(|ahead| self.ahead.push_front(ahead));
+        spared.into_iter().rev().for_each(|ahead| self.batches.push_front(ahead));
     }
 
     /// Reads at least one batch from an offset on, within the budget; returns the first offset.
-    pub(super) async fn read(
+    async fn read(
         &mut self,
         offset: u64,
         partition: &PartitionReader,
     ) -> Result<Option<u64>, Error> {
-        let most = self.reads.answer_bytes_max().min(READ_BYTES);
+        let most = self.budget.answer_bytes_max().min(READ_BYTES);
         // retried with the next turn
-        let Some(reserved) = self.reads.try_take(most) else { return Ok(None) };
+        let Some(reserved) = self.budget.try_take(most) else { return Ok(None) };
         let batches = partition.read(offset, most).await?;
         drop(reserved);
         let first_offset = batches.first().map(|b| b.base_offset.max(offset));
         for (at, batch) in batches.into_iter().enumerate() {
-            let held = self.reads.try_take(batch.data.len());
+            let held = self.budget.try_take(batch.data.len());
             if held.is_none() && at > 0 {
                 break;
             }
-            self.put_ahead(Ahead::of(batch, held));
+            self.insert(batch, held);
         }
         Ok(first_offset)
     }
 
-    pub(super) fn put_ahead(&mut self, ahead: Ahead) {
-        let at = self.ahead.partition_point(|a| a.batch.base_offset < ahead.batch.base_offset);
-        if self.ahead.get(at).is_none_or(|a| a.batch.base_offset != ahead.batch.base_offset) {
-            self.ahead.insert(at, ahead);
+    fn insert(&mut self, batch: LogBatch, _held: Option<Held>) {
+        let at = self.batches.partition_point(|a| a.batch.base_offset < batch.base_offset);
+        if self.batches.get(at).is_none_or(|a| a.batch.base_offset != batch.base_offset) {
+            let ahead = Ahead { batch, unpacked: None, judged: Vec::new(), need: None, _held };
+            self.batches.insert(at, ahead);
         }
     }
 
     /// Returns a permit to decode a batch. If none is available, the dispatcher requests one and
     /// releases its own permit while it waits.
-    pub(super) fn permit_for(&mut self, need: Need) -> Option<OwnedSemaphorePermit> {
+    fn permit_for(&mut self, need: Need) -> Option<OwnedSemaphorePermit> {
         if self.permit_request.is_some() {
             return None;
         }
         if let Some(permit) = self.permit.take().filter(|permit| need.fits(permit)) {
             return Some(permit);
         }
-        let unpacker = self.engine.unpacker.clone();
+        let unpacker = self.unpacker.clone();
         if let Some(permit) = unpacker.try_reserve(need) {
             return Some(permit);
         }
@@ -236,28 +271,29 @@ impl Dispatcher {
         permit
     }
 
+    /// Frees the decoded records for others; they can be decoded again.
     pub(super) fn release_permit(&mut self) {
         self.permit = None;
-        self.ahead.iter_mut().filter_map(|ahead| ahead.unpacked.take()).for_each(Unpacked::free);
+        self.batches.iter_mut().filter_map(|ahead| ahead.unpacked.take()).for_each(Unpacked::free);
     }
 
     /// Decodes a batch; returns false if it must wait for memory.
-    pub(super) async fn unpack(&mut self, at: usize) -> bool {
-        if self.ahead[at].unpacked.is_some() {
+    async fn unpack(&mut self, at: usize) -> bool {
+        if self.batches[at].unpacked.is_some() {
             return true;
         }
-        let data = self.ahead[at].batch.data.clone();
-        let mut need = self.ahead[at].need.unwrap_or_else(|| Unpacker::need(&data));
+        let data = self.batches[at].batch.data.clone();
+        let mut need = self.batches[at].need.unwrap_or_else(|| Unpacker::need(&data));
         loop {
             let Some(permit) = self.permit_for(need) else { return false };
-            match self.engine.unpacker.clone().unpack(&data, need, permit).await {
+            match self.unpacker.unpack(&data, need, permit).await {
                 Ok(unpacked) => {
-                    self.ahead[at].unpacked = Some(unpacked);
+                    self.batches[at].unpacked = Some(unpacked);
                     return true;
                 }
                 Err(more) => {
                     need = more;
-                    self.ahead[at].need = Some(more);
+                    self.batches[at].need = Some(more);
                 }
             }
         }
@@ -266,22 +302,23 @@ impl Dispatcher {
     /// Filters the records of a batch until enough are selected; returns true if the turn is over.
     /// Costly filters run on a separate thread. A dispatcher that used up its turn waits for a
     /// permit, so that no number of subscriptions blocks the threads of others.
-    pub(super) async fn judge(&mut self, at: usize) -> bool {
-        let limit = selection::Limit { wanted: self.delivery.wants(), time: TURN, costly: false };
-        let unpacker = self.engine.unpacker.clone();
-        let selection = self.selection.clone();
-        let ahead = &mut self.ahead[at];
+    async fn judge(&mut self, at: usize, scope: &Scope, wanted: u64) -> bool {
+        let limit = selection::Limit { wanted, time: TURN, costly: false };
+        let unpacker = self.unpacker.clone();
+        let selection = scope.selection.clone();
+        let ahead = &mut self.batches[at];
         let Some(Unpacked { records: Ok(records), .. }) = &mut ahead.unpacked else { return false };
         let before = ahead.judged.len();
         let stopped = {
-            let _turn = if self.turns.is_busy { Some(unpacker.turn().await) } else { None };
+            let _turn = if self.is_busy { Some(unpacker.turn().await) } else { None };
             selection.judge(records, &mut ahead.judged, limit)
         };
-        self.turns.is_busy = stopped == Stopped::Time;
+        self.is_busy = stopped == Stopped::Time;
         if stopped != Stopped::Costly || ahead.judged.len() > before {
             return stopped != Stopped::Done;
         }
-        let (list, mut judged) = (std::mem::take(records), std::mem::take(&mut ahead.judged));
+        let list = std::mem::take(records);
+        let mut judged = std::mem::take(&mut ahead.judged);
         let limit = selection::Limit { time: LONG_TURN, costly: true, ..limit };
         let judge = move || {
             selection.judge(&list, &mut judged, limit);
@@ -293,20 +330,25 @@ impl Dispatcher {
 
     /// Passes the selected records of a batch to [`Delivery`], from the next offset on, as far as
     /// there is credit. At most [`TURN_MESSAGES`] are passed, so that the caller can end its turn.
-    pub(super) fn feed(&mut self, at: usize) {
-        let mut wants = self.delivery.wants();
-        let ahead = &self.ahead[at];
-        let base = ahead.batch.base_offset;
-        let end = ahead.batch.end_offset().min(self.delivery.next() + TURN_MESSAGES as u64);
-        if ahead.is_unreadable() {
-            let passed_over = self.pass_over(base);
-            self.passed_over.extend(passed_over.filter(|_| self.passed_over.len() < ANNOUNCED_MAX));
-            return;
+    fn feed(
+        &self,
+        at: usize,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        acks: &mut AckWriter,
+        unreadable: &mut Unreadable,
+    ) {
+        let mut wants = delivery.wants();
+        let ahead = &self.batches[at];
+        let end = ahead.batch.end_offset().min(delivery.next() + TURN_MESSAGES as u64);
+        if let Some(why) = ahead.failure() {
+            let passed_over = unreadable.pass_over(scope, delivery, acks, &ahead.batch, why);
+            return unreadable.announce(passed_over);
         }
-        let by_record = self.wants_records();
+        let by_record = scope.wants_records();
         let average = ahead.batch.data.len() / ahead.batch.count.max(1) as usize;
         while wants > 0 {
-            let next = self.delivery.next();
+            let next = delivery.next();
             if next >= end {
                 return;
             }
@@ -314,10 +356,7 @@ impl Dispatcher {
                 Ok(inside) => inside,
                 Err(following) => {
                     let gap = OffsetRange { start: next, end: ahead.offset(following) };
-                    self.delivery
-                        .skip(gap)
-                        .into_iter()
-                        .for_each(|r| r.push_to(&mut self.unwritten));
+                    delivery.skip(gap).into_iter().for_each(|r| acks.push(r));
                     continue;
                 }
             };
@@ -325,18 +364,19 @@ impl Dispatcher {
             let judged = if by_record { ahead.judged.get(inside) } else { Some(&true) };
             let Some(is_wanted) = judged else { return };
             if !is_wanted {
-                if let Some(passed) = self.delivery.skip_next() {
-                    passed.push_to(&mut self.unwritten);
+                if let Some(passed) = delivery.skip_next() {
+                    acks.push(passed);
                 }
                 continue;
             }
             let key = record.and_then(|r| r.key.as_ref());
-            let urgency = if self.policy.priorities { record.map_or(0, priority) } else { 0 };
-            self.delivery.feed_with(Arrival {
+            let urgency = if scope.policy.priorities { record.map_or(0, priority) } else { 0 };
+            delivery.feed_with(Arrival {
                 key_hash: key.map_or(0, |k| records::hash_of(k)),
                 priority: urgency,
                 bytes: record.map_or(average, size) as u32,
-                expires_ms: record.map_or(NEVER, |r| self.expiry_ms(r, ahead.batch.append_time_ms)),
+                expires_ms: record
+                    .map_or(NEVER, |r| scope.expiry_ms(r, ahead.batch.append_time_ms)),
             });
             wants -= 1;
         }
@@ -353,8 +393,8 @@ impl Dispatcher {
         }
         let batches = partition.read(offset, 1).await?;
         if let Some(batch) = batches.into_iter().next().filter(|b| b.base_offset <= offset) {
-            let held = self.reads.try_take(batch.data.len());
-            self.put_ahead(Ahead::of(batch, held));
+            let held = self.budget.try_take(batch.data.len());
+            self.insert(batch, held);
         }
         Ok(())
     }
@@ -374,17 +414,17 @@ impl Dispatcher {
 
     /// Returns true if the batch of an offset is decoded, and compaction has removed the message.
     pub(super) fn is_superseded(&self, offset: u64) -> bool {
-        self.find(offset).is_some_and(|at| self.ahead[at].index(offset).is_err())
+        self.find(offset).is_some_and(|at| self.batches[at].index(offset).is_err())
     }
 
     /// Size of the batches in memory, in bytes.
-    pub(super) fn bytes_ahead(&self) -> usize {
-        self.ahead.iter().map(Ahead::bytes).sum()
+    pub(super) fn bytes(&self) -> usize {
+        self.batches.iter().map(Ahead::bytes).sum()
     }
 
-    pub(super) fn find(&self, offset: u64) -> Option<usize> {
-        let at = self.ahead.partition_point(|a| a.batch.base_offset <= offset).checked_sub(1)?;
-        (self.ahead[at].batch.end_offset() > offset).then_some(at)
+    fn find(&self, offset: u64) -> Option<usize> {
+        let at = self.batches.partition_point(|a| a.batch.base_offset <= offset).checked_sub(1)?;
+        (self.batches[at].batch.end_offset() > offset).then_some(at)
     }
 }
 

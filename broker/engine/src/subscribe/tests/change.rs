@@ -3,7 +3,6 @@
 use super::leases::{attempts, received};
 use super::limits::{run, sleep};
 use super::*;
-use crate::subscribe::Settlement;
 use crate::subscribe::response::Content;
 use weir_core::machine::metadata::state::BacklogQuota;
 

@@ -4,7 +4,7 @@ use super::limits::{Rig, header, run, sleep};
 use super::*;
 use crate::subscribe::outlet::Inlet;
 use crate::subscribe::response::{Content, Message};
-use crate::subscribe::{Consumer, Settle, Settlement};
+use crate::subscribe::{Consumer, Settle};
 use weir_core::delivery::{Lease, Outstanding};
 
 const EXPIRED: Result<(), ErrorKind> = Err(ErrorKind::AckIdExpired);

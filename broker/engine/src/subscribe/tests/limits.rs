@@ -287,10 +287,8 @@ fn a_full_backlog_refuses_publishes_until_messages_are_acknowledged() {
         run(&store, 9_000, async |rig| {
             assert_eq!(rig.publish(1, large).await, Err(ErrorKind::BacklogFull));
             assert_eq!(rig.pull_offsets().await[0], 0);
-            rig.subscriptions
-                .acknowledge(&rig.place("s"), vec![OffsetRange::one(0)])
-                .await
-                .unwrap();
+            let ack = Settlement::Ack.of([OffsetRange::one(0)]);
+            rig.subscriptions.settle_ranges(&rig.place("s"), ack).await.unwrap();
             assert_eq!(rig.publish(1, large).await, Ok(10));
             assert_eq!(rig.publish(1, large).await, Err(ErrorKind::BacklogFull));
         });

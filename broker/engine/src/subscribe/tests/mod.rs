@@ -8,17 +8,18 @@ mod simulation;
 mod waiting;
 
 use super::dead_letter::PREFIX;
-use super::dispatcher::{Subscriptions, ToPublish, Update};
+use super::dispatcher::{ToPublish, Update};
 use super::seek::Target;
-use super::{Receives, SubscriptionSpec};
+use super::{Receives, Settlement, Subscriptions};
 use crate::error::ErrorKind;
 use crate::publish::forward::{self, Limit};
 use crate::testing::{self, Dice};
 use std::sync::Arc;
 use std::time::Duration;
-use weir_core::delivery::{Mode, Return};
+use weir_core::delivery::Mode;
 use weir_core::machine::metadata::security::RuleAction;
 use weir_core::machine::metadata::state::Start;
+use weir_core::machine::metadata::state::SubscriptionSpec;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{self as records, Compression, Record};
 use weir_security::Session;
@@ -44,8 +45,8 @@ async fn a_stream_returns_only_messages_that_it_still_holds() {
     let (next, mut to_next) = attach("next").await.unwrap();
     next.update(credit()).await;
     assert!(to_next.recv().await.is_some(), "the lease has expired");
-    let nacks = vec![(OffsetRange::one(0), Return::Failed { delay_ms: Some(0) })];
-    late.update(Update { nacks, ..credit() }).await;
+    let settlements = Settlement::Nack { delay_ms: Some(0) }.of([OffsetRange::one(0)]);
+    late.update(Update { settlements, ..credit() }).await;
     let again = tokio::time::timeout(Duration::from_millis(500), to_late.recv()).await;
     assert!(again.is_err(), "the next consumer has the message");
 }
@@ -143,8 +144,8 @@ async fn a_closed_stream_ends_only_when_its_acknowledgements_are_in_the_log() {
         }
         // the second acknowledgement may have to wait for the write of the first
         for offset in [first, first + 1] {
-            let acks = vec![OffsetRange::one(offset)];
-            consumer.update(Update { acks, ..Default::default() }).await;
+            let settlements = Settlement::Ack.of([OffsetRange::one(offset)]);
+            consumer.update(Update { settlements, ..Default::default() }).await;
             tokio::task::yield_now().await;
         }
         consumer.clean = true;

@@ -7,10 +7,12 @@ mod broker;
 mod oracle;
 
 use crate::publish::forward::{self, Limit};
-use crate::subscribe::dispatcher::{AckOutcome, Subscriptions, ToPublish, Update, priority};
+use crate::subscribe::dispatcher::{AckOutcome, ToPublish, Update, priority};
 use crate::subscribe::outlet::Inlet;
 use crate::subscribe::seek::Target;
-use crate::subscribe::{Consumer, Receives, SubscriptionPartition, cursor};
+use crate::subscribe::{
+    Consumer, Receives, Settlement, SubscriptionPartition, Subscriptions, cursor,
+};
 use crate::testing::{self, Dice};
 use broker::{Broker, Client, check_record, messages, ranges};
 use futures::FutureExt as _;
@@ -23,7 +25,6 @@ use std::time::Duration;
 use tokio::runtime::Builder;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, timeout};
-use weir_core::delivery::Return;
 use weir_core::hash::mix;
 use weir_core::machine::metadata::state::{Mode, Start, SubscriptionSpec};
 use weir_core::machine::partition::cursor::OffsetRange;
@@ -410,13 +411,13 @@ impl World {
         }
         let Some((at, chosen)) = self.choose(broker, Oracle::held_by) else { return };
         chosen.iter().for_each(|offset| self.oracle.ack(*offset));
-        let acks = ranges(&chosen);
+        let acks = Settlement::Ack.of(ranges(&chosen));
         match &broker.clients[at].stream {
             Some((consumer, _)) if self.dice.chance(70) => {
-                consumer.update(Update { acks, ..Default::default() }).await;
+                consumer.update(Update { settlements: acks, ..Default::default() }).await;
             }
             _ => {
-                let count = broker.subscriptions.acknowledge(&broker.place, acks).await.unwrap();
+                let count = broker.subscriptions.settle_ranges(&broker.place, acks).await.unwrap();
                 assert_eq!(count, chosen.len() as u64, "leased messages can be acknowledged");
                 chosen.iter().for_each(|offset| self.oracle.confirm(*offset));
             }
@@ -427,8 +428,8 @@ impl World {
     async fn ack_late(&mut self, broker: &mut Broker) {
         let Some((_, chosen)) = self.choose(broker, Oracle::received_by) else { return };
         for offset in chosen {
-            let acks = vec![OffsetRange::one(offset)];
-            if broker.subscriptions.acknowledge(&broker.place, acks).await.unwrap() == 1 {
+            let acks = Settlement::Ack.of([OffsetRange::one(offset)]);
+            if broker.subscriptions.settle_ranges(&broker.place, acks).await.unwrap() == 1 {
                 self.oracle.confirm(offset);
             }
         }
@@ -456,20 +457,21 @@ impl World {
     async fn give_back(&mut self, broker: &mut Broker) {
         let Some((at, chosen)) = self.choose(broker, Oracle::held_by) else { return };
         let delay_ms = self.dice.pick(&[None, Some(0), Some(700)]);
-        let how = self.dice.pick(&[Return::Failed { delay_ms }, Return::Uncounted]);
+        let is_counted = self.dice.pick(&[true, false]);
+        let how = if is_counted { Settlement::Nack { delay_ms } } else { Settlement::Release };
         for offset in &chosen {
-            self.oracle.give_back(*offset, how != Return::Uncounted);
+            self.oracle.give_back(*offset, is_counted);
         }
         let offsets = ranges(&chosen);
-        let nacks = offsets.iter().map(|range| (*range, how)).collect();
+        let nacks = how.of(offsets.clone());
         match &broker.clients[at].stream {
-            Some((consumer, _)) if how == Return::Uncounted => {
+            Some((consumer, _)) if !is_counted => {
                 consumer.release(offsets).await;
             }
             Some((consumer, _)) if self.dice.chance(50) => {
-                consumer.update(Update { nacks, ..Default::default() }).await;
+                consumer.update(Update { settlements: nacks, ..Default::default() }).await;
             }
-            _ => broker.subscriptions.adjust(&broker.place, nacks, Vec::new()).await.unwrap(),
+            _ => drop(broker.subscriptions.settle_ranges(&broker.place, nacks).await.unwrap()),
         }
     }
 
@@ -480,14 +482,12 @@ impl World {
         let Some((consumer, _)) = others.find_map(|(_, client)| client.stream.as_ref()) else {
             return;
         };
-        let how = Return::Failed { delay_ms: None };
-        let nacks = ranges(&chosen).into_iter().map(|range| (range, how)).collect();
-        let extensions = ranges(&chosen).into_iter().map(|range| (range, 1)).collect();
-        let update = if self.dice.chance(50) {
-            Update { nacks, ..Default::default() }
+        let how = if self.dice.chance(50) {
+            Settlement::Nack { delay_ms: None }
         } else {
-            Update { extensions, ..Default::default() }
+            Settlement::Extend { deadline_ms: 1 }
         };
+        let update = Update { settlements: how.of(ranges(&chosen)), ..Default::default() };
         consumer.update(update).await;
     }
 
@@ -495,8 +495,8 @@ impl World {
         let Some((_, chosen)) = self.choose(broker, Oracle::held_by) else { return };
         let deadline_ms = 1_000 + self.dice.roll(10_000);
         chosen.iter().for_each(|offset| self.oracle.extend(*offset, deadline_ms));
-        let extensions = ranges(&chosen).into_iter().map(|range| (range, deadline_ms)).collect();
-        broker.subscriptions.adjust(&broker.place, Vec::new(), extensions).await.unwrap();
+        let extensions = Settlement::Extend { deadline_ms }.of(ranges(&chosen));
+        broker.subscriptions.settle_ranges(&broker.place, extensions).await.unwrap();
     }
 
     /// Ends a stream: its consumer closes it, the connection is lost, or it ends without notice.
@@ -560,9 +560,8 @@ impl World {
         for client in std::mem::take(&mut broker.clients) {
             if client.stream.is_none() {
                 let held = self.oracle.received_by(client.id);
-                let nacks = ranges(&held).into_iter().map(|range| (range, Return::Uncounted));
-                let returned = broker.subscriptions.adjust(&broker.place, nacks.collect(), vec![]);
-                returned.await.unwrap();
+                let nacks = Settlement::Release.of(ranges(&held));
+                broker.subscriptions.settle_ranges(&broker.place, nacks).await.unwrap();
             }
             self.oracle.leave(client.id);
         }
@@ -578,7 +577,8 @@ impl World {
             self.settle(broker).await;
             let acks = self.oracle.received_by(id);
             acks.iter().for_each(|offset| self.oracle.ack(*offset));
-            let update = Update { acks: ranges(&acks), ..Default::default() };
+            let settlements = Settlement::Ack.of(ranges(&acks));
+            let update = Update { settlements, ..Default::default() };
             broker.clients[0].stream.as_ref().expect("it has one").0.update(update).await;
             let engine = &broker.subscriptions.engine;
             let cursor = cursor(engine, resolved.group, resolved.subscription).await;

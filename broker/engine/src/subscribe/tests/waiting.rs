@@ -3,7 +3,6 @@
 use super::leases::attempts;
 use super::limits::{run, sleep};
 use super::*;
-use crate::subscribe::Settlement;
 
 const IN_A_MINUTE: Settlement = Settlement::Nack { delay_ms: Some(60_000) };
 

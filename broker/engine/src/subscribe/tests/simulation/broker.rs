@@ -1,10 +1,10 @@
 //! A broker in a simulation, and its clients.
 
 use crate::error::ErrorKind;
-use crate::subscribe::dispatcher::{Subscriptions, ToPublish};
+use crate::subscribe::dispatcher::ToPublish;
 use crate::subscribe::outlet::Inlet;
 use crate::subscribe::response::Content;
-use crate::subscribe::{Consumer, Permitted, Receives};
+use crate::subscribe::{Consumer, Permitted, Receives, Subscriptions};
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{self as records, Record};

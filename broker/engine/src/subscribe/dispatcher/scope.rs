@@ -1,0 +1,166 @@
+//! What a dispatcher serves: one subscription in one partition, during one term of its leader. All
+//! parts of the dispatcher read it, and only a changed spec alters it.
+
+use crate::engine::Engine;
+use crate::error::Error;
+use crate::subscribe::dead_letter::{EXPIRES, Source};
+use crate::subscribe::filter::Filters;
+use crate::subscribe::positions;
+use crate::subscribe::selection::Selection;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_core::delivery::{Delivery, Mode, NEVER, Policy};
+use weir_core::features::LEVEL_REACH;
+use weir_core::hash::mix;
+use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::machine::metadata::state::SubscriptionSpec;
+use weir_records::Record;
+
+/// Limit of one read from the log and of one response, in bytes.
+pub(super) const READ_BYTES: usize = 1 << 20;
+/// Limit of messages delivered before commands are handled again.
+pub(super) const TURN_MESSAGES: usize = 1_024;
+/// Bytes of batches and decoded records in memory beyond which delivered ones are dropped.
+pub(super) const KEPT_BYTES_MAX: usize = 256 << 10;
+/// Time limit of handling commands or records before other tasks on this thread have their turn.
+pub(super) const TURN: Duration = Duration::from_micros(500);
+
+pub(super) type Key = (RaftGroupId, SubscriptionId);
+
+/// A subscription in one partition, as the metadata describes it.
+pub(crate) struct Resolved {
+    /// Full name of the subscription.
+    pub(crate) name: String,
+    /// Full name of the topic.
+    pub(crate) topic: String,
+    /// Raft group of the partition.
+    pub(crate) group: RaftGroupId,
+    /// Id of the subscription.
+    pub(crate) subscription: SubscriptionId,
+    /// Spec of the subscription.
+    pub(crate) spec: SubscriptionSpec,
+}
+
+pub(super) struct Scope {
+    pub(super) engine: Engine,
+    pub(super) group: RaftGroupId,
+    /// term of the leadership that the dispatcher belongs to; nothing is written in another term
+    pub(super) term: u64,
+    pub(super) subscription: SubscriptionId,
+    pub(super) topic: String,
+    /// full name of the subscription
+    pub(super) name: String,
+    pub(super) spec: SubscriptionSpec,
+    pub(super) policy: Policy,
+    pub(super) selection: Arc<Selection>,
+    /// distinguishes the leases of this dispatcher from those of all others
+    lease_base: u64,
+    begun: Instant,
+}
+
+/// Number to which a new dispatcher adds the numbers of its leases. Only one process leads a group
+/// in a term, and a seek starts another dispatcher there.
+fn lease_base(group: RaftGroupId, subscription: SubscriptionId, term: u64) -> u64 {
+    static STARTED: AtomicU64 = AtomicU64::new(0);
+    let parts = [group.0, subscription.0, term, STARTED.fetch_add(1, Ordering::Relaxed)];
+    parts.into_iter().fold(0, |base, part| mix(base ^ part))
+}
+
+/// Returns true if the dispatchers of a subscription must run without consumers.
+pub(crate) fn has_limits(spec: &SubscriptionSpec) -> bool {
+    spec.message_ttl_ms > 0 || spec.backlog_quota.is_some()
+}
+
+impl Scope {
+    /// Compiles the subscription. Also returns its delivery, which starts at the stored cursor.
+    pub(super) async fn open(
+        engine: &Engine,
+        filters: &Filters,
+        resolved: Resolved,
+        ready_max: u64,
+    ) -> Result<(Self, Delivery), Error> {
+        let Resolved { name, topic, group, subscription, spec } = resolved;
+        // before the cursor, which another dispatcher may change while the filter is compiled
+        let selection = Selection::compile(engine, filters, group, &name, &topic, &spec).await?;
+        let (term, cursor) = positions::cursor(engine, group, subscription).await?;
+        let policy = Policy { ready_max, ..spec.policy() };
+        let scope = Self {
+            engine: engine.clone(),
+            group,
+            term,
+            subscription,
+            topic,
+            name,
+            spec,
+            policy,
+            selection,
+            lease_base: lease_base(group, subscription, term),
+            begun: Instant::now(),
+        };
+        Ok((scope, Delivery::new(policy, cursor)))
+    }
+
+    pub(super) fn key(&self) -> Key {
+        (self.group, self.subscription)
+    }
+
+    /// Number of the partition in its topic.
+    pub(super) fn partition(&self) -> u32 {
+        self.engine.view.metadata().assignment(self.group).map_or(0, |a| a.partition)
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.begun.elapsed().as_millis() as u64 + 1
+    }
+
+    /// Identifies the lease of a message; `None` if it is not leased.
+    pub(super) fn lease_of(&self, delivery: &Delivery, offset: u64) -> Option<u64> {
+        delivery.lease_of(offset).map(|number| self.lease_base.wrapping_add(number.into()))
+    }
+
+    /// Returns true if this dispatcher has started a lease, which may have ended.
+    pub(super) fn had_lease(&self, delivery: &Delivery, offset: u64, lease: u64) -> bool {
+        delivery.had_lease(offset, lease.wrapping_sub(self.lease_base))
+    }
+
+    /// Returns true if messages are assigned, selected or counted one by one, so that whole batches
+    /// cannot be delivered as they were published.
+    pub(super) fn wants_records(&self) -> bool {
+        !matches!(self.policy.mode, Mode::Exclusive | Mode::Failover)
+            || self.selection.is_selective()
+            || self.policy.deliveries_max > 0
+            || self.spec.message_ttl_ms > 0
+    }
+
+    /// Log time at which a message expires, in ms since the epoch.
+    pub(super) fn expiry_ms(&self, record: &Record, append_time_ms: u64) -> u64 {
+        let own = record.header(EXPIRES).and_then(|text| str::from_utf8(text).ok()?.parse().ok());
+        let own = own.filter(|_| self.engine.view.metadata().feature_level() >= LEVEL_REACH);
+        match self.spec.message_ttl_ms {
+            0 => own.unwrap_or(NEVER),
+            ttl_ms => own.unwrap_or(NEVER).min(append_time_ms.saturating_add(ttl_ms)),
+        }
+    }
+
+    /// Postpones the expiry of the subscription.
+    pub(super) fn report_use(&self) {
+        if self.spec.expire_after_ms > 0 {
+            self.engine.consumer_counts.add_use(self.subscription);
+        }
+    }
+
+    /// Origin of the dead letters of this dispatcher.
+    pub(super) fn source(&self, delivery: &Delivery) -> Source {
+        Source {
+            subscription: self.subscription,
+            subscription_name: self.name.clone(),
+            dead_letter_topic: self.spec.dead_letter_topic.clone(),
+            topic: self.topic.clone(),
+            partition: self.partition(),
+            group: self.group,
+            seeks: delivery.cursor().seeks(),
+        }
+    }
+}

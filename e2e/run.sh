@@ -47,7 +47,7 @@ offer_release() { # COMMIT
   mkdir "$home/released"
   git -C "$root" archive "$1" charts image | tar -x -C "$home/released"
   export WEIR_IMAGE_RELEASED=weir:released WEIR_CHART_RELEASED=$home/released/charts/weir
-  WEIR_BIN_DIR=$programs "$home/released/packaging/oci.sh" $WEIR_IMAGE_RELEASED "$home/images/released.tar"
+  WEIR_BIN_DIR=$programs "$home/released/image/oci.sh" $WEIR_IMAGE_RELEASED "$home/images/released.tar"
 }
 
 on_own_cluster() ( # FOLDER 'NAME…'

@@ -330,17 +330,13 @@ async fn connected(connection: context::Connection) -> anyhow::Result<Client> {
 }
 
 #[cfg(test)]
-#[path = "../../tests/system/lines/mod.rs"]
-mod lines;
-
-#[cfg(test)]
 mod tests {
-    use super::lines::COMMANDS;
     use super::*;
     use clap::Arg;
     use clap::error::ErrorKind as Refusal;
     use std::ffi::{OsStr, OsString};
     use std::os::unix::ffi::OsStrExt as _;
+    use weir_harness::command_lines::COMMANDS;
 
     /// Arguments that are numbers, durations, sizes or addresses. All values of the test are
     /// invalid for them.

@@ -8,8 +8,9 @@ use kube::config::{
 use kube::{Client, Config};
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
+use weir_harness::{Spawned, free_address};
 
 /// Time limit until the API server is ready.
 const START_MAX: Duration = Duration::from_secs(90);
@@ -21,29 +22,22 @@ pub struct ApiServer {
     /// Configuration file for `kubectl`.
     pub kubeconfig: PathBuf,
     home: PathBuf,
-    children: Vec<Child>,
+    children: Vec<Spawned>,
 }
 
 impl Drop for ApiServer {
     fn drop(&mut self) {
-        for child in self.children.iter_mut().rev() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.children.drain(..).rev().for_each(drop);
         let _ = std::fs::remove_dir_all(&self.home);
     }
 }
 
-fn free_port() -> std::io::Result<u16> {
-    std::net::TcpListener::bind("127.0.0.1:0")?.local_addr().map(|a| a.port())
-}
-
-fn start(home: &Path, program: &Path, arguments: &[String]) -> anyhow::Result<Child> {
+fn start(home: &Path, program: &Path, arguments: &[String]) -> anyhow::Result<Spawned> {
     let name = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let log = File::create(home.join(format!("{name}.log")))?;
     let mut command = Command::new(program);
     command.current_dir(home).args(arguments).stdout(Stdio::null()).stderr(log);
-    command.spawn().with_context(|| name)
+    Ok(Spawned::new(&mut command))
 }
 
 fn kubeconfig(port: u16) -> Kubeconfig {
@@ -92,7 +86,7 @@ impl ApiServer {
             .context("openssl")?;
         ensure!(made.status.success(), "openssl: {}", String::from_utf8_lossy(&made.stderr));
         std::fs::write(home.join("tokens.csv"), "alone,admin,admin,\"system:masters\"\n")?;
-        let (clients, peers, port) = (free_port()?, free_port()?, free_port()?);
+        let [clients, peers, port] = [(); 3].map(|()| free_address().port());
         let etcd_url = format!("http://127.0.0.1:{clients}");
         let peer_url = format!("http://127.0.0.1:{peers}");
         let etcd = [

@@ -1,12 +1,13 @@
 //! The queries that Grafana sends for the chart's dashboards, and checks that they have data.
 //! All calls block.
 
-use crate::prometheus::{Prometheus, Running, until};
+use crate::prometheus::{Prometheus, SCRAPED};
 use crate::{chart, tool};
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
+use weir_harness::{Spawned, try_eventually_blocking};
 
 /// Names of the dashboards.
 pub const DASHBOARDS: [&str; 3] = ["overview", "topic", "groups"];
@@ -107,7 +108,7 @@ pub fn show_traffic(server: &Prometheus, names: &[&str], chosen: Chosen<'_>) -> 
     for query in missing.iter_mut().filter(|q| traffic.iter().any(|part| q.text.contains(part))) {
         query.text = format!("max_over_time(({})[30m:5s]) > 0", query.text);
     }
-    until(|| {
+    try_eventually_blocking(SCRAPED, || {
         missing.retain(|query| !server.query(&query.text).is_ok_and(|found| !found.is_empty()));
         let names = missing.iter().map(|q| (&q.name, &q.text, server.query(&q.text).err()));
         ensure!(missing.is_empty(), "no data for {:#?}", Vec::from_iter(names));
@@ -120,7 +121,7 @@ pub fn show_traffic(server: &Prometheus, names: &[&str], chosen: Chosen<'_>) -> 
 pub struct Watch {
     server: Prometheus,
     namespace: String,
-    _forwards: Vec<Running>,
+    _forwards: Vec<Spawned>,
 }
 
 impl Watch {
@@ -138,9 +139,9 @@ impl Watch {
         for pod in items(&pods["items"]).map(|pod| &pod["metadata"]) {
             let name = pod["name"].as_str().context("a pod without a name")?;
             let mut command = kubectl(&["port-forward", "--address=127.0.0.1", name, ":9464"]);
-            let mut forward = Running(command.stdout(Stdio::piped()).spawn()?);
+            let mut forward = Spawned::new(command.stdout(Stdio::piped()));
             let mut line = String::new(); // Forwarding from ADDRESS -> 9464
-            BufReader::new(forward.0.stdout.as_mut().expect("a pipe")).read_line(&mut line)?;
+            BufReader::new(forward.stdout.as_mut().expect("a pipe")).read_line(&mut line)?;
             let address = line.split(' ').nth(2).context("kubectl port-forward has failed")?;
             let cluster = &pod["labels"]["weir.dev/cluster"];
             let labels = json!({"namespace": namespace, "pod": name, "weir_cluster": cluster});

@@ -1,6 +1,6 @@
 //! Jobs that run the program `weir` of the image, and their credentials.
 
-use crate::{AUDIENCE, Kubernetes, LONG, NAMESPACE, container};
+use crate::{AUDIENCE, Credentials, Kubernetes, LONG, NAMESPACE, container};
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
@@ -11,14 +11,6 @@ use std::time::Duration;
 
 /// Folder in which clients find their credentials.
 const VOLUME: &str = "/var/run/secrets/weir.dev";
-
-/// Credentials of Jobs.
-#[derive(Clone, Default)]
-pub(crate) struct Credentials {
-    /// sources of a projected volume
-    sources: Value,
-    env: Vec<Value>,
-}
 
 impl Kubernetes {
     /// Gives later Jobs a projected volume with these sources.

@@ -31,6 +31,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 use weir_crds::{StreamCluster, Topic};
+use weir_harness::try_eventually;
 
 /// Namespace in which Weir is installed.
 pub const NAMESPACE: &str = "weir";
@@ -57,11 +58,6 @@ pub fn tool(name: &str) -> PathBuf {
     PathBuf::from(std::env::var_os("WEIR_E2E_BIN").unwrap_or_default()).join(name)
 }
 
-/// Returns the number in an environment variable.
-fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
-}
-
 /// Folder of the chart.
 pub fn chart() -> PathBuf {
     repository().join("charts/weir")
@@ -84,6 +80,14 @@ pub async fn apply(client: &Client, namespace: &str, yaml: &str) -> Result<(), k
     Ok(())
 }
 
+/// Credentials of Jobs.
+#[derive(Clone, Default)]
+struct Credentials {
+    /// sources of a projected volume
+    sources: Value,
+    env: Vec<Value>,
+}
+
 /// A Kubernetes cluster under test.
 pub struct Kubernetes {
     /// Client of its API server.
@@ -98,7 +102,7 @@ pub struct Kubernetes {
     pub image: String,
     /// Values that every later [`Self::install`] sets.
     pub values: Vec<String>,
-    credentials: RefCell<jobs::Credentials>,
+    credentials: RefCell<Credentials>,
 }
 
 impl Kubernetes {
@@ -243,12 +247,8 @@ impl Kubernetes {
         attempt: impl AsyncFn() -> anyhow::Result<()>,
     ) -> anyhow::Result<Duration> {
         let begun = Instant::now();
-        let failure = loop {
-            let Err(failure) = attempt().await else { return Ok(begun.elapsed()) };
-            tokio::time::sleep(Duration::from_millis(250)).await;
-            if begun.elapsed() >= within {
-                break failure;
-            }
+        let Err(failure) = try_eventually(within, attempt).await else {
+            return Ok(begun.elapsed());
         };
         let status = self.cluster().await.ok().and_then(|c| c.status);
         bail!(

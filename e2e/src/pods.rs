@@ -8,6 +8,7 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 use std::path::PathBuf;
 use tokio::process::Command;
+use weir_harness::Process;
 
 /// The network namespace of a pod.
 pub struct PodNetwork {
@@ -36,8 +37,8 @@ impl PodNetwork {
         };
         k.until(&format!("pod {name} runs"), LONG, &running).await?;
         let (ip, uid) = running().await.context("a running pod")?;
-        let process = processes(&uid, "pause")?.pop().context("a process of the pod")?;
-        Ok(Self { ip, file: PathBuf::from(format!("/proc/{process}/ns/net")) })
+        let process = processes(&uid, "pause").pop().context("a process of the pod")?;
+        Ok(Self { ip, file: process.file("ns/net") })
     }
 
     /// Returns a command that runs a program in the pod's network, with the files of this machine.
@@ -60,17 +61,9 @@ impl PodNetwork {
     }
 }
 
-/// Returns the ids, on this machine, of the processes of a program in a pod.
-pub(crate) fn processes(pod_uid: &str, program: &str) -> std::io::Result<Vec<u32>> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir("/proc")?.flatten() {
-        let path = entry.path();
-        let Ok(cgroups) = std::fs::read_to_string(path.join("cgroup")) else { continue };
-        let line = std::fs::read(path.join("cmdline")).unwrap_or_default();
-        let first = line.split(|b| *b == 0).next().unwrap_or_default();
-        if cgroups.contains(pod_uid) && first.ends_with(program.as_bytes()) {
-            found.extend(entry.file_name().to_string_lossy().parse::<u32>());
-        }
-    }
-    Ok(found)
+/// Returns the processes of a program in a pod, as this machine sees them.
+pub(crate) fn processes(pod_uid: &str, program: &str) -> Vec<Process> {
+    let is_program =
+        |p: &Process| p.arguments().first().is_some_and(|path| path.ends_with(program));
+    Process::all().filter(|p| p.read("cgroup").contains(pod_uid)).filter(is_program).collect()
 }

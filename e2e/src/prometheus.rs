@@ -1,33 +1,14 @@
 //! Starts a Prometheus, and queries one. All calls block.
 
-use crate::LONG;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use std::net::TcpListener;
-use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 use tempfile::TempDir;
+use weir_harness::{Spawned, free_address, try_eventually_blocking};
 
-/// A process that is terminated when this is dropped.
-pub struct Running(pub Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = Command::new("kill").arg(self.0.id().to_string()).status();
-        let _ = self.0.wait();
-    }
-}
-
-/// Repeats an attempt until it succeeds. After the time limit, returns its last error.
-pub fn until<T>(mut attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let begun = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if begun.elapsed() < LONG / 2 => std::thread::sleep(Duration::from_secs(1)),
-            result => return result,
-        }
-    }
-}
+/// Time limit for data to appear in Prometheus.
+pub const SCRAPED: Duration = Duration::from_secs(240);
 
 /// Returns the value of a series of an instant query.
 pub fn value(series: &Value) -> f64 {
@@ -38,7 +19,7 @@ pub fn value(series: &Value) -> f64 {
 pub struct Prometheus {
     /// Its address, as `http://HOST:PORT`.
     pub url: String,
-    _server: Option<(Running, TempDir)>,
+    _server: Option<(Spawned, TempDir)>,
 }
 
 impl Prometheus {
@@ -53,7 +34,7 @@ impl Prometheus {
         let job = json!({"job_name": "weir", "scrape_interval": "1s", "honor_labels": honor_labels,
             "static_configs": Vec::from_iter(targets.iter().map(target))});
         let server = Self::start(tempfile::tempdir()?, &json!({"scrape_configs": [job]}))?;
-        until(|| {
+        try_eventually_blocking(SCRAPED, || {
             let up = server.query("up == 1")?.len();
             ensure!(up == targets.len(), "Prometheus reaches {up} of {targets:?}");
             Ok(())
@@ -73,13 +54,13 @@ impl Prometheus {
 
     fn start(folder: TempDir, config: &Value) -> anyhow::Result<Self> {
         std::fs::write(folder.path().join("config"), config.to_string())?;
-        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+        let address = free_address();
         let mut command = Command::new("prometheus");
         command.args(["--config.file=config", "--storage.tsdb.path=data", "--log.level=error"]);
         command.arg(format!("--web.listen-address={address}")).current_dir(&folder);
-        let process = Running(command.spawn().context("prometheus")?);
+        let process = Spawned::new(&mut command);
         let server = Self { url: format!("http://{address}"), _server: Some((process, folder)) };
-        until(|| server.query("up"))?;
+        try_eventually_blocking(SCRAPED, || server.query("up"))?;
         Ok(server)
     }
 

@@ -3,23 +3,18 @@
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
+use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 use weir_e2e::dashboards::{Chosen, DASHBOARDS, Query, dashboard, panels, show_traffic};
-use weir_e2e::prometheus::{Prometheus, Running, until, value};
+use weir_e2e::prometheus::{Prometheus, SCRAPED, value};
 use weir_e2e::render::{documents, rendered};
 use weir_e2e::{chart, repository};
+use weir_harness::{Cluster, try_eventually_blocking};
 
 /// Alerts about the machine that runs the test, which may be busy or nearly full.
 const ABOUT_THE_MACHINE: [&str; 5] =
     ["WeirDiskAlmostFull", "WeirDiskFillsSoon", "WeirDiskSlow", "WeirPublishSlow", "WeirSyncSlow"];
-
-/// Path of the optimized program `weir`.
-fn weir() -> PathBuf {
-    PathBuf::from(std::env::var_os("WEIR_BIN_DIR").expect("`make e2e` sets it")).join("weir")
-}
 
 fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
@@ -49,49 +44,28 @@ fn rules() -> Vec<(String, String)> {
 }
 
 /// Three brokers with the topic and the subscriptions of `examples`.
-struct Brokers {
-    /// What `weir serve` has printed.
-    said: Value,
-    _process: Running,
-}
+struct Brokers(Cluster);
 
 impl Brokers {
-    fn start(data: &Path) -> anyhow::Result<Self> {
-        let mut serve = Command::new(weir());
-        serve.args([
-            "serve",
-            "--listen",
-            "127.0.0.1:0",
-            "-o",
-            "json",
-            "--brokers",
-            "3",
-            "--secure",
-        ]);
-        serve.arg("--manifests").arg(repository().join("examples")).arg("--data").arg(data);
-        let mut process = Running(serve.stdout(Stdio::piped()).env("WEIR_LOG", "warn").spawn()?);
-        let mut line = String::new();
-        BufReader::new(process.0.stdout.take().unwrap()).read_line(&mut line)?;
-        Ok(Self { said: serde_json::from_str(&line)?, _process: process })
+    fn start() -> Self {
+        Self(
+            Cluster::builder().brokers(3).secure().manifests(repository().join("examples")).start(),
+        )
     }
 
     /// Runs `weir` as an administrator. Spaces separate the arguments.
     fn run(&self, arguments: &str) -> anyhow::Result<String> {
-        let mut command = Command::new(weir());
-        command.env("WEIR_SERVER", self.said["brokers"][0]["client"].as_str().unwrap());
-        command.env("WEIR_CA_FILE", self.said["ca_file"].as_str().unwrap());
-        command.env("WEIR_TOKEN_FILE", self.said["admin_token_file"].as_str().unwrap());
-        run(command.args(arguments.split(' ')))
+        run(self.0.weir().args(arguments.split(' ')))
     }
 
     /// Starts a Prometheus that adds these of the labels of the chart's PodMonitor.
     fn scraper(&self, kept: &[&str], honor_labels: bool) -> anyhow::Result<Prometheus> {
         let mut targets = Vec::new();
-        for (at, broker) in self.said["brokers"].as_array().unwrap().iter().enumerate() {
+        for (at, address) in self.0.addresses("metrics").into_iter().enumerate() {
             let pod = format!("default-broker-{at}");
             let mut labels = json!({"namespace": "weir", "pod": pod, "weir_cluster": "default"});
             labels.as_object_mut().unwrap().retain(|name, _| kept.contains(&name.as_str()));
-            targets.push((broker["metrics"].as_str().unwrap().to_owned(), labels));
+            targets.push((address, labels));
         }
         Prometheus::scraping(&targets, honor_labels)
     }
@@ -99,7 +73,7 @@ impl Brokers {
 
 /// Waits until the condition of no alert holds.
 fn nothing_fires(server: &Prometheus) -> anyhow::Result<()> {
-    until(|| {
+    try_eventually_blocking(SCRAPED, || {
         for (name, expression) in rules() {
             let found = server.query(&expression)?;
             ensure!(found.is_empty() || ABOUT_THE_MACHINE.contains(&&*name), "{name}: {found:?}");
@@ -171,7 +145,7 @@ fn every_rule_has_data(brokers: &Brokers, server: &Prometheus, at: &Path) -> any
     let manifest = at.join("refused.yaml");
     std::fs::write(&manifest, serde_yaml_ng::to_string(&refused)?)?;
     brokers.run(&format!("subscription apply -f {}", manifest.display()))?;
-    until(|| {
+    try_eventually_blocking(SCRAPED, || {
         brokers.run("bench produce --topic orders --records 20")?;
         for (name, expression) in rules() {
             let compared = &expression[..expression.rfind(['>', '<']).expect("a comparison")];
@@ -234,13 +208,13 @@ fn draw(server: &Prometheus, folder: &Path) {
 #[ignore = "needs Prometheus: make e2e"]
 fn every_panel_and_rule_gives_data() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
-    let brokers = Brokers::start(&folder.path().join("data"))?;
+    let brokers = Brokers::start();
     let monitor = brokers.scraper(&["namespace", "pod", "weir_cluster"], false)?;
     let annotations = brokers.scraper(&["namespace", "pod"], true)?;
     let addresses = brokers.scraper(&[], false)?;
     for server in [&monitor, &annotations, &addresses] {
         nothing_fires(server)?;
-        until(|| {
+        try_eventually_blocking(SCRAPED, || {
             let zeros = server.query("weir_records_in_total == 0")?.len();
             ensure!(zeros == 3, "{zeros} brokers count the records of the topic from zero");
             Ok(())
@@ -258,7 +232,7 @@ fn every_panel_and_rule_gives_data() -> anyhow::Result<()> {
     nothing_fires(&monitor)?;
     nothing_is_red(&monitor, folder.path())?;
     // the newest series must have been scraped often enough
-    until(|| {
+    try_eventually_blocking(SCRAPED, || {
         let few = monitor.query(r#"count_over_time(weir_group_lag_seconds[5m]) < 6"#)?;
         ensure!(few.is_empty(), "few scrapes of {few:?}");
         Ok(())

@@ -7,7 +7,6 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
-use std::path::PathBuf;
 use std::time::Duration;
 use tokio::process::Command;
 use weir_e2e::alone::ApiServer;
@@ -146,8 +145,7 @@ impl Session<'_> {
         std::fs::write(&file, config.to_string())?;
 
         let container = &pod.containers[0];
-        let programs = PathBuf::from(std::env::var_os("WEIR_BIN_DIR").context("WEIR_BIN_DIR")?);
-        let mut command = Command::new(programs.join("weir-operator"));
+        let mut command = Command::new(weir_harness::programs().join("weir-operator"));
         command.args(&container.command.as_ref().context("a command")?[1..]);
         for variable in container.env.iter().flatten() {
             // the others are the name and the namespace of the pod

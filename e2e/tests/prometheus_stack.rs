@@ -6,9 +6,10 @@ use serde_json::Value;
 use std::process::Command;
 use weir_crds::Subscription;
 use weir_e2e::dashboards::{Chosen, DASHBOARDS, Watch, show_traffic};
-use weir_e2e::prometheus::{Prometheus, until};
+use weir_e2e::prometheus::{Prometheus, SCRAPED};
 use weir_e2e::prometheus_stack::{self as stack, RELEASE};
 use weir_e2e::{Kubernetes, LONG, NAMESPACE, chart, repository};
+use weir_harness::try_eventually_blocking;
 
 fn install_stack(k: &Kubernetes) -> anyhow::Result<()> {
     let socket = k.home.as_ref().context("needs a local cluster")?.join("node-0/containerd.sock");
@@ -41,7 +42,7 @@ async fn prometheus(k: &Kubernetes) -> anyhow::Result<Prometheus> {
 }
 
 fn has_series(server: &Prometheus, query: &str, wanted: usize) -> anyhow::Result<()> {
-    until(|| {
+    try_eventually_blocking(SCRAPED, || {
         let found = server.query(query)?;
         ensure!(found.len() == wanted, "{query} has not {wanted} series: {found:?}");
         Ok(())
@@ -51,7 +52,7 @@ fn has_series(server: &Prometheus, query: &str, wanted: usize) -> anyhow::Result
 /// Waits until Prometheus has evaluated each rule of the chart, and no alert is even pending.
 fn rules_are_quiet(server: &Prometheus) -> anyhow::Result<()> {
     let wanted = std::fs::read_to_string(chart().join("rules.yaml"))?.matches("- alert:").count();
-    until(|| {
+    try_eventually_blocking(SCRAPED, || {
         let groups = server.get("rules", &[])?;
         let rules: &[Value] = groups["groups"][0]["rules"].as_array().context("no rules")?;
         ensure!(rules.len() == wanted, "Prometheus has {} of {wanted} rules", rules.len());

@@ -175,10 +175,10 @@ async fn columns(server: &ApiServer) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `kubectl` lists resources by their short names and explains fields, if it is installed.
+/// `kubectl` lists resources by their short names and explains fields.
 async fn kubectl_explains(server: &ApiServer) -> anyhow::Result<()> {
     let kubectl = |arguments: &[&str]| {
-        let said = Command::new("kubectl")
+        let said = Command::new(weir_e2e::tool("kubectl"))
             .arg("--kubeconfig")
             .arg(&server.kubeconfig)
             .args(arguments)
@@ -187,10 +187,7 @@ async fn kubectl_explains(server: &ApiServer) -> anyhow::Result<()> {
             String::from_utf8_lossy(&s.stdout).into_owned() + &String::from_utf8_lossy(&s.stderr)
         })
     };
-    let Ok(all) = kubectl(&["get", "weir"]) else {
-        println!("kubectl is not installed: its output was not checked");
-        return Ok(());
-    };
+    let all = kubectl(&["get", "weir"]).context("kubectl")?;
     for name in
         ["streamcluster.weir.dev/default", "topic.weir.dev/load", "subscription.weir.dev/mail"]
     {

@@ -1,9 +1,6 @@
 //! Tests of invalid arguments of `weir-operator`. No run finds an API server.
 
-#[path = "../../broker/server/tests/broker/options/mod.rs"]
-mod options;
-
-use options::Program;
+use weir_harness::options::Program;
 
 const PATH: &str = env!("CARGO_BIN_EXE_weir-operator");
 /// Numbers that are also valid names.

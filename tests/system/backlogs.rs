@@ -1,13 +1,13 @@
 //! Limits of backlogs on three real processes, whose leader is killed.
 
 use crate::cluster::{
-    Cluster, backlog, make_topic, make_topic_of, read_all, refreshed, spec, start, subscribe,
-    until, until_is, weir,
+    backlog, make_topic, make_topic_of, read_all, refreshed, spec, start, subscribe, weir,
 };
 use std::sync::Mutex;
 use weir_client::consumer::Message;
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Error, Record};
+use weir_harness::{Cluster, eventually, eventually_is};
 use weir_proto::v1;
 
 async fn publish(client: &Client, count: u64, bytes: usize) -> Result<(), Error> {
@@ -29,7 +29,7 @@ async fn status(
     holds: impl Fn(&v1::PartitionStatus) -> bool,
 ) -> v1::PartitionStatus {
     let found = Mutex::new(Vec::new());
-    until("the status of t", async || {
+    eventually("the status of t", async || {
         let all = client.describe(&["t".to_owned()]).await.unwrap_or_default();
         found.lock().unwrap().clone_from(&all);
         let holds = all.first().is_some_and(|t| !t.subscriptions.is_empty() && holds(t));
@@ -40,7 +40,7 @@ async fn status(
 }
 
 async fn kill_leader(cluster: &Cluster, client: &Client) {
-    until("t has a leader", async || {
+    eventually("t has a leader", async || {
         let known = refreshed(client).await;
         let leader = known.topic("t").unwrap().partitions[0].leader;
         let leader = known.metadata.brokers.iter().find(|broker| broker.id == leader);
@@ -112,7 +112,7 @@ async fn a_forgotten_subscription_neither_fills_the_disk_nor_blocks_its_topic() 
     );
 
     // A new leader may report a backlog before it has applied the quota to the last messages.
-    until_is("the loss is shown", true, async || {
+    eventually_is("the loss is shown", true, async || {
         let bounded = status(&client, |t| {
             let are_full = t.subscriptions.iter().all(|s| s.backlog_full && s.consumers == 0);
             are_full && t.log_bytes < 5 << 20 && t.subscriptions[0].backlog <= 11
@@ -127,11 +127,11 @@ async fn a_forgotten_subscription_neither_fills_the_disk_nor_blocks_its_topic() 
 
     declare("refuses", refuses, Some(1_000)).await;
     let lost = r#"dropped_messages_total{reason="unused",subscription="default/refuses"} 5"#;
-    until_is("the backlog is counted as lost", true, async || {
-        let pages = futures::future::join_all((0..3).map(|at| cluster.try_get(at, "/metrics")));
+    eventually_is("the backlog is counted as lost", true, async || {
+        let pages = futures::future::join_all((0..3).map(|at| cluster.get(at, "/metrics")));
         pages.await.iter().flatten().any(|page| page.contains(lost))
     })
     .await;
-    until("the topic accepts messages", async || publish(&client, 1, 1).await).await;
+    eventually("the topic accepts messages", async || publish(&client, 1, 1).await).await;
     assert!(backlog(&client, "drops", &["t"]).await > 0, "only the one that was due is deleted");
 }

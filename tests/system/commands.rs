@@ -1,99 +1,17 @@
 //! The command line as users and scripts run it, against an embedded broker with a folder of
 //! manifests.
 
-use crate::cluster::program;
-use crate::lines::{COMMANDS, PATH};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::cluster::{give_input, good, run};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Stdio;
+use std::time::Duration;
+use weir_harness::command_lines::{COMMANDS, PATH};
+use weir_harness::{Cluster, Signal, Spawned, eventually_blocking};
 
-struct Served {
-    child: Child,
-    server: String,
-    said: Value,
-}
-
-impl Served {
-    fn start(data: &Path, manifests: &Path) -> Self {
-        let mut serve = Command::new(program());
-        serve
-            .args(["serve", "--listen", "127.0.0.1:0", "-o", "json", "--data"])
-            .arg(data)
-            .arg("--manifests")
-            .arg(manifests);
-        let mut child = serve
-            .env("WEIR_LOG", "warn")
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let said: Value = serde_json::from_str(&line).unwrap_or_else(|e| panic!("{e}: {line:?}"));
-        let server = said["brokers"][0]["client"].as_str().unwrap().to_owned();
-        Self { child, server, said }
-    }
-
-    /// Runs a command. Returns exit code, standard output and standard error.
-    fn run(&self, args: &[&str], input: impl AsRef<[u8]>) -> (i32, String, String) {
-        let mut command = Command::new(program());
-        command.args(args).env("WEIR_SERVER", &self.server);
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        give_input(&mut child, input.as_ref());
-        let out = child.wait_with_output().unwrap();
-        let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-        (out.status.code().unwrap(), text(out.stdout), text(out.stderr))
-    }
-
-    fn good(&self, args: &[&str], input: impl AsRef<[u8]>) -> String {
-        let (code, out, err) = self.run(args, input);
-        assert_eq!(code, 0, "weir {args:?}: {err}");
-        out
-    }
-
-    fn json(&self, args: &[&str]) -> Value {
-        let out = self.good(args, "");
-        serde_json::from_str(&out).unwrap_or_else(|e| panic!("weir {args:?}: {e}: {out}"))
-    }
-
-    /// Stops the broker and returns its standard error.
-    fn stop(mut self) -> String {
-        assert!(Command::new("kill").arg(self.child.id().to_string()).status().unwrap().success());
-        let mut said = String::new();
-        self.child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-        self.child.wait().unwrap();
-        said
-    }
-}
-
-impl Drop for Served {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// Writes the standard input of a command and closes it. One that needs none may have ended.
-fn give_input(child: &mut Child, input: &[u8]) {
-    if let Err(error) = child.stdin.take().unwrap().write_all(input) {
-        assert_eq!(error.kind(), std::io::ErrorKind::BrokenPipe);
-    }
-}
-
-fn until(what: &str, ask: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !ask() {
-        assert!(begun.elapsed() < Duration::from_secs(120), "{what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+fn json(cluster: &Cluster, args: &[&str]) -> Value {
+    let out = good(cluster, args, "");
+    serde_json::from_str(&out).unwrap_or_else(|e| panic!("weir {args:?}: {e}: {out}"))
 }
 
 const ORDERS: &str = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {name: orders}\n\
@@ -105,17 +23,18 @@ const MAIL: &str = "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata:
 
 #[test]
 fn every_command_succeeds_and_has_output_for_scripts() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let manifests = tempfile::tempdir().unwrap();
     std::fs::write(manifests.path().join("a.yaml"), format!("{ORDERS}---\n{MAIL}")).unwrap();
-    let served = Served::start(data.path(), manifests.path());
-    assert_eq!(served.said["brokers"][0]["id"], 1);
-    until("the manifests are applied", || {
-        served.run(&["subscription", "describe", "mail", "-o", "json"], "").0 == 0
+    let served = Cluster::builder().manifests(&manifests).start();
+    assert_eq!(served.printed["brokers"][0]["id"], 1);
+    eventually_blocking("the manifests are applied", || {
+        run(&served, &["subscription", "describe", "mail", "-o", "json"], "").0 == 0
     });
     // publishing
-    let file = data.path().join("cat.png");
+    let file = served.data.path().join("cat.png");
     std::fs::write(&file, "picture\nof two lines").unwrap();
-    served.good(
+    good(
+        &served,
         &[
             "publish",
             "orders",
@@ -128,20 +47,19 @@ fn every_command_succeeds_and_has_output_for_scripts() {
         ],
         "hello\nagain\n",
     );
-    served.good(&["publish", "orders", "--file", file.to_str().unwrap()], "");
-    let out = served.good(&["publish", "orders", "--delay", "1h", "-o", "json"], "later\n");
+    good(&served, &["publish", "orders", "--file", file.to_str().unwrap()], "");
+    let out = good(&served, &["publish", "orders", "--delay", "1h", "-o", "json"], "later\n");
     let later: Value = serde_json::from_str(&out).unwrap();
     let offset = later["offset"].to_string();
     let (_, _, said) =
-        served.run(&["scheduled", "cancel", "orders", "0", &offset, "--topic-id", "999999"], "");
+        run(&served, &["scheduled", "cancel", "orders", "0", &offset, "--topic-id", "999999"], "");
     assert!(said.contains("re-created"), "it is the id of another topic: {said}");
     let id = later["topicId"].to_string();
-    served.good(&["topic", "apply", "-f", "-"], ORDERS.replace("orders", "plain"));
-    let (code, _, said) = served.run(&["scheduled", "cancel", "plain", "0", "0"], "");
+    good(&served, &["topic", "apply", "-f", "-"], ORDERS.replace("orders", "plain"));
+    let (code, _, said) = run(&served, &["scheduled", "cancel", "plain", "0", "0"], "");
     assert!(code == 1 && said.contains("of default/plain: nothing was scheduled there"), "{said}");
     assert!(
-        served
-            .good(&["scheduled", "cancel", "orders", "0", &offset, "--topic-id", &id], "")
+        good(&served, &["scheduled", "cancel", "orders", "0", &offset, "--topic-id", &id], "")
             .contains("cancelled")
     );
     for (partition, offset, reason, says) in [
@@ -156,15 +74,15 @@ fn every_command_succeeds_and_has_output_for_scripts() {
         ("1", "0", "NO_PARTITION", "there is no partition 1"),
     ] {
         let (code, _, said) =
-            served.run(&["scheduled", "cancel", "orders", partition, offset, "-o", "json"], "");
+            run(&served, &["scheduled", "cancel", "orders", partition, offset, "-o", "json"], "");
         let error: Value = serde_json::from_str(&said).unwrap();
         assert_eq!((code, &error["error"]["reason"]), (1, &reason.into()), "{error}");
         assert!(error["error"]["message"].as_str().unwrap().contains(says), "{error}");
     }
-    let (code, _, said) = served.run(&["scheduled", "cancel", "nope", "0", "0"], "");
+    let (code, _, said) = run(&served, &["scheduled", "cancel", "nope", "0", "0"], "");
     assert!(code == 1 && said.ends_with("topic nope does not exist\n"), "{said}");
     // consuming
-    let read = |args: &[&str]| served.good(&[&["consume"], args].concat(), "");
+    let read = |args: &[&str]| good(&served, &[&["consume"], args].concat(), "");
     let first = read(&["--topic", "orders", "--from", "earliest", "--max", "1", "-o", "json"]);
     let first: Value = serde_json::from_str(&first).unwrap();
     assert_eq!(
@@ -184,24 +102,24 @@ fn every_command_succeeds_and_has_output_for_scripts() {
         "hello\nagain\npicture\nof two lines\n"
     );
     // listing
-    assert!(served.good(&["topic", "list"], "").contains("default/orders"));
-    let topic = served.json(&["topic", "describe", "orders", "-o", "json"]);
+    assert!(good(&served, &["topic", "list"], "").contains("default/orders"));
+    let topic = json(&served, &["topic", "describe", "orders", "-o", "json"]);
     assert_eq!(
         (&topic["partitions"], &topic["assignment"][0]["highWatermark"]),
         (&1.into(), &3.into())
     );
-    assert!(served.good(&["subscription", "list"], "").contains("default/mail"));
-    until("the acknowledgements are stored", || {
-        served.json(&["subscription", "describe", "mail", "-o", "json"])["backlog"] == 0
+    assert!(good(&served, &["subscription", "list"], "").contains("default/mail"));
+    eventually_blocking("the acknowledgements are stored", || {
+        json(&served, &["subscription", "describe", "mail", "-o", "json"])["backlog"] == 0
     });
-    let status = served.json(&["cluster", "status", "-o", "json"]);
+    let status = json(&served, &["cluster", "status", "-o", "json"]);
     assert_eq!(
         (&status["leaderless"], &status["brokers"][0]["name"]),
         (&0.into(), &"weir-0".into())
     );
-    assert!(served.good(&["cluster", "status"], "").contains("weir-0"));
+    assert!(good(&served, &["cluster", "status"], "").contains("weir-0"));
     for shell in ["bash", "zsh", "fish"] {
-        assert!(served.good(&["completions", shell], "").contains("weir"), "{shell}");
+        assert!(good(&served, &["completions", shell], "").contains("weir"), "{shell}");
     }
     // benchmarks
     for args in [
@@ -232,7 +150,7 @@ fn every_command_succeeds_and_has_output_for_scripts() {
         vec!["bench", "consume", "--topic", "orders", "--records", "500"],
         vec!["bench", "latency", "--topic", "orders", "--records", "20", "--rate", "200"],
     ] {
-        let found = served.json(&[args.as_slice(), &["-o", "json"]].concat());
+        let found = json(&served, &[args.as_slice(), &["-o", "json"]].concat());
         for field in ["records", "bytes", "seconds", "records_per_second", "megabytes_per_second"] {
             assert!(found[field].as_f64().is_some_and(|n| n > 0.0), "{args:?}: {found}");
         }
@@ -240,38 +158,39 @@ fn every_command_succeeds_and_has_output_for_scripts() {
             assert!(found["latency_us"][field].is_u64(), "{args:?}: {found}");
         }
     }
-    assert!(served.good(&["topic", "delete", "orders"], "").contains("deleted"));
+    assert!(good(&served, &["topic", "delete", "orders"], "").contains("deleted"));
     // errors have an exit code and a remedy
-    assert_eq!(served.run(&["publish", "nowhere"], "x\n").0, 1);
+    assert_eq!(run(&served, &["publish", "nowhere"], "x\n").0, 1);
     assert_eq!(
-        served.run(&["bench", "produce", "--topic", "t", "--producers", "0"], "").0,
+        run(&served, &["bench", "produce", "--topic", "t", "--producers", "0"], "").0,
         2,
         "an invalid command line"
     );
-    let (code, _, said) = served.run(&["--server", "127.0.0.1:1", "topic", "list"], "");
+    let (code, _, said) = run(&served, &["--server", "127.0.0.1:1", "topic", "list"], "");
     assert!(code != 0 && said.contains("127.0.0.1:1"), "{said}");
 }
 
 #[test]
 fn changed_manifests_are_applied_and_an_invalid_one_does_not_affect_the_others() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let manifests = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| std::fs::write(manifests.path().join(name), text).unwrap();
     write("a.yaml", ORDERS);
-    let served = Served::start(data.path(), manifests.path());
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let served = Cluster::builder().manifests(&manifests).log(&log).start();
     let retention =
-        || served.json(&["topic", "describe", "orders", "-o", "json"])["retentionMs"].as_u64();
-    until("applied", || served.run(&["topic", "describe", "orders"], "").0 == 0);
+        || json(&served, &["topic", "describe", "orders", "-o", "json"])["retentionMs"].as_u64();
+    eventually_blocking("applied", || run(&served, &["topic", "describe", "orders"], "").0 == 0);
     assert_eq!(retention(), Some(3_600_000));
     // changed and changed back
     write("a.yaml", &ORDERS.replace("1h", "2h"));
-    until("changed", || retention() == Some(7_200_000));
+    eventually_blocking("changed", || retention() == Some(7_200_000));
     write("a.yaml", ORDERS);
-    until("the retention is changed back", || retention() == Some(3_600_000));
+    eventually_blocking("the retention is changed back", || retention() == Some(3_600_000));
     // partitions cannot shrink, a filter is invalid, a field is unknown, and a file has a syntax
     // error; valid objects in the same files are applied
     write("a.yaml", &ORDERS.replace("partitions: 1", "partitions: 3"));
-    until("grown", || {
-        served.json(&["topic", "describe", "orders", "-o", "json"])["partitions"] == 3
+    eventually_blocking("grown", || {
+        json(&served, &["topic", "describe", "orders", "-o", "json"])["partitions"] == 3
     });
     write("a.yaml", ORDERS);
     write(
@@ -284,12 +203,13 @@ fn changed_manifests_are_applied_and_an_invalid_one_does_not_affect_the_others()
     );
     write("c.yaml", &ORDERS.replace("orders", "other").replace("partitions", "partitons"));
     write("d.yaml", "kind: [\n");
-    until("the valid objects are applied", || {
-        served.run(&["subscription", "describe", "mail"], "").0 == 0
+    eventually_blocking("the valid objects are applied", || {
+        run(&served, &["subscription", "describe", "mail"], "").0 == 0
     });
     // each error is reported once, and not with every scan
     std::thread::sleep(Duration::from_secs(3));
-    let said = served.stop();
+    served.stop();
+    let said = std::fs::read_to_string(log).unwrap();
     for wrong in [
         "a.yaml:2: topic default/orders: default/orders has 3 partitions; they cannot shrink to 1",
         "b.yaml:2: subscription default/bad: filter, column",
@@ -302,8 +222,7 @@ fn changed_manifests_are_applied_and_an_invalid_one_does_not_affect_the_others()
 
 #[test]
 fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_and_dead_letters() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     let spec = "{topic: orders, mode: shared, priorities: true, filter: 'size > 3', \
         routingKeys: ['*.paid.#', b], ackDeadline: 90s, \
         rate: {messagesPerSecond: 1000, bytesPerSecond: 1Mi, burst: 7}, \
@@ -313,8 +232,8 @@ fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_
         push: {endpoint: 'http://127.0.0.1:1/x', concurrency: 3, timeout: 2s}}";
     let plain = MAIL.replace("mail", "plain");
     let mail = MAIL.replace("{topic: orders, start: earliest}", spec);
-    served.good(&["topic", "apply", "-f", "-"], format!("{ORDERS}---\n{mail}---\n{plain}"));
-    let json = served.json(&["subscription", "describe", "mail", "-o", "json"]);
+    good(&served, &["topic", "apply", "-f", "-"], format!("{ORDERS}---\n{mail}---\n{plain}"));
+    let json = json(&served, &["subscription", "describe", "mail", "-o", "json"]);
     let right = serde_json::json!({"mode": "shared", "priorities": true, "filter": "size > 3", "routingKeys": ["*.paid.#", "b"],
         "messagesPerSecond": 1000, "bytesPerSecond": 1048576, "burst": 7, "ackDeadlineMs": 90000, "minBackoffMs": 100,
         "maxBackoffMs": 300000, "maxInFlight": 500, "maxInFlightPerConsumer": 10, "maxDeliveries": 5,
@@ -322,7 +241,7 @@ fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_
         "pushConcurrency": 3, "pushTimeoutMs": 2000, "messageTtlMs": 7200000, "maxBacklog": 9,
         "maxBacklogBytes": 1048576, "whenFull": "dropOldest", "expireAfterMs": 10800000});
     assert!(has(&json, &right), "{json}");
-    let text = served.good(&["subscription", "describe", "mail"], "");
+    let text = good(&served, &["subscription", "describe", "mail"], "");
     for line in [
         "  mode         shared, by priority",
         "  filter       size > 3",
@@ -336,11 +255,11 @@ fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_
     ] {
         assert!(text.lines().any(|l| l == line), "{line}\n{text}");
     }
-    let json = served.json(&["subscription", "describe", "plain", "-o", "json"]);
+    let json = json(&served, &["subscription", "describe", "plain", "-o", "json"]);
     let right = serde_json::json!({"mode": "exclusive", "filter": null, "routingKeys": [], "messagesPerSecond": null,
         "ackDeadlineMs": 30000, "maxDeliveries": null, "pushEndpoint": null});
     assert!(has(&json, &right), "{json}");
-    let text = served.good(&["subscription", "describe", "plain"], "");
+    let text = good(&served, &["subscription", "describe", "plain"], "");
     assert!(
         text.contains("  mode         exclusive\n")
             && text.contains("  redelivery   at once\n")
@@ -352,11 +271,10 @@ fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_
 
 #[test]
 fn a_reset_shows_the_previous_offsets_and_whether_it_creates_the_group() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
-    served.good(&["topic", "apply", "-f", "-"], ORDERS);
-    served.good(&["publish", "orders"], "a\nb\n");
-    let (code, _, said) = served.run(&["group", "describe", "g"], "");
+    let served = Cluster::start(1);
+    good(&served, &["topic", "apply", "-f", "-"], ORDERS);
+    good(&served, &["publish", "orders"], "a\nb\n");
+    let (code, _, said) = run(&served, &["group", "describe", "g"], "");
     assert!(code == 1 && said.contains("group default/g does not exist"), "{said}");
     for (more, expected) in [
         (&["--to=2", "--dry-run"][..], "2\ngroup g does not exist, and would be created (dry run)"),
@@ -364,57 +282,55 @@ fn a_reset_shows_the_previous_offsets_and_whether_it_creates_the_group() {
         (&["--to=0", "--dry-run"], "0\twas 2\ngroup g is unchanged (dry run)"),
         (&["--to=1"], "1\twas 2\ngroup g moved"),
     ] {
-        let text = served.good(&[&["group", "reset", "g", "--topic=orders"], more].concat(), "");
+        let text = good(&served, &[&["group", "reset", "g", "--topic=orders"], more].concat(), "");
         assert_eq!(text, format!("default/orders/0\toffset {expected}\n"));
     }
 }
 
 #[test]
 fn a_seek_in_the_mode_group_sets_the_offsets_of_the_adopted_group() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     let spec = "mode: group, groupId: billing, holdRetention: true";
     let mail = MAIL.replace("start: earliest", spec);
-    served.good(&["topic", "apply", "-f", "-"], format!("{ORDERS}---\n{mail}"));
-    served.good(&["publish", "orders"], "a\nb\nc\n");
+    good(&served, &["topic", "apply", "-f", "-"], format!("{ORDERS}---\n{mail}"));
+    good(&served, &["publish", "orders"], "a\nb\nc\n");
     let is_at = |offset: u64| {
-        let group = served.json(&["group", "describe", "billing", "-o", "json"]);
+        let group = json(&served, &["group", "describe", "billing", "-o", "json"]);
         assert_eq!(group["partitions"][0]["offset"], offset);
-        until("the subscription follows its group", || {
-            served.json(&["subscription", "describe", "mail", "-o", "json"])["backlog"]
+        eventually_blocking("the subscription follows its group", || {
+            json(&served, &["subscription", "describe", "mail", "-o", "json"])["backlog"]
                 == 3 - offset
         });
     };
-    served.good(&["subscription", "seek", "mail", "--to", "1"], "");
+    good(&served, &["subscription", "seek", "mail", "--to", "1"], "");
     is_at(1);
-    served.good(&["subscription", "snapshot", "mail", "x"], "");
-    served.good(&["subscription", "seek", "mail", "--to", "latest"], "");
+    good(&served, &["subscription", "snapshot", "mail", "x"], "");
+    good(&served, &["subscription", "seek", "mail", "--to", "latest"], "");
     is_at(3);
-    served.good(&["subscription", "seek", "mail", "--to-snapshot", "x"], "");
+    good(&served, &["subscription", "seek", "mail", "--to-snapshot", "x"], "");
     is_at(1);
-    let text = served.good(&["subscription", "describe", "mail"], "");
+    let text = good(&served, &["subscription", "describe", "mail"], "");
     assert!(text.contains("  mode         group billing, holds retention\n"), "{text}");
-    let (code, _, said) = served.run(&["consume", "--subscription", "mail", "--max", "1"], "");
+    let (code, _, said) = run(&served, &["consume", "--subscription", "mail", "--max", "1"], "");
     assert!(code == 1 && said.contains("consume with a Kafka client"), "{said}");
 }
 
 /// Creates a topic `orders` with messages for the keys `a`, `b` and `c`, and subscriptions to it.
-fn with_orders(served: &Served, subscriptions: &str) {
+fn with_orders(served: &Cluster, subscriptions: &str) {
     let orders = ORDERS.replace("partitions: 1", "partitions: 3");
-    served.good(&["topic", "apply", "-f", "-"], format!("{orders}---\n{subscriptions}"));
+    good(served, &["topic", "apply", "-f", "-"], format!("{orders}---\n{subscriptions}"));
     for key in ["a", "b", "c"] {
-        let (_, _, said) = served.run(&["publish", "orders", "--key", key], format!("{key}\n"));
+        let (_, _, said) = run(served, &["publish", "orders", "--key", key], format!("{key}\n"));
         assert_eq!(said, "1 message published to orders\n");
     }
 }
 
 #[test]
 fn consume_until_end_prints_all_messages_and_exits() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     with_orders(&served, MAIL);
     let read = |args: &[&str]| {
-        let out = served.good(&[&["consume", "--until-end", "-o", "raw"], args].concat(), "");
+        let out = good(&served, &[&["consume", "--until-end", "-o", "raw"], args].concat(), "");
         let mut lines: Vec<String> = out.lines().map(str::to_owned).collect();
         lines.sort();
         lines
@@ -427,14 +343,13 @@ fn consume_until_end_prints_all_messages_and_exits() {
 
 #[test]
 fn messages_that_are_refused_become_dead_letters() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     let dead = "mode: shared, deadLetter: {maxDeliveries: 2, topic: dead}, start:";
     let dead = MAIL.replace("start:", dead) + "---\n" + &ORDERS.replace("orders", "dead");
     with_orders(&served, &dead);
     let refused = ["consume", "--subscription", "mail", "--nack", "--until-end", "-o", "raw"];
-    assert_eq!(served.good(&refused, "").lines().count(), 6, "each is delivered twice");
-    let dead = served.good(&["consume", "--topic", "dead", "--until-end", "-o", "raw"], "");
+    assert_eq!(good(&served, &refused, "").lines().count(), 6, "each is delivered twice");
+    let dead = good(&served, &["consume", "--topic", "dead", "--until-end", "-o", "raw"], "");
     let mut dead: Vec<&str> = dead.lines().collect();
     dead.sort_unstable();
     assert_eq!(dead, ["a", "b", "c"]);
@@ -442,20 +357,18 @@ fn messages_that_are_refused_become_dead_letters() {
 
 #[test]
 fn consuming_a_subscription_with_another_consumer_is_refused_with_a_remedy() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     let push = MAIL.replace("mail", "pushed");
     let push = push.replace("start:", "push: {endpoint: 'http://127.0.0.1:1/x'}, start:");
     with_orders(&served, &format!("{MAIL}---\n{push}"));
-    let (code, _, said) = served.run(&["consume", "--subscription", "pushed"], "");
+    let (code, _, said) = run(&served, &["consume", "--subscription", "pushed"], "");
     assert!(code == 1 && said.contains("pushes its messages to http://127.0.0.1:1/x"), "{said}");
     let mut first = Open::start(&served, &["consume", "--subscription", "mail"]);
     let mut line = String::new();
     let mut printed = BufReader::new(first.child.stdout.take().unwrap());
     printed.read_line(&mut line).unwrap(); // It has the subscription now.
-    let (code, _, said) = served.run(&["consume", "--subscription", "mail", "-o", "json"], "");
-    first.child.kill().unwrap();
-    first.child.wait().unwrap();
+    let (code, _, said) = run(&served, &["consume", "--subscription", "mail", "-o", "json"], "");
+    drop(first);
     let error: Value = serde_json::from_str(&said).unwrap();
     assert_eq!((code, &error["error"]["reason"]), (1, &"EXCLUSIVE".into()), "{error}");
     let text = error["error"]["message"].as_str().unwrap();
@@ -464,39 +377,36 @@ fn consuming_a_subscription_with_another_consumer_is_refused_with_a_remedy() {
 
 #[test]
 fn text_of_a_subscription_to_several_topics_names_the_topic_of_each_message() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     let topic = ORDERS.replace("orders", "orders.eu");
     let all = MAIL.replace("topic: orders", "topic: orders.*");
-    served.good(&["topic", "apply", "-f", "-"], format!("{topic}---\n{all}"));
-    served.good(&["publish", "orders.eu", "--key", "alice"], "hello\n");
-    let read = served.good(&["consume", "--subscription", "mail", "--max", "1"], "");
+    good(&served, &["topic", "apply", "-f", "-"], format!("{topic}---\n{all}"));
+    good(&served, &["publish", "orders.eu", "--key", "alice"], "hello\n");
+    let read = good(&served, &["consume", "--subscription", "mail", "--max", "1"], "");
     assert_eq!(read, "default/orders.eu/0/0 alice: hello\n");
     let read = ["consume", "--topic", "orders.eu", "--from", "earliest", "--max", "1"];
-    assert_eq!(served.good(&read, ""), "0/0 alice: hello\n");
+    assert_eq!(good(&served, &read, ""), "0/0 alice: hello\n");
 }
 
 #[test]
 fn a_scheduled_message_is_cancelled_with_the_command_that_was_printed() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
-    served.good(&["topic", "apply", "-f", "-"], ORDERS);
-    let (_, _, said) = served.run(&["publish", "orders", "--delay", "1h"], "later\n");
+    let served = Cluster::start(1);
+    good(&served, &["topic", "apply", "-f", "-"], ORDERS);
+    let (_, _, said) = run(&served, &["publish", "orders", "--delay", "1h"], "later\n");
     assert!(said.starts_with("1 message scheduled for orders; cancel it with `weir "), "{said}");
     let command: Vec<&str> = said.split('`').nth(1).unwrap().split(' ').skip(1).collect();
-    assert_eq!(served.good(&command, ""), "cancelled\n");
-    let (_, _, said) = served.run(&["publish", "orders", "--delay", "1h"], "one\ntwo\n");
+    assert_eq!(good(&served, &command, ""), "cancelled\n");
+    let (_, _, said) = run(&served, &["publish", "orders", "--delay", "1h"], "one\ntwo\n");
     assert!(said.starts_with("2 messages scheduled for orders; with -o json"), "{said}");
 }
 
 #[test]
 fn published_lines_may_contain_any_bytes_except_a_line_feed() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
-    served.good(&["topic", "apply", "-f", "-"], ORDERS);
-    served.good(&["publish", "orders"], b"one\r\n\xff\xfe\0\r\n\n\r\nno line feed");
+    let served = Cluster::start(1);
+    good(&served, &["topic", "apply", "-f", "-"], ORDERS);
+    good(&served, &["publish", "orders"], b"one\r\n\xff\xfe\0\r\n\n\r\nno line feed");
     let read = ["consume", "--topic", "orders", "--from", "earliest", "--max", "5", "-o", "json"];
-    let printed = served.good(&read, "");
+    let printed = good(&served, &read, "");
     let printed: Vec<Value> =
         printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let values: Vec<&Value> = printed.iter().map(|message| &message["value"]).collect();
@@ -510,16 +420,15 @@ fn published_lines_may_contain_any_bytes_except_a_line_feed() {
 
 #[test]
 fn manifests_are_read_from_files_folders_and_standard_input() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/orders.yaml");
-    let (code, applied, said) = served.run(&["topic", "apply", "-f", example], "");
+    let (code, applied, said) = run(&served, &["topic", "apply", "-f", example], "");
     assert_eq!((code, applied.matches(" created").count()), (0, 3), "{applied} {said}");
     assert!(
         said.contains("default/orders gets replicas: 1"),
         "the difference from the manifest is not reported: {said}"
     );
-    let topic = served.json(&["topic", "describe", "orders", "-o", "json"]);
+    let topic = json(&served, &["topic", "describe", "orders", "-o", "json"]);
     assert_eq!((&topic["partitions"], &topic["replicas"]), (&6.into(), &1.into()));
     // a folder: an invalid file is named, and the others are applied
     let folder = tempfile::tempdir().unwrap();
@@ -529,7 +438,8 @@ fn manifests_are_read_from_files_folders_and_standard_input() {
     std::fs::write(folder.path().join("c.yml"), named("c")).unwrap();
     std::fs::write(folder.path().join("notes.txt"), "no manifest").unwrap();
     let path = folder.path().to_str().unwrap();
-    let (code, applied, said) = served.run(&["topic", "apply", "-f", path, "-f", "-"], named("d"));
+    let (code, applied, said) =
+        run(&served, &["topic", "apply", "-f", path, "-f", "-"], named("d"));
     assert_eq!(
         applied,
         "topic default/a created\ntopic default/c created\ntopic default/d created\n"
@@ -540,56 +450,57 @@ fn manifests_are_read_from_files_folders_and_standard_input() {
             && !said.contains("notes.txt"),
         "{said}"
     );
-    let (code, _, said) = served.run(&["topic", "apply", "-f", "-"], "kind: [\n");
+    let (code, _, said) = run(&served, &["topic", "apply", "-f", "-"], "kind: [\n");
     assert!(code == 1 && said.contains("standard input:"), "{said}");
     let empty = tempfile::tempdir().unwrap();
     for path in [empty.path().to_str().unwrap(), "-"] {
-        let (code, _, said) = served.run(&["topic", "apply", "-f", path], "");
+        let (code, _, said) = run(&served, &["topic", "apply", "-f", path], "");
         assert!(
             code == 1 && said.contains("contain no Topic and no Subscription"),
             "{path}: {said}"
         );
     }
-    let (code, _, said) = served.run(&["topic", "apply", "-f", "/nowhere/at all"], "");
+    let (code, _, said) = run(&served, &["topic", "apply", "-f", "/nowhere/at all"], "");
     assert!(code == 1 && said.contains("/nowhere/at all: cannot be read: No such file"), "{said}");
 }
 
 #[test]
 fn the_manifest_in_the_readme_works_unchanged() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     let page =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../README.md")).unwrap();
     let block = page.split("\n```").find(|block| block.contains("\nkind: Subscription\n")).unwrap();
     let (code, applied, said) =
-        served.run(&["subscription", "apply", "-f", "-", "-o", "json"], block);
+        run(&served, &["subscription", "apply", "-f", "-", "-o", "json"], block);
     assert_eq!(code, 0, "{said}");
     assert!(
         applied.contains("default/recommendation") && !said.contains("does not exist"),
         "{applied} {said}"
     );
     let begun = || {
-        served.json(&["subscription", "describe", "recommendation", "-o", "json"])["partitions"]
+        json(&served, &["subscription", "describe", "recommendation", "-o", "json"])["partitions"]
             .clone()
     };
-    until("the subscription starts in all partitions", || {
+    eventually_blocking("the subscription starts in all partitions", || {
         begun().as_array().is_some_and(|list| list.len() == 6)
     });
-    served.good(&["publish", "signups", "--header", "region=us"], "not for it\n");
-    served.good(&["publish", "signups", "--header", "region=eu"], "alice\n");
+    good(&served, &["publish", "signups", "--header", "region=us"], "not for it\n");
+    good(&served, &["publish", "signups", "--header", "region=eu"], "alice\n");
     assert_eq!(
-        served
-            .good(&["consume", "--subscription", "recommendation", "--max", "1", "-o", "raw"], ""),
+        good(
+            &served,
+            &["consume", "--subscription", "recommendation", "--max", "1", "-o", "raw"],
+            ""
+        ),
         "alice\n"
     );
 }
 
 #[test]
 fn draining_a_broker_that_is_needed_is_refused_with_the_reason() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     let refused = |args: &[&str]| {
-        let (code, _, said) = served.run(args, "");
+        let (code, _, said) = run(&served, args, "");
         assert_eq!(code, 1, "weir {args:?}: {said}");
         said
     };
@@ -598,30 +509,32 @@ fn draining_a_broker_that_is_needed_is_refused_with_the_reason() {
     {
         assert!(said.contains(part), "{said}");
     }
-    assert_eq!(served.json(&["cluster", "status", "-o", "json"])["brokers"][0]["phase"], "active");
-    assert!(served.good(&["cluster", "add", "weir-0"], "").contains("has joined"));
-    assert!(served.good(&["cluster", "drain", "1", "--cancel"], "").contains("remains"));
+    assert_eq!(
+        json(&served, &["cluster", "status", "-o", "json"])["brokers"][0]["phase"],
+        "active"
+    );
+    assert!(good(&served, &["cluster", "add", "weir-0"], "").contains("has joined"));
+    assert!(good(&served, &["cluster", "drain", "1", "--cancel"], "").contains("remains"));
     // a broker that has not joined is not counted, and is removed immediately
-    assert!(served.good(&["cluster", "add", "weir-1"], "").contains("registered; start it"));
+    assert!(good(&served, &["cluster", "add", "weir-1"], "").contains("registered; start it"));
     assert!(refused(&["cluster", "drain", "1"]).contains("no other broker is active"));
-    let status = served.json(&["cluster", "status", "-o", "json"]);
+    let status = json(&served, &["cluster", "status", "-o", "json"]);
     let id = status["brokers"].as_array().unwrap().iter().find(|b| b["name"] == "weir-1").unwrap()
         ["id"]
         .to_string();
-    assert!(served.good(&["cluster", "drain", &id], "").contains("removed"));
+    assert!(good(&served, &["cluster", "drain", &id], "").contains("removed"));
 }
 
 #[test]
 fn a_seek_that_is_invalid_for_one_partition_moves_no_partition() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     let two = ORDERS.replace("partitions: 1", "partitions: 3");
-    served.good(&["subscription", "apply", "-f", "-"], format!("{two}---\n{MAIL}"));
+    good(&served, &["subscription", "apply", "-f", "-"], format!("{two}---\n{MAIL}"));
     for key in ["a", "b", "c", "d", "e"] {
-        served.good(&["publish", "orders", "--key", key], "one\n");
+        good(&served, &["publish", "orders", "--key", key], "one\n");
     }
     let positions = || -> Vec<u64> {
-        let json = served.json(&["subscription", "describe", "mail", "-o", "json"]);
+        let json = json(&served, &["subscription", "describe", "mail", "-o", "json"]);
         json["partitions"]
             .as_array()
             .unwrap()
@@ -629,15 +542,18 @@ fn a_seek_that_is_invalid_for_one_partition_moves_no_partition() {
             .map(|p| p["position"].as_u64().unwrap())
             .collect()
     };
-    let most = served.json(&["topic", "describe", "orders", "-o", "json"])["assignment"]
+    let most = json(&served, &["topic", "describe", "orders", "-o", "json"])["assignment"]
         .as_array()
         .unwrap()
         .iter()
         .map(|p| p["highWatermark"].as_u64().unwrap())
         .max()
         .unwrap();
-    let (code, _, said) =
-        served.run(&["subscription", "seek", "mail", "--to", &most.to_string(), "-o", "json"], "");
+    let (code, _, said) = run(
+        &served,
+        &["subscription", "seek", "mail", "--to", &most.to_string(), "-o", "json"],
+        "",
+    );
     let error: Value = serde_json::from_str(&said).unwrap();
     assert_eq!((code, &error["error"]["reason"]), (1, &"OFFSET".into()), "{error}");
     let text = error["error"]["message"].as_str().unwrap();
@@ -647,61 +563,42 @@ fn a_seek_that_is_invalid_for_one_partition_moves_no_partition() {
     );
     assert_eq!(positions(), [0, 0, 0]);
     let (code, _, said) =
-        served.run(&["subscription", "seek", "mail", "--to", "2999-01-01T00:00:00Z"], "");
+        run(&served, &["subscription", "seek", "mail", "--to", "2999-01-01T00:00:00Z"], "");
     assert!(code == 2 && said.contains("--to") && said.contains("is in the future"), "{said}");
-    let (code, _, said) = served.run(&["consume", "--topic", "orders", "--from", "99"], "");
+    let (code, _, said) = run(&served, &["consume", "--topic", "orders", "--from", "99"], "");
     assert!(code == 1 && said.contains("outside of the log of partition "), "{said}");
     assert_eq!(positions(), [0, 0, 0]);
-    served.good(&["subscription", "seek", "mail", "--to", "latest"], "");
+    good(&served, &["subscription", "seek", "mail", "--to", "latest"], "");
     assert_eq!(positions().iter().sum::<u64>(), 5);
 }
 
 /// A running command whose standard input remains open.
 struct Open {
-    child: Child,
+    child: Spawned,
     input: std::process::ChildStdin,
 }
 
 impl Open {
-    fn start(served: &Served, args: &[&str]) -> Self {
-        let mut command = Command::new(program());
-        command.args(args).env("WEIR_SERVER", &served.server);
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
+    fn start(served: &Cluster, args: &[&str]) -> Self {
+        let mut weir = served.weir();
+        weir.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = Spawned::new(&mut weir);
         let input = child.stdin.take().unwrap();
         Self { child, input }
     }
 
     /// Waits until the command ends by itself. Returns exit code and standard error.
-    fn ends(mut self, what: &str) -> (i32, String) {
-        let begun = Instant::now();
-        let status = loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                break status;
-            }
-            if begun.elapsed() > Duration::from_secs(20) {
-                let _ = self.child.kill();
-                panic!("{what}: the command does not end");
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        };
-        let mut said = String::new();
-        self.child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-        drop(self.input);
-        (status.code().unwrap(), said)
+    fn ends(mut self) -> (i32, String) {
+        let output = self.child.output_within(Duration::from_secs(20));
+        (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
     }
 }
 
 #[test]
 fn a_failed_publish_exits_while_standard_input_is_open() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     let small = ORDERS.replace("spec: {", "spec: {maxMessageBytes: '200', ");
-    served.good(&["topic", "apply", "-f", "-"], &small);
+    good(&served, &["topic", "apply", "-f", "-"], &small);
     let long = "x".repeat(1_000);
     for (args, line, says) in [
         (
@@ -721,7 +618,7 @@ fn a_failed_publish_exits_while_standard_input_is_open() {
         let mut open = Open::start(&served, args);
         // the command may have ended already
         let _ = open.input.write_all(format!("{line}\n").as_bytes());
-        let (code, said) = open.ends(&format!("weir {args:?}"));
+        let (code, said) = open.ends();
         assert!(code == 1 && said.contains(says), "weir {args:?}: {code} {said}");
     }
     // lines are scheduled immediately, before standard input ends
@@ -729,8 +626,10 @@ fn a_failed_publish_exits_while_standard_input_is_open() {
     for offset in 0..2 {
         open.input.write_all(b"later\n").unwrap();
         let status =
-            || served.run(&["scheduled", "cancel", "orders", "0", &offset.to_string()], "").0;
-        until("a line is scheduled while standard input stays open", || status() == 0);
+            || run(&served, &["scheduled", "cancel", "orders", "0", &offset.to_string()], "").0;
+        eventually_blocking("a line is scheduled while standard input stays open", || {
+            status() == 0
+        });
     }
     drop(open.input);
     assert!(open.child.wait().unwrap().success());
@@ -738,40 +637,37 @@ fn a_failed_publish_exits_while_standard_input_is_open() {
 
 #[test]
 fn a_benchmark_ends_when_it_has_nothing_left_to_do() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
-    served.good(&["subscription", "apply", "-f", "-"], format!("{ORDERS}---\n{MAIL}"));
-    served.good(&["publish", "orders"], "one\ntwo\n");
+    let served = Cluster::start(1);
+    good(&served, &["subscription", "apply", "-f", "-"], format!("{ORDERS}---\n{MAIL}"));
+    good(&served, &["publish", "orders"], "one\ntwo\n");
     let share =
         ["bench", "share", "--subscription", "mail", "--consumers", "1", "--records", "1000"];
-    let (code, said) = Open::start(&served, &share).ends("a backlog of two messages");
+    let (code, said) = Open::start(&served, &share).ends();
     assert!(code == 1 && said.contains("delivered 2 messages, 1000 were requested"), "{said}");
     // The second record of each key would be due after more than a minute.
     let verify = ["bench", "verify", "--topic", "orders", "--seconds", "1"];
     let verify = [&verify[..], &["--keys", "100", "--rate", "1"]].concat();
-    let (code, said) = Open::start(&served, &verify).ends("one second");
+    let (code, said) = Open::start(&served, &verify).ends();
     assert_eq!(code, 0, "{said}");
 }
 
 #[test]
 fn a_signal_ends_the_publishing_of_bench_verify_which_then_verifies_its_records() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
-    served.good(&["topic", "apply", "-f", "-"], ORDERS);
+    let served = Cluster::start(1);
+    good(&served, &["topic", "apply", "-f", "-"], ORDERS);
     let mut verify = Open::start(&served, &["bench", "verify", "--topic=orders", "--seconds=3600"]);
-    served.good(&["consume", "--topic=orders", "--from=earliest", "--max=1"], "");
-    kill_process(Pid::from_child(&verify.child), Signal::INT).unwrap();
+    good(&served, &["consume", "--topic=orders", "--from=earliest", "--max=1"], "");
+    verify.child.process().signal(Signal::INT);
     let output = verify.child.stdout.take().unwrap();
-    let (code, errors) = verify.ends("a signal");
+    let (code, errors) = verify.ends();
     let verdict = std::io::read_to_string(output).unwrap();
     assert!(code == 0 && verdict.contains(" 0 failed; 0 lost"), "{verdict}{errors}");
 }
 
 #[test]
 fn a_port_that_is_not_for_clients_is_reported_with_its_service_and_the_right_port() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
-    let port = |kind: &str| served.said["brokers"][0][kind].as_str().unwrap().to_owned();
+    let served = Cluster::start(1);
+    let port = |kind: &str| served.printed["brokers"][0][kind].as_str().unwrap().to_owned();
     let web = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let other = web.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
@@ -792,18 +688,19 @@ fn a_port_that_is_not_for_clients_is_reported_with_its_service_and_the_right_por
         (port("metrics"), http1),
         (other, http1),
     ] {
-        let (code, _, said) = served.run(&["--server", &server, "topic", "list", "-o", "json"], "");
+        let (code, _, said) =
+            run(&served, &["--server", &server, "topic", "list", "-o", "json"], "");
         let error: Value = serde_json::from_str(&said).unwrap();
         assert_eq!((code, &error["error"]["reason"]), (1, &"WRONG_PORT".into()), "{error}");
         let expected = format!("{server} is not a client port of a broker: {what}{right}");
         assert_eq!(error["error"]["message"], expected);
     }
     let tls = format!("https://{}", port("client"));
-    let (_, _, said) = served.run(&["--server", &tls, "topic", "list"], "");
+    let (_, _, said) = run(&served, &["--server", &tls, "topic", "list"], "");
     assert!(said.contains("this port does not use TLS"), "{said}");
     // the admin port announces the address for clients
-    served.good(&["--server", &port("admin"), "topic", "apply", "-f", "-"], ORDERS);
-    served.good(&["--server", &port("admin"), "publish", "orders"], "one\n");
+    good(&served, &["--server", &port("admin"), "topic", "apply", "-f", "-"], ORDERS);
+    good(&served, &["--server", &port("admin"), "publish", "orders"], "one\n");
     let read = [
         "--server",
         &port("admin"),
@@ -817,7 +714,7 @@ fn a_port_that_is_not_for_clients_is_reported_with_its_service_and_the_right_por
         "-o",
         "raw",
     ];
-    assert_eq!(served.good(&read, ""), "one\n");
+    assert_eq!(good(&served, &read, ""), "one\n");
 }
 
 /// Returns the row of docs/cli.md for the output of a command.
@@ -844,9 +741,8 @@ fn fields<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
 
 #[test]
 fn json_output_has_the_documented_fields_and_errors_are_json_too() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
-    let file = data.path().join("a.yaml");
+    let served = Cluster::start(1);
+    let file = served.data.path().join("a.yaml");
     std::fs::write(
         &file,
         format!(
@@ -855,7 +751,7 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
         ),
     )
     .unwrap();
-    let (file, wrong) = (file.to_str().unwrap().to_owned(), data.path().join("b.yaml"));
+    let (file, wrong) = (file.to_str().unwrap().to_owned(), served.data.path().join("b.yaml"));
     std::fs::write(
         &wrong,
         ORDERS.replace("orders", "dead").replace("partitions: 1", "partitions: many"),
@@ -967,7 +863,7 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
         } else {
             "a message\n".to_owned()
         };
-        let out = served.good(&words, &input);
+        let out = good(&served, &words, &input);
         let printed: Value =
             serde_json::from_str(&out).unwrap_or_else(|e| panic!("weir {words:?}: {e}: {out}"));
         assert!(
@@ -1003,7 +899,7 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
         (&["bench", "consume", "--topic", "nowhere"], 1, "NO_TOPIC", "nowhere does not exist"),
         (&["serve", "--listen", "0.0.0.0:1", "--data", "x"], 2, "USAGE", "add --secure"),
     ] {
-        let (ended, _, said) = served.run(&[args, &["--output=json"]].concat(), "");
+        let (ended, _, said) = run(&served, &[args, &["--output=json"]].concat(), "");
         let error: Value =
             serde_json::from_str(&said).unwrap_or_else(|e| panic!("weir {args:?}: {e}: {said}"));
         assert_eq!(
@@ -1020,15 +916,13 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
 
 #[test]
 fn the_latest_value_of_a_key_is_printed_also_after_a_restart() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
-    served.good(&["topic", "apply", "-f", "-"], format!("{ORDERS}---\n{ADDRESSES}"));
-    served.good(&["publish", "addresses", "--key", "ann"], "Oslo\nRome\n");
-    assert_eq!(served.good(&["topic", "get", "addresses", "ann"], ""), "Rome\n");
-    served.good(&["publish", "addresses", "--key", "ann"], "Bern\n");
-    served.stop();
-    let served = Served::start(data.path(), manifests.path());
-    let printed = served.json(&["topic", "get", "addresses", "ann", "-o", "json"]);
+    let served = Cluster::start(1);
+    good(&served, &["topic", "apply", "-f", "-"], format!("{ORDERS}---\n{ADDRESSES}"));
+    good(&served, &["publish", "addresses", "--key", "ann"], "Oslo\nRome\n");
+    assert_eq!(good(&served, &["topic", "get", "addresses", "ann"], ""), "Rome\n");
+    good(&served, &["publish", "addresses", "--key", "ann"], "Bern\n");
+    let served = served.stop().start();
+    let printed = json(&served, &["topic", "get", "addresses", "ann", "-o", "json"]);
     let expected = serde_json::json!({"topic": "default/addresses", "offset": 2, "value": "Bern"});
     assert!(has(&printed, &expected), "{printed}");
     let (mut found, documented) = (Vec::new(), documented("topic get") + &documented("consume"));
@@ -1036,7 +930,7 @@ fn the_latest_value_of_a_key_is_printed_also_after_a_restart() {
     assert_eq!(found.iter().find(|field| !documented.contains(&format!("`{field}`"))), None);
     for (topic, reason) in [("addresses", "NO_KEY"), ("orders", "NOT_COMPACTED"), ("x", "NO_TOPIC")]
     {
-        let (code, _, error) = served.run(&["topic", "get", topic, "bob", "-o", "json"], "");
+        let (code, _, error) = run(&served, &["topic", "get", topic, "bob", "-o", "json"], "");
         assert!(code == 1 && error.contains(reason), "{error}");
     }
 }
@@ -1055,10 +949,10 @@ fn has(value: &Value, part: &Value) -> bool {
 }
 
 /// Runs a command whose standard output is this file. Returns exit code and standard error.
-fn writes_to(server: &str, args: &[&str], path: &str) -> (i32, String) {
+fn writes_to(cluster: &Cluster, args: &[&str], path: &str) -> (i32, String) {
     let file = std::fs::OpenOptions::new().write(true).open(path).unwrap();
-    let mut command = Command::new(program());
-    command.args(args).env("WEIR_SERVER", server).env("WEIR_LOG", "warn");
+    let mut command = cluster.weir();
+    command.args(args).env("WEIR_LOG", "warn");
     command.stdin(Stdio::piped()).stdout(file).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     give_input(&mut child, b"a message\n");
@@ -1068,25 +962,25 @@ fn writes_to(server: &str, args: &[&str], path: &str) -> (i32, String) {
 
 #[test]
 fn output_that_cannot_be_written_is_an_error_of_every_command() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let manifests = tempfile::tempdir().unwrap();
     let file = manifests.path().join("a.yaml");
     let dead = ORDERS.replace("orders", "dead");
     let mail = MAIL.replace("start:", "deadLetter: {maxDeliveries: 5, topic: dead}, start:");
     std::fs::write(&file, format!("{ORDERS}---\n{dead}---\n{mail}")).unwrap();
     let file = file.to_str().unwrap();
-    let served = Served::start(data.path(), manifests.path());
-    until("the manifests are applied", || {
-        served.run(&["subscription", "describe", "mail"], "").0 == 0
+    let served = Cluster::builder().manifests(&manifests).start();
+    eventually_blocking("the manifests are applied", || {
+        run(&served, &["subscription", "describe", "mail"], "").0 == 0
     });
-    served.good(&["publish", "orders"], "one\ntwo\nthree\n");
-    served.good(&["topic", "apply", "-f", "-"], ADDRESSES);
-    served.good(&["publish", "addresses", "--key", "ann"], "Oslo\n");
-    served.good(&["subscription", "snapshot", "mail", "before"], "");
-    served.good(&["publish", "orders", "--delay", "1h"], "later\nmuch later\n");
+    good(&served, &["publish", "orders"], "one\ntwo\nthree\n");
+    good(&served, &["topic", "apply", "-f", "-"], ADDRESSES);
+    good(&served, &["publish", "addresses", "--key", "ann"], "Oslo\n");
+    good(&served, &["subscription", "snapshot", "mail", "before"], "");
+    good(&served, &["publish", "orders", "--delay", "1h"], "later\nmuch later\n");
     std::fs::write(format!("{file}.policy"), crate::security::POLICY).unwrap();
     let key = weir_security::jwt::Signer::generate().key().jwk;
     std::fs::write(format!("{file}.jwks"), format!(r#"{{"keys": [{key}]}}"#)).unwrap();
-    let (one, three) = (data.path().join("one"), data.path().join("three"));
+    let (one, three) = (served.data.path().join("one"), served.data.path().join("three"));
     let with_path = |line: &&[&str]| -> Vec<String> {
         let path = if line[0] == "serve" { one.to_str().unwrap() } else { file };
         line.iter().map(|word| word.replace(PATH, path)).collect()
@@ -1102,36 +996,28 @@ fn output_that_cannot_be_written_is_an_error_of_every_command() {
     ];
     for line in more.iter().chain(COMMANDS).map(with_path) {
         let line: Vec<&str> = line.iter().map(String::as_str).collect();
-        let (code, said) = writes_to(&served.server, &line, "/dev/full");
+        let (code, said) = writes_to(&served, &line, "/dev/full");
         let right = "cannot write output: No space left on device (os error 28)";
         assert!(said.matches(right).count() == 1, "weir {line:?}: {said:?}");
         assert_eq!(code, 1, "weir {line:?}");
     }
     // a command does not fail if only standard error cannot be written
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let mut command = Command::new(program());
-    command
-        .args(["publish", "dead", "--file", file])
-        .env("WEIR_SERVER", &served.server)
-        .stderr(full);
-    assert!(command.status().unwrap().success());
+    let status = served.weir().args(["publish", "dead", "--file", file]).stderr(full).status();
+    assert!(status.unwrap().success());
 }
 
 #[test]
 fn a_command_whose_output_pipe_is_closed_exits_silently() {
-    let (data, manifests) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = Served::start(data.path(), manifests.path());
+    let served = Cluster::start(1);
     for args in [
         &["completions", "bash"][..],
         &["--help"],
         &["cluster", "status"],
         &["topic", "list", "-o", "json"],
     ] {
-        let mut weir = Command::new(program());
-        weir.args(args)
-            .env("WEIR_SERVER", &served.server)
-            .stdin(Stdio::null())
-            .stderr(Stdio::piped());
+        let mut weir = served.weir();
+        weir.args(args).stdin(Stdio::null()).stderr(Stdio::piped());
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader); // as `weir completions bash | true` may
         let out = weir.stdout(writer).spawn().unwrap().wait_with_output().unwrap();

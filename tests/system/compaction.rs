@@ -1,7 +1,7 @@
 //! Compaction under load: its cost, and the keys that remain after faults. `make compaction` runs
-//! these tests, and docs/measurements.md has their figures.
+//! these tests, and docs/performance.md has their figures.
 
-use crate::cluster::{self, Cluster, PATIENCE, disk_bytes, in_sync, make_topic_of, until};
+use crate::cluster::{self, empty, in_sync, make_topic_of};
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use weir_checker::{Event, History, Log, RecordPosition};
 use weir_client::consumer::{Message, latest};
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Record};
+use weir_harness::{Cluster, PATIENCE, Signal, disk_bytes, eventually, eventually_is};
 use weir_proto::v1;
 
 const BROKERS: [&str; 3] = ["weir-0", "weir-1", "weir-2"];
@@ -41,8 +42,7 @@ struct Load {
 
 impl Load {
     async fn start(policy: v1::CleanupPolicy, keys: u64) -> (Cluster, Self) {
-        let cluster = Cluster::start(3);
-        let client = Client::new(&cluster.servers).unwrap();
+        let (cluster, client) = empty(3);
         let cleanup = (policy == v1::CleanupPolicy::Compact).then(|| v1::Cleanup {
             policy: policy.into(),
             max_lag_ms: Some(10_000),
@@ -104,11 +104,11 @@ impl Load {
         let [frozen, behind] = [(); 2].map(|()| BROKERS[others.next().unwrap()]);
         without(cluster, behind, async {
             self.publish(1).await;
-            cluster.signal(frozen, "-STOP");
+            cluster.signal(frozen, Signal::STOP);
         });
         let client = Client::new(cluster.printed["brokers"][at]["client"].as_str().unwrap());
         let client = client.unwrap();
-        cluster::until_is("the broker leads", Some(at), async || leader(&client).await).await;
+        eventually_is("the broker leads", Some(at), async || leader(&client).await).await;
         let messages = cluster::read_all(&client, "t", 1).await;
         for key in (0..self.keys).step_by(self.keys as usize / 500) {
             let found = latest(&client, "t", None, key.to_string()).await.unwrap();
@@ -116,7 +116,7 @@ impl Load {
             assert_eq!(found.as_ref().map(written).as_ref(), expected, "key {key}");
         }
         assert_eq!(leader(&client).await, Some(at));
-        cluster.signal(frozen, "-CONT");
+        cluster.signal(frozen, Signal::CONT);
         let records: Vec<_> = messages.iter().map(|m| (m.offset, written(m))).collect();
         let mut found: BTreeMap<u64, Written> = BTreeMap::new();
         found.extend(records.iter().map(|(_, written)| (written.1, *written)));
@@ -149,22 +149,9 @@ fn without(cluster: &Cluster, name: &str, meanwhile: impl Future<Output = ()>) {
     tokio::task::block_in_place(|| cluster.kill_and(name, run));
 }
 
-/// Returns the sum of the series of a broker that begin with a text.
+/// Returns a metric of a broker, or 0 while it is down.
 async fn metric(cluster: &Cluster, at: usize, prefix: &str) -> u64 {
-    let text = cluster.try_get(at, "/metrics").await.unwrap_or_default();
-    let lines = text.lines().filter(|line| line.starts_with(prefix));
-    lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
-}
-
-/// Returns the peak of a broker's resident memory in MiB, and its processor time in seconds.
-fn usage(cluster: &Cluster, name: &str) -> (u64, f64) {
-    let pid = cluster.pid(name).unwrap();
-    let file = |name| std::fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap();
-    let (status, stat) = (file("status"), file("stat"));
-    let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap();
-    let ticks = stat.rsplit_once(')').unwrap().1.split_whitespace().skip(11).take(2);
-    let ticks: f64 = ticks.map(|ticks| ticks.parse::<f64>().unwrap()).sum();
-    (peak.parse::<u64>().unwrap() / 1024, ticks / 100.0)
+    weir_harness::metric(&cluster.get(at, "/metrics").await.unwrap_or_default(), prefix) as u64
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,32 +160,29 @@ async fn only_the_last_value_of_each_key_remains_of_a_load() {
     use v1::CleanupPolicy::{Compact, Delete};
     for (policy, keys) in [(Delete, 1_000), (Compact, 1_000), (Compact, 100_000)] {
         let (cluster, mut load) = Load::start(policy, keys).await;
-        let disks = || BROKERS.map(|name| disk_bytes(&cluster.data.path().join(name)) >> 20);
-        let begun = std::time::Instant::now();
         load.publish(300).await;
-        let (seconds, before) = (begun.elapsed().as_secs(), disks());
         let removed = if policy == Compact { load.records - load.live_keys() } else { 0 };
         for at in 0..3 {
             let now = async || metric(&cluster, at, REMOVED).await;
-            cluster::until_is("all other records are removed", removed, now).await;
+            eventually_is("all other records are removed", removed, now).await;
         }
         tokio::time::sleep(RELEASE).await;
-        let (mib, live) = (load.bytes >> 20, load.live_keys());
-        println!("{policy:?}, {keys} keys, {live} live: {mib} MiB of values in {seconds} s");
-        for (at, after) in disks().into_iter().enumerate() {
+        // the largest value among the brokers
+        let mut most = [0f64; 5];
+        for (at, name) in BROKERS.into_iter().enumerate() {
             let share = async |direction| {
                 let series = format!("weir_compaction_bytes_total{{direction=\"{direction}\"}}");
                 metric(&cluster, at, &series).await as f64 / load.bytes as f64
             };
-            let (read, written) = (share("read").await, share("written").await);
-            let (passes, (memory, cpu)) =
-                (metric(&cluster, at, PASSES).await, usage(&cluster, BROKERS[at]));
-            println!(
-                "  {}: memory {memory} MiB, processor {cpu:.1} s, disk {} then {after} MiB, \
-                 {passes} passes, {read:.2} bytes read and {written:.2} written for each byte",
-                BROKERS[at], before[at]
-            );
+            let broker = cluster.process(name).unwrap();
+            let disk = (disk_bytes(&cluster.data.path().join(name)) >> 20) as f64;
+            let cpu = broker.cpu_time().as_secs_f64();
+            let own = [broker.peak_mib(), cpu, share("read").await, share("written").await, disk];
+            most = std::array::from_fn(|figure| most[figure].max(own[figure]));
         }
+        let name = if policy == Compact { format!("{keys} keys") } else { "no compaction".into() };
+        let [peak, cpu, read, written, disk] = most;
+        println!("figure: {name} | {peak:.0} | {cpu:.1} | {read:.2} | {written:.2} | {disk}");
     }
 }
 
@@ -222,7 +206,7 @@ async fn every_replica_has_the_last_values_after_kills_an_absence_and_a_lost_vol
             let passes = metric(&cluster, 1, PASSES).await;
             load.publish(15).await;
             let has_passed = async || metric(&cluster, 1, PASSES).await > passes;
-            cluster::until_is("a pass has ended", true, has_passed).await;
+            eventually_is("a pass has ended", true, has_passed).await;
         }
     });
     load.publish(20).await;
@@ -233,9 +217,9 @@ async fn every_replica_has_the_last_values_after_kills_an_absence_and_a_lost_vol
     for at in 0..3 {
         let series = format!("{REMOVED}{{reason=\"tombstone\"}}");
         let has_removed = async || metric(&cluster, at, &series).await > 0;
-        cluster::until_is("tombstones are removed", true, has_removed).await;
+        eventually_is("tombstones are removed", true, has_removed).await;
     }
-    until("only the last values remain", async || {
+    eventually("only the last values remain", async || {
         let records = cluster::read_all(&client, "t", 1).await.len() as u64;
         (records == load.live_keys()).then_some(()).ok_or(records)
     })

@@ -2,13 +2,14 @@
 //! their folder in `WEIR_RELEASED_DIR`.
 
 use crate::cluster::writer::{Writer, check};
-use crate::cluster::{PATIENCE, free_port, program, until};
 use crate::stored::{FOLDER, Recording, Shell};
 use serde_json::Value;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use weir_client::Client;
+use weir_harness::{Addresses, Broker, PATIENCE, Spawned, eventually, free_address};
 
 /// Recording of the last release. Its topic `load` is empty.
 const RELEASE: &str = "0.1.0";
@@ -22,97 +23,66 @@ fn released() -> PathBuf {
 }
 
 fn current() -> PathBuf {
-    Path::new(program()).parent().unwrap().canonicalize().unwrap()
-}
-
-/// A process that is killed when the test ends.
-struct Process(Child);
-
-impl Process {
-    /// Sends SIGTERM, and waits until the process has ended without an error. Returns its standard
-    /// output, if that is a pipe.
-    fn terminate(&mut self) -> String {
-        let pid = self.0.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
-        let output = self.0.stdout.take().map(|pipe| std::io::read_to_string(pipe).unwrap());
-        let output = output.unwrap_or_default();
-        assert!(self.0.wait().unwrap().success(), "{output}");
-        output
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+    weir_harness::programs().canonicalize().unwrap()
 }
 
 /// Three processes of `weir-broker`, each of any version.
 struct Brokers {
-    running: Vec<Process>,
+    running: Vec<Broker>,
     data: tempfile::TempDir,
-    /// First of the ports. Each broker has ten: for clients, peers, administrators, metrics, Kafka.
-    port: u16,
+    addresses: [Addresses; 3],
+    kafka: [SocketAddr; 3],
 }
 
 impl Brokers {
     fn start(recording: &Recording, programs: &Path) -> Self {
-        let data = tempfile::tempdir().unwrap();
-        recording.unpack(data.path());
-        let mut brokers = Self { running: Vec::new(), data, port: free_port() };
+        let mut brokers = Self {
+            running: Vec::new(),
+            data: tempfile::tempdir().unwrap(),
+            addresses: [(); 3].map(|()| Addresses::free()),
+            kafka: [(); 3].map(|()| free_address()),
+        };
+        recording.unpack(brokers.data.path());
         brokers.running = (0..3).map(|at| brokers.spawn(at, programs)).collect();
         brokers
     }
 
-    fn port(&self, at: usize, listener: u16) -> u16 {
-        self.port + 10 * at as u16 + listener
-    }
-
-    fn address(&self, at: usize, listener: u16) -> String {
-        format!("127.0.0.1:{}", self.port(at, listener))
-    }
-
-    fn spawn(&self, at: usize, programs: &Path) -> Process {
+    fn spawn(&self, at: usize, programs: &Path) -> Broker {
         let name = format!("weir-{at}");
         let settings = self.data.path().join(format!("{name}.yaml"));
         let common = std::fs::read_to_string(format!("{FOLDER}/settings.yaml")).unwrap();
         let kafka = "name: kafka, protocol: kafka, tls: Off, authentication: [anonymous]";
-        let port = self.port(at, 4);
+        let port = self.kafka[at].port();
         std::fs::write(&settings, format!("{common}- {{{kafka}, port: {port}}}\n")).unwrap();
-        let peers = [0, 1, 2].map(|peer| format!("weir-{peer}={}", self.address(peer, 1)));
+        let peers = [0, 1, 2].map(|peer| format!("weir-{peer}={}", self.addresses[peer].peer));
         let mut broker = Command::new(programs.join("weir-broker"));
-        broker.args(["--name", &name, "--peers", &peers.join(",")]).env("WEIR_LOG", "error");
-        broker.arg("--data").arg(self.data.path().join(&name)).arg("--settings").arg(settings);
-        for (number, listener) in (0..).zip(["client", "peer", "admin", "metrics"]) {
-            broker.arg(format!("--{listener}-listen={}", self.address(at, number)));
-        }
-        Process(broker.spawn().unwrap())
+        broker.args(["--name", &name, "--peers", &peers.join(",")]).arg("--settings").arg(settings);
+        Broker::spawn(&mut broker, &self.data.path().join(&name), self.addresses[at])
     }
 
     fn replace(&mut self, at: usize, programs: &Path) {
-        self.running[at].terminate();
+        self.running[at].stop();
         self.running[at] = self.spawn(at, programs);
     }
 
     /// Returns the program that each broker runs, according to the kernel.
     fn programs(&self) -> Vec<PathBuf> {
-        let program = |of: &Process| std::fs::read_link(format!("/proc/{}/exe", of.0.id()));
-        self.running.iter().map(|process| program(process).expect("the broker runs")).collect()
+        let program = |of: &Broker| of.child.process().file("exe").read_link();
+        self.running.iter().map(|broker| program(broker).expect("the broker runs")).collect()
     }
 
     fn shell(&self, programs: PathBuf) -> Shell {
-        let servers = [0, 1, 2].map(|at| self.address(at, 0)).join(",");
-        Shell { programs, servers, kafka: self.address(0, 4) }
+        let servers = self.addresses.map(|at| at.client.to_string()).join(",");
+        Shell { programs, servers, kafka: self.kafka[0].to_string() }
     }
 }
 
 /// Starts `weir bench verify`, which publishes until it is terminated, and then reads its records.
-fn verify(shell: &Shell, topic: &str) -> Process {
+fn verify(shell: &Shell, topic: &str) -> Spawned {
     let mut weir = Command::new(shell.programs.join("weir"));
     weir.args(["bench", "verify", "--topic", topic, "--seconds", "3600", "--rate", "100"]);
     weir.args(["--size", "100", "-o", "json", "--server", &shell.servers]);
-    Process(weir.stdout(Stdio::piped()).spawn().unwrap())
+    Spawned::new(weir.stdout(Stdio::piped()))
 }
 
 /// Waits until a topic has more records.
@@ -122,15 +92,17 @@ async fn grows(client: &Client, topic: &str) {
         partitions.iter().map(|partition| partition.high_watermark).sum::<u64>()
     };
     let before = count().await;
-    until("records are published", async || match count().await {
+    eventually("records are published", async || match count().await {
         now if now >= before + 100 => Ok(()),
         now => Err(now),
     })
     .await;
 }
 
-fn assert_verified(mut verify: Process) {
-    let mut report: Value = serde_json::from_str(&verify.terminate()).unwrap();
+fn assert_verified(mut verify: Spawned) {
+    let output = verify.terminate();
+    assert!(output.status.success(), "{output:?}");
+    let mut report: Value = serde_json::from_slice(&output.stdout).unwrap();
     report.as_object_mut().unwrap().remove("pauses");
     println!("the released client: {report}");
     assert!(report["acknowledged"].as_u64().unwrap() > 0, "{report}");

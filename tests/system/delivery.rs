@@ -1,16 +1,14 @@
 //! A message that no handler saw costs no delivery attempt, a dead letter that cannot return holds
 //! back no other, and waiting messages that do are reported.
 
-use crate::cluster::{
-    Cluster, PATIENCE, delete_topic, make_topic, program, read_all, refreshed, spec, start,
-    subscribe, until_is, weir,
-};
+use crate::cluster::{delete_topic, make_topic, read_all, refreshed, spec, start, subscribe, weir};
 use std::process::Command;
 use std::time::Duration;
 use tokio::time::timeout;
 use weir_client::producer::Producer;
 use weir_client::subscriber::{Options, Subscriber};
 use weir_client::{Client, Record};
+use weir_harness::{Cluster, PATIENCE, eventually_is, program};
 use weir_proto::v1;
 use weir_proto::v1::subscriber_client::SubscriberClient;
 
@@ -38,7 +36,7 @@ async fn publish(client: &Client, topic: &str, count: usize, record: Record) {
 }
 
 async fn until_dead(client: &Client, count: usize) {
-    until_is("dead letters", count, async || read_all(client, "dead", 1).await.len()).await;
+    eventually_is("dead letters", count, async || read_all(client, "dead", 1).await.len()).await;
 }
 
 /// Receives messages, which must be first deliveries, and returns their offsets.
@@ -124,7 +122,7 @@ async fn run_until_poisoned(cluster: &Cluster, poison: u64) -> Vec<u64> {
     };
     let seen = tokio::task::spawn_blocking(run).await.unwrap();
     let streams = async || metric(cluster, "weir_open_streams").await;
-    until_is("open streams", Some(0), streams).await;
+    eventually_is("open streams", Some(0), streams).await;
     seen
 }
 
@@ -170,7 +168,7 @@ async fn a_subscription_is_reported_as_stalled_while_waiting_messages_stop_later
     let series =
         r#"weir_subscription_stalled{partition="0",subscription="default/s",topic="default/t"}"#;
     let stalled = async || metric(&cluster, series).await;
-    until_is("a backlog is no stall", Some(0), &stalled).await;
+    eventually_is("a backlog is no stall", Some(0), &stalled).await;
 
     let options = Options { credit: 10_000, ..Default::default() };
     let mut subscriber = Subscriber::open(&client, "s", options).await.unwrap();
@@ -179,12 +177,12 @@ async fn a_subscription_is_reported_as_stalled_while_waiting_messages_stop_later
             next.unwrap().nack(Some(Duration::from_secs(3_600)));
         }
     });
-    until_is("the bound is reached", Some(1), &stalled).await;
+    eventually_is("the bound is reached", Some(1), &stalled).await;
     let described = weir(&cluster, &["subscription", "describe", "s", "-o", "json"]);
     assert!(described.contains(r#""stalledBy":"waiting""#), "{described}");
 
     weir(&cluster, &["subscription", "seek", "s", "--to", "latest"]);
-    until_is("no message is held back", Some(0), &stalled).await;
+    eventually_is("no message is held back", Some(0), &stalled).await;
 }
 
 /// Makes dead letters of the next messages of `s`.

@@ -1,64 +1,29 @@
-//! Numbered faults with real processes. Other faults are tested elsewhere: 1, 8 (killed processes)
-//! and 13 in `processes.rs`, 10 and 14 in `replicas.rs`, 4 to 6 in `single.rs` of the simulation,
-//! 16 to 18 in the operator's tests and end to end, 19 in `subscriptions.rs`.
+//! Faults of real processes: pauses, lost majorities, power losses, failed syncs, volumes that were
+//! rolled back, and clocks that jump.
 
 use crate::cluster;
 use crate::cluster::power::Power;
 use crate::cluster::writer::{Writer, check};
 use crate::cluster::{
-    Cluster, Down, PATIENCE, in_sync, make_subscription, make_topic, make_topic_of, pid_of,
-    program, read_all, refreshed, replaced_stores, until, weir,
+    empty, in_sync, launch, leader, make_topic, make_topic_of, preferred_replicas_lead,
+    replaced_stores, start,
 };
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::Path;
 use std::time::{Duration, Instant};
 use weir_checker::Event;
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Error, Record, proto as v1};
+use weir_harness::{Cluster, PATIENCE, Signal, eventually};
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_records as records;
 
-/// Returns id and name of the broker that leads the topic's first partition.
-async fn leader(client: &Client, topic: &str) -> (u64, String) {
-    let end = Instant::now() + PATIENCE;
-    loop {
-        let cluster = refreshed(client).await;
-        let id = cluster.topic(topic).map_or(0, |t| t.partitions[0].leader);
-        if let Some(broker) = cluster.metadata.brokers.iter().find(|b| b.id == id) {
-            return (id, broker.name.clone());
-        }
-        assert!(Instant::now() < end, "{topic} has no leader");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
-/// Returns the leader once it has not changed for longer than the transfer back to the preferred
-/// replica takes. While the disk of the preferred replica is slow, another replica leads.
-async fn settled_leader(client: &Client, topic: &str) -> (u64, String) {
-    let end = Instant::now() + PATIENCE;
-    let (mut found, mut since) = (leader(client, topic).await, Instant::now());
-    while since.elapsed() < Duration::from_secs(7) {
-        assert!(Instant::now() < end, "the leader of {topic} does not settle");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        let now = leader(client, topic).await;
-        if now != found {
-            (found, since) = (now, Instant::now());
-        }
-    }
-    found
-}
-
-async fn another_leads(client: &Client, topic: &str, than: u64) -> Duration {
+pub(crate) async fn another_leads(client: &Client, topic: &str, than: u64) -> Duration {
     let begun = Instant::now();
-    while leader(client, topic).await.0 == than {
-        assert!(begun.elapsed() < PATIENCE, "broker {than} still leads");
-    }
+    eventually("another broker leads", async || leader(client, topic).await.0 != than).await;
     begun.elapsed()
 }
 
-async fn publish(client: &Client, topic: &str, within: Duration) -> Result<(), Error> {
+pub(crate) async fn publish(client: &Client, topic: &str, within: Duration) -> Result<(), Error> {
     let options = Options { deadline: within, ..Default::default() };
     let producer = Producer::open(client, topic, options).await?;
     let record = Record { value: Some("v".into()), ..Default::default() };
@@ -66,17 +31,17 @@ async fn publish(client: &Client, topic: &str, within: Duration) -> Result<(), E
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_02_no_publish_fails_when_a_follower_is_killed() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+async fn no_publish_fails_when_a_follower_is_killed() {
+    let (cluster, client) = empty(3);
     let writer = Writer::start(&client, "t", 1).await;
     let mut stayed = 0;
     for _ in 0..3 {
-        let before = settled_leader(&client, "t").await;
+        preferred_replicas_lead(&client, Some("t")).await;
+        let before = leader(&client, "t").await;
         let follower = ["weir-0", "weir-1", "weir-2"].into_iter().find(|n| *n != before.1).unwrap();
         writer.surge().await;
         writer.take_gap();
-        let pid = cluster.pid(follower);
+        let pid = cluster.process(follower);
         cluster.kill(follower);
         writer.wait_for_acks(1_000).await;
         println!("a follower killed: longest gap in a key's acks {:?}", writer.take_gap());
@@ -105,15 +70,14 @@ async fn refusal_of(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_03_a_paused_leader_acknowledges_nothing_afterwards_and_names_its_successor() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+async fn a_paused_leader_acknowledges_nothing_afterwards_and_names_its_successor() {
+    let (cluster, client) = empty(3);
     let writer = Writer::start(&client, "t", 1).await;
     writer.surge().await;
     let (old, name) = leader(&client, "t").await;
     let address = client.cluster().address(old).unwrap();
     let publisher = PublisherClient::new(client.channel(&address).unwrap());
-    cluster.signal(&name, "-STOP");
+    cluster.signal(&name, Signal::STOP);
     // a batch that is refused with NOT_LEADER is not stored; the state of the others is unknown
     let mut attempts = Vec::new();
     let mut attempt = || {
@@ -129,24 +93,20 @@ async fn fault_03_a_paused_leader_acknowledges_nothing_afterwards_and_names_its_
     let asked_while_stopped = tokio::spawn(attempt().0);
     let took = another_leads(&client, "t", old).await;
     tokio::time::sleep(Duration::from_secs(10).saturating_sub(took)).await;
-    cluster.signal(&name, "-CONT");
+    cluster.signal(&name, Signal::CONT);
     // batches that it accepts before it learns of the new leader are refused afterwards
-    let end = Instant::now() + PATIENCE;
     let mut refused_for_good = Vec::new();
-    loop {
+    eventually("it names its successor", async || {
         let (refusal, value) = attempt();
         let v1::Error { reason, leader: named, .. } = refusal.await.unwrap_or_default();
         if reason == "NOT_LEADER" {
             refused_for_good.push(Event::Refused { value });
         }
         let (new, _) = leader(&client, "t").await;
-        if (reason.as_str(), Some(&named)) == ("NOT_LEADER", client.cluster().address(new).as_ref())
-        {
-            break;
-        }
-        assert!(Instant::now() < end, "{reason} and {named}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        let is_new = client.cluster().address(new).as_ref() == Some(&named);
+        if reason == "NOT_LEADER" && is_new { Ok(()) } else { Err((reason, named)) }
+    })
+    .await;
     asked_while_stopped.await.unwrap();
     println!("a stopped leader was replaced after {took:?}");
     let (mut seen, _) = writer.finish().await;
@@ -155,11 +115,8 @@ async fn fault_03_a_paused_leader_acknowledges_nothing_afterwards_and_names_its_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_07_without_a_majority_nothing_is_acknowledged_and_no_acknowledged_record_is_lost() {
-    let cluster = Down::new().start(|serve| {
-        serve.arg("--no-restart");
-    });
-    let client = Client::new(&cluster.servers).unwrap();
+async fn without_a_majority_nothing_is_acknowledged_and_no_acknowledged_record_is_lost() {
+    let (cluster, client) = launch(Cluster::builder().brokers(3).arg("--no-restart"));
     let writer = Writer::start(&client, "t", 3).await;
     writer.surge().await;
     let (seen, _) = writer.finish().await;
@@ -173,8 +130,8 @@ async fn fault_07_without_a_majority_nothing_is_acknowledged_and_no_acknowledged
         begun.elapsed()
     );
     // an announced leader is forgotten shortly after its broker has failed
-    until("the remaining broker reports that it is not ready", async || {
-        let (ready, metrics) = (cluster.get(2, "/readyz").await, cluster.metrics(2).await);
+    eventually("the remaining broker reports that it is not ready", async || {
+        let (ready, metrics) = (cluster.get(2, "/readyz").await.unwrap(), cluster.metrics(2).await);
         let leaderless = metrics
             .lines()
             .find_map(|l| l.strip_prefix("weir_partitions_leaderless "))
@@ -184,29 +141,26 @@ async fn fault_07_without_a_majority_nothing_is_acknowledged_and_no_acknowledged
         if right { Ok(()) } else { Err((ready, leaderless)) }
     })
     .await;
-    let cluster = cluster.kill_all().start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = launch(cluster.kill_all());
     make_topic(&client, "t", 3, 3).await;
     publish(&client, "other", within).await.expect_err("the topic does not exist");
     check(&client, "t", 3, &seen).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_08_acknowledged_records_survive_a_power_loss_of_all_brokers() {
+async fn acknowledged_records_survive_a_power_loss_of_all_brokers() {
     let power = Power::new();
-    let mut down = Down::new();
+    let mut down = power.preload(Cluster::builder().brokers(3));
     let folder = down.data.path().to_owned();
     for round in 0..4 {
-        let cluster = down.start(|serve| power.preload(serve, &folder));
-        let client = Client::new(&cluster.servers).unwrap();
+        let (cluster, client) = launch(down);
         let topic = format!("t{round}");
         let writer = Writer::start(&client, &topic, 3).await;
         writer.surge().await;
         down = cluster.kill_all();
         let seen = writer.abandon();
         let cut = power.cut(&folder);
-        let cluster = down.start(|serve| power.preload(serve, &folder));
-        let client = Client::new(&cluster.servers).unwrap();
+        let (cluster, client) = launch(down);
         let begun = Instant::now();
         make_topic(&client, &topic, 3, 3).await;
         let serving = begun.elapsed();
@@ -222,7 +176,7 @@ async fn fault_08_acknowledged_records_survive_a_power_loss_of_all_brokers() {
 
 /// Shows that the disk does lose unsynced data: records of a topic with `quorumMemory` are lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_08_unsynced_records_are_lost_in_a_power_loss() {
+async fn unsynced_records_are_lost_in_a_power_loss() {
     let power = Power::new();
     let (cluster, client, folder) = power.start();
     let spec =
@@ -234,8 +188,7 @@ async fn fault_08_unsynced_records_are_lost_in_a_power_loss() {
     let seen = writer.abandon();
     // a replica that kept almost its whole log could have every acknowledged record
     power.cut_keeping(&folder, 50);
-    let cluster = down.start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
+    let (_cluster, client) = launch(down);
     leader(&client, "t").await;
     let report = cluster::writer::report(&client, "t", 1, &seen).await;
     println!(
@@ -259,7 +212,7 @@ fn tear(folder: &std::path::Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_09_the_leader_replaces_a_torn_unsynced_tail() {
+async fn the_leader_replaces_a_torn_unsynced_tail() {
     let power = Power::new();
     let (cluster, client, folder) = power.start();
     let writer = Writer::start(&client, "t", 3).await;
@@ -268,8 +221,7 @@ async fn fault_09_the_leader_replaces_a_torn_unsynced_tail() {
     let seen = writer.abandon();
     let cut = power.cut(&folder.join("weir-1"));
     tear(&folder.join("weir-1/db"));
-    let cluster = down.start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = launch(down);
     make_topic(&client, "t", 3, 3).await;
     in_sync(&client, "t", 3).await;
     check(&client, "t", 3, &seen).await;
@@ -281,19 +233,15 @@ async fn fault_09_the_leader_replaces_a_torn_unsynced_tail() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_11_a_failed_sync_ends_the_process_and_the_other_brokers_serve() {
+async fn a_failed_sync_ends_the_process_and_the_other_brokers_serve() {
     let power = Power::new();
     let (cluster, client, folder) = power.start();
     let writer = Writer::start(&client, "t", 3).await;
     writer.surge().await;
     let (_, name) = leader(&client, "t").await;
-    let before = cluster.pid(&name).unwrap();
+    let before = cluster.process(&name).unwrap();
     power.fail(&folder.join(&name));
-    let end = Instant::now() + PATIENCE;
-    while cluster.pid(&name) == Some(before) {
-        assert!(Instant::now() < end, "the broker still runs although its disk does not sync");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the broker ends", async || !before.runs()).await;
     writer.take_gap();
     tokio::time::sleep(Duration::from_secs(5)).await;
     println!(
@@ -305,290 +253,6 @@ async fn fault_11_a_failed_sync_ends_the_process_and_the_other_brokers_serve() {
     let (seen, _) = writer.finish().await;
     in_sync(&client, "t", 3).await;
     check(&client, "t", 3, &seen).await;
-}
-
-/// A small file system, which is unmounted when this value is dropped.
-struct Small(PathBuf);
-
-impl Small {
-    fn mount(at: PathBuf, mib: u32) -> Option<Self> {
-        std::fs::create_dir_all(&at).unwrap();
-        let size = format!("size={mib}m");
-        let mounted =
-            Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&at).status();
-        if !mounted.as_ref().is_ok_and(|status| status.success()) {
-            println!("file systems cannot be mounted here (root can): not tested");
-        }
-        mounted.is_ok_and(|status| status.success()).then_some(Self(at))
-    }
-}
-
-impl Drop for Small {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
-    }
-}
-
-/// Starts three brokers, each on a small file system. Returns `None` if file systems cannot be
-/// mounted.
-fn on_small_disks() -> Option<(Cluster, Client, [Small; 3])> {
-    let down = Down::new();
-    let [a, b, c] =
-        ["weir-0", "weir-1", "weir-2"].map(|name| Small::mount(down.data.path().join(name), 800));
-    let (Some(a), Some(b), Some(c)) = (a, b, c) else { return None };
-    let cluster = down.start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
-    Some((cluster, client, [a, b, c]))
-}
-
-/// Fills a broker's disk with a file. The file takes the space that is free at the beginning, and
-/// not the space that the broker frees meanwhile.
-fn fill(cluster: &Cluster, name: &str) -> PathBuf {
-    let ballast = cluster.data.path().join(name).join("ballast");
-    let file = std::fs::File::create(&ballast).unwrap();
-    let disk = rustix::fs::statvfs(&ballast).unwrap();
-    let mut left = disk.f_bavail * disk.f_frsize;
-    // the broker writes, too, so less space may be left by now
-    while rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, left).is_err() {
-        left -= left / 64;
-    }
-    ballast
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn fault_12_leadership_moves_off_a_full_disk_until_space_is_free_again() {
-    let Some((cluster, client, small)) = on_small_disks() else { return };
-    let writer = Writer::start(&client, "t", 3).await;
-    writer.surge().await;
-    let (id, name) = leader(&client, "t").await;
-    writer.surge_for(Duration::from_secs(2));
-    let ballast = fill(&cluster, &name);
-    let took = another_leads(&client, "t", id).await;
-    writer.take_gap();
-    tokio::time::sleep(Duration::from_secs(4)).await;
-    println!(
-        "a full disk: another led after {took:?}; longest gap in a key's acks since {:?}",
-        writer.take_gap()
-    );
-    writer.wait_for_acks(1).await; // two of three disks have free space
-    std::fs::remove_file(ballast).unwrap();
-    let (seen, _) = writer.finish().await;
-    in_sync(&client, "t", 3).await;
-    check(&client, "t", 3, &seen).await;
-    let down = cluster.kill_all();
-    drop(small);
-    drop(down);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn fault_12_publishers_are_refused_while_a_majority_of_the_disks_is_full() {
-    let Some((cluster, client, small)) = on_small_disks() else { return };
-    make_topic(&client, "t", 1, 3).await;
-    make_topic(&client, "asked", 1, 3).await;
-    // A low rate, so that a broker that ends in the middle of a write can open its store again
-    // within its reserve.
-    let writer = Writer::start_on(&client, "t").await;
-    make_subscription(&client, "reader", "asked", v1::SubscriptionMode::Exclusive).await;
-    for _ in 0..3 {
-        publish(&client, "asked", PATIENCE).await.unwrap();
-    }
-    let ballast = ["weir-1", "weir-2"].map(|name| fill(&cluster, name));
-    let begun = Instant::now();
-    until("publishers are refused because disks are full", async || {
-        match publish(&client, "asked", Duration::from_secs(3)).await {
-            Err(Error::Refused { code: tonic::Code::ResourceExhausted, reason, .. })
-                if reason == "DISK_FULL" =>
-            {
-                Ok(())
-            }
-            other => Err(other),
-        }
-    })
-    .await;
-    println!("two of three disks are full: publishers were refused after {:?}", begun.elapsed());
-    // Small writes still succeed: retention could free no space without acknowledgements.
-    until("acknowledgements are kept", async || {
-        let seen = client.describe(&["asked".to_owned()]).await.map_err(|e| e.to_string())?;
-        let position = seen.iter().flat_map(|p| &p.subscriptions).map(|s| s.position).max();
-        // A second consumer takes further messages if it starts before the first one's
-        // acknowledgements are stored.
-        if position >= Some(3) {
-            return Ok(());
-        }
-        // Acknowledgements wait, too, while their reserve is used up. A consumer that leaves
-        // meanwhile returns its messages to the next one, which waits if there are none.
-        let consume = ["5", program(), "--server", &cluster.servers, "consume", "--subscription"];
-        let next = Command::new("timeout").args(consume).args(["reader", "--max", "3"]).output();
-        Err(format!("{position:?}, {next:?}"))
-    })
-    .await;
-    assert!(
-        publish(&client, "asked", Duration::from_secs(3)).await.is_err(),
-        "a record was accepted before there was free space"
-    );
-    ballast.iter().for_each(|b| std::fs::remove_file(b).unwrap());
-    until("publishing succeeds again", async || {
-        publish(&client, "asked", Duration::from_secs(3)).await
-    })
-    .await;
-    let (seen, _) = writer.finish().await;
-    in_sync(&client, "t", 3).await;
-    check(&client, "t", 1, &seen).await;
-    let down = cluster.kill_all();
-    drop(small);
-    drop(down);
-}
-
-/// Size of the smallest disk that a broker accepts, in MiB.
-const DISK_MIB_MIN: u32 = 512;
-
-/// Publishes batches of one record as fast as they are accepted, until `stop` is set or the
-/// connection is lost. Returns the number of acknowledged batches.
-async fn flood(servers: String, bytes: usize, stop: Arc<AtomicBool>) -> u64 {
-    let channel = Client::new(&servers).unwrap().channel(&servers).unwrap();
-    let value: Vec<u8> = (0..bytes).map(|_| fastrand::u8(..)).collect();
-    let record = records::Record { value: Some(value.into()), ..Default::default() };
-    let batch = records::encode(&[record], records::Compression::None, None).unwrap();
-    let (to, batches) = tokio::sync::mpsc::channel(64);
-    let sender = tokio::spawn(async move {
-        for id in 1.. {
-            let batch = v1::PublishBatch {
-                id,
-                topic: "t".into(),
-                batch: batch.clone(),
-                partition: Some(0),
-                ..Default::default()
-            };
-            if stop.load(Ordering::Relaxed) || to.send(batch).await.is_err() {
-                return;
-            }
-        }
-    });
-    let mut publisher = PublisherClient::new(channel);
-    let mut count = 0;
-    let batches = tokio_stream::wrappers::ReceiverStream::new(batches);
-    let mut acks = publisher.publish_stream(batches).await.unwrap().into_inner();
-    while let Ok(Some(ack)) = acks.message().await {
-        match ack.outcome.unwrap() {
-            v1::publish_ack::Outcome::BaseOffset(_) => count += 1,
-            v1::publish_ack::Outcome::Error(error) => {
-                assert!(["DISK_FULL", "OVERLOADED"].contains(&&*error.reason), "{error:?}");
-            }
-        }
-    }
-    sender.abort();
-    count
-}
-
-/// Publishers that never pause.
-struct Flood {
-    stop: Arc<AtomicBool>,
-    publishers: Vec<tokio::task::JoinHandle<u64>>,
-}
-
-impl Flood {
-    /// Publishes until the disk is full and for three more seconds, and checks that the broker
-    /// still runs.
-    async fn fill(cluster: &Cluster, client: &Client, bytes: usize) -> Self {
-        let before = pid_of(cluster.data.path());
-        let stop = Arc::new(AtomicBool::new(false));
-        let publishers = (0..4)
-            .map(|_| tokio::spawn(flood(cluster.servers.clone(), bytes, stop.clone())))
-            .collect();
-        until("publishers are refused because the disk is full", async || {
-            match publish(client, "t", Duration::from_secs(3)).await {
-                Err(Error::Refused { reason, .. }) if reason == "DISK_FULL" => Ok(()),
-                other => Err(other),
-            }
-        })
-        .await;
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        assert!(
-            before.is_some() && pid_of(cluster.data.path()) == before,
-            "the broker ended because its disk was full"
-        );
-        Self { stop, publishers }
-    }
-
-    async fn acknowledged(self) -> u64 {
-        self.stop.store(true, Ordering::Relaxed);
-        let mut sum = 0;
-        for publisher in self.publishers {
-            sum += publisher.await.unwrap();
-        }
-        sum
-    }
-}
-
-/// Fills the smallest disk, part of which is taken by a file, with messages of this size. Kills the
-/// broker meanwhile, and fills the disk again.
-async fn fill_with_messages(bytes: usize, taken_mib: u64) {
-    let down = Down::of(1);
-    let Some(small) = Small::mount(down.data.path().to_owned(), DISK_MIB_MIN) else { return };
-    let ballast = std::fs::File::create(down.data.path().join("ballast")).unwrap();
-    rustix::fs::fallocate(&ballast, rustix::fs::FallocateFlags::empty(), 0, taken_mib << 20)
-        .unwrap();
-    let cluster = down.start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
-    let flood = Flood::fill(&cluster, &client, bytes).await;
-    let down = cluster.kill_all();
-    let mut acknowledged = flood.acknowledged().await;
-    let cluster = down.start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
-    client.connect(PATIENCE).await.unwrap();
-    acknowledged += Flood::fill(&cluster, &client, bytes).await.acknowledged().await;
-    let stored = read_all(&client, "t", 1).await.len() as u64;
-    println!(
-        "{} MiB of a disk took {stored} messages of {bytes} bytes until it was full",
-        u64::from(DISK_MIB_MIN) - taken_mib
-    );
-    assert!(stored >= acknowledged && acknowledged > 0, "{acknowledged} of {stored}");
-    weir(&cluster, &["topic", "delete", "t"]);
-    make_topic(&client, "t", 1, 1).await;
-    until("records are accepted once data was deleted", async || {
-        publish(&client, "t", Duration::from_secs(3)).await
-    })
-    .await;
-    let down = cluster.kill_all();
-    drop(small);
-    drop(down);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn fault_12_a_broker_survives_the_smallest_disk_full_of_large_messages_and_starts_again() {
-    fill_with_messages(200_000, 256).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn fault_12_a_broker_survives_the_smallest_disk_full_of_small_messages_and_starts_again() {
-    fill_with_messages(800, 256).await;
-}
-
-#[test]
-fn fault_12_a_disk_that_is_too_small_is_refused_with_its_path() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(small) = Small::mount(folder.path().to_owned(), DISK_MIB_MIN - 1) else { return };
-    let at = folder.path().to_str().unwrap();
-    for brokers in ["1", "3"] {
-        let mut serve = Command::new(program());
-        serve
-            .args(["serve", "--listen", "127.0.0.1:0", "--brokers", brokers, "--data", at])
-            .env("RUST_BACKTRACE", "0");
-        let refused = serve.output().unwrap();
-        let why = String::from_utf8_lossy(&refused.stderr).into_owned();
-        assert_eq!(refused.status.code(), Some(1), "{why}");
-        assert!(
-            [at, "has 511 MiB", "at least 512 MiB"].iter().all(|part| why.contains(part)),
-            "{why}"
-        );
-        assert_eq!(
-            why.matches("at least").count(),
-            1,
-            "the error is not reported exactly once: {why}"
-        );
-    }
-    drop(small);
 }
 
 fn copy_folder(from: &Path, to: &Path) {
@@ -604,17 +268,15 @@ fn copy_folder(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_22_the_store_of_a_rolled_back_volume_is_replaced_and_rebuilt() {
-    let cluster = Down::new().start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
+async fn the_store_of_a_rolled_back_volume_is_replaced_and_rebuilt() {
+    let (cluster, client) = empty(3);
     let writer = Writer::start(&client, "t", 3).await;
     writer.surge().await;
     let (first, _) = writer.finish().await;
     let down = cluster.kill_all();
     let (now, old) = (down.data.path().join("weir-1"), down.data.path().join("copy"));
     copy_folder(&now, &old);
-    let cluster = down.start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = launch(down);
     let writer = Writer::start(&client, "later", 3).await;
     writer.surge().await;
     let (later, _) = writer.finish().await;
@@ -632,8 +294,7 @@ async fn fault_22_the_store_of_a_rolled_back_volume_is_replaced_and_rebuilt() {
     let down = cluster.kill_all();
     std::fs::remove_dir_all(&now).unwrap();
     std::fs::rename(&old, &now).unwrap();
-    let cluster = down.start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
+    let (_cluster, client) = launch(down);
     client.connect(PATIENCE).await.unwrap();
     in_sync(&client, "t", 3).await;
     in_sync(&client, "later", 3).await;
@@ -644,11 +305,9 @@ async fn fault_22_the_store_of_a_rolled_back_volume_is_replaced_and_rebuilt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_22_a_cluster_with_two_of_three_volumes_rolled_back_does_not_start_and_names_both() {
+async fn a_cluster_with_two_of_three_volumes_rolled_back_does_not_start_and_names_both() {
     const OLD: [&str; 2] = ["weir-0", "weir-1"];
-    let cluster = Down::new().start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 3).await;
+    let (cluster, client) = start(3).await;
     publish(&client, "t", PATIENCE).await.unwrap();
     let down = cluster.kill_all();
     let folder = down.data.path().to_owned();
@@ -663,15 +322,14 @@ async fn fault_22_a_cluster_with_two_of_three_volumes_rolled_back_does_not_start
         }
     };
     OLD.iter().for_each(|name| copy_folder(&folder.join(name), &copy(name)));
-    let cluster = down.start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = launch(down);
     let writer = Writer::start(&client, "later", 3).await;
     writer.wait_for_acks(500).await;
     let (later, _) = writer.finish().await;
     let down = cluster.kill_all();
     swap();
     for _ in 0..2 {
-        let said = down.refused();
+        let (_, said) = down.refused();
         assert!(
             said.contains("the volumes of weir-0 and weir-1 were rolled back to older copies"),
             "{said}"
@@ -680,8 +338,7 @@ async fn fault_22_a_cluster_with_two_of_three_volumes_rolled_back_does_not_start
     let replaced = OLD.map(|name| replaced_stores(&folder.join(name)).len());
     assert_eq!(replaced, [0; 2], "stores were replaced that no broker can rebuild");
     swap();
-    let cluster = down.start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
+    let (_cluster, client) = launch(down);
     client.connect(PATIENCE).await.unwrap();
     in_sync(&client, "later", 3).await;
     check(&client, "later", 3, &later).await;
@@ -689,7 +346,7 @@ async fn fault_22_a_cluster_with_two_of_three_volumes_rolled_back_does_not_start
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_15_a_jump_of_the_wall_clock_expires_no_record_early_and_is_not_a_clock_error() {
+async fn a_jump_of_the_wall_clock_expires_no_record_early_and_is_not_a_clock_error() {
     let power = Power::new();
     let (cluster, client, _) = power.start();
     let spec = v1::TopicSpec {

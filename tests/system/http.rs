@@ -1,23 +1,21 @@
 //! curl as the only client of a cluster whose leader is killed.
 
-use crate::cluster::{Cluster, PATIENCE, backlog, make_topic, refreshed, spec, subscribe};
+use crate::cluster::{backlog, launch, make_topic, refreshed, spec, subscribe};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 use weir_client::Client;
+use weir_harness::{Cluster, PATIENCE};
 use weir_proto::v1;
 
 /// Starts brokers with the topic `t`. Also returns the addresses of their HTTP listeners.
 pub(crate) async fn start(brokers: u32, partitions: u32) -> (Cluster, Client, Vec<String>) {
-    let cluster = Cluster::start_with(tempfile::tempdir().unwrap(), brokers, |serve| {
-        serve.args(["--listen", "127.0.0.1:0", "--http-port", "0"]);
-    });
-    let client = Client::new(&cluster.servers).unwrap();
+    let flags = ["--listen", "127.0.0.1:0", "--http-port", "0"];
+    let (cluster, client) = launch(Cluster::builder().brokers(brokers).args(flags));
     make_topic(&client, "t", partitions, brokers).await;
-    let all = cluster.printed["brokers"].as_array().unwrap().iter();
-    let addresses = all.map(|broker| broker["http"].as_str().unwrap().to_owned()).collect();
+    let addresses = cluster.addresses("http");
     (cluster, client, addresses)
 }
 

@@ -1,9 +1,7 @@
 //! What the command line makes of users' input: it acts as meant or says why not, and it never
 //! passes control characters to a terminal.
 
-use crate::cluster::{Cluster, program};
-use std::io::{Seek as _, Write as _};
-use std::process::Command;
+use weir_harness::Cluster;
 
 struct Ran {
     code: Option<i32>,
@@ -12,14 +10,8 @@ struct Ran {
 }
 
 fn run(cluster: &Cluster, line: &str, input: &str) -> Ran {
-    let mut file = tempfile::tempfile().unwrap();
-    file.write_all(input.as_bytes()).unwrap();
-    file.rewind().unwrap();
-    let mut command = Command::new(program());
-    command.args(line.split(' ')).env("WEIR_SERVER", &cluster.servers).stdin(file);
-    let output = command.output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    Ran { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
+    let (code, out, err) = crate::cluster::run(cluster, &Vec::from_iter(line.split(' ')), input);
+    Ran { code: Some(code), out, err }
 }
 
 fn apply(cluster: &Cluster, kind: &str, spec: &str) -> Ran {

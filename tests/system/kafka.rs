@@ -9,8 +9,8 @@ mod scram;
 mod system;
 
 use self::Skill::{AllCodecs, Idempotence, Membership, NewProtocol, Recreation};
-use crate::clients::{built, script};
-use crate::cluster::{self, Cluster, Down, PATIENCE, until};
+use crate::clients::{built, selected};
+use crate::cluster;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -21,6 +21,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 use weir_client::Client;
 use weir_client::consumer::{Message, Pull};
+use weir_harness::{Builder, Cluster, PATIENCE, eventually};
 use weir_proto::v1;
 
 /// What only some clients or their adapters can do.
@@ -62,18 +63,12 @@ type Log = BTreeMap<(u32, u64), u64>;
 /// Builds the selected adapters that have these skills.
 fn adapters(needed: &[Skill]) -> Vec<PathBuf> {
     let able = ADAPTERS.iter().filter(|(_, skills)| needed.iter().all(|s| skills.contains(s)));
-    able.filter_map(|(name, _)| built(name)).collect()
-}
-
-/// Returns the size of a test from an environment variable.
-fn size(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
+    selected(able.map(|(name, _)| *name)).into_iter().map(built).collect()
 }
 
 /// Runs `tests/clients/kafka-probe-go`, and returns its output.
 async fn probe(args: &[&str]) -> String {
-    static PROGRAM: LazyLock<String> =
-        LazyLock::new(|| script("tests/clients/build.sh", "kafka-probe-go").expect("it needs Go"));
+    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| built("kafka-probe-go"));
     let child = Command::new(&*PROGRAM).args(args).stdout(Stdio::piped()).spawn().unwrap();
     let output = child.wait_with_output().await.unwrap();
     assert!(
@@ -108,17 +103,9 @@ struct Program {
 }
 
 impl Brokers {
-    async fn start() -> Self {
-        Self::start_on(Down::new()).await
-    }
-
-    async fn start_on(down: Down) -> Self {
-        let kafka = format!("--kafka={}", down.port + 4);
-        let cluster = down.start(|serve| _ = serve.arg(kafka));
-        let client = Client::new(&cluster.servers).unwrap();
-        let addresses =
-            [0, 1, 2].map(|at| cluster.printed["brokers"][at]["kafka"].as_str().unwrap());
-        Self { bootstrap: addresses.join(","), cluster, client }
+    fn start(serve: Builder) -> Self {
+        let (cluster, client) = cluster::launch(serve);
+        Self { bootstrap: cluster.addresses("kafka").join(","), cluster, client }
     }
 
     /// Reads a topic with Weir's client.
@@ -229,7 +216,7 @@ impl Program {
 
 /// Waits until the consumers together have read all of `log`, and nothing else.
 async fn have_read(consumers: &[Program], log: &Log) {
-    until("the consumers have read the log", async || {
+    eventually("the consumers have read the log", async || {
         let count: usize = consumers.iter().map(|c| c.printed.lock().unwrap().len()).sum();
         if count < log.len() {
             return Err((count, log.len()));

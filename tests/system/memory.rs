@@ -2,9 +2,7 @@
 //! far more than their size, and some refuse every message, so that dead letters are created and
 //! redriven. Its memory must stay within its budgets, and another client must be served meanwhile.
 
-use crate::cluster::{
-    Cluster, PATIENCE, make_topic, make_topic_of, pid_of, program, spec, subscribe,
-};
+use crate::cluster::{make_topic, make_topic_of, spec, subscribe};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
@@ -13,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tonic::transport::{Channel, Endpoint};
 use weir_client::Client;
+use weir_harness::{Cluster, PATIENCE, program, setting};
 use weir_proto::v1;
 use weir_proto::v1::log_client::LogClient;
 use weir_proto::v1::publisher_client::PublisherClient;
@@ -40,21 +39,12 @@ const REDRIVEN_MAX: u64 = 10 * REFUSED;
 /// Returns the shortest duration of the load, which `make memory` raises. The load lasts until all
 /// readers that must be served were served.
 fn load_time_min() -> Duration {
-    Duration::from_secs(std::env::var("LOAD_SECONDS").map_or(3, |text| text.parse().unwrap()))
+    Duration::from_secs(setting("LOAD_SECONDS", 3))
 }
 
 /// Returns the resident memory of the broker in MiB.
 fn rss_mib(cluster: &Cluster) -> u64 {
-    status_mib(cluster, "VmRSS")
-}
-
-/// Returns a size from the status of the broker's process, in MiB.
-fn status_mib(cluster: &Cluster, field: &str) -> u64 {
-    let status =
-        std::fs::read_to_string(format!("/proc/{}/status", pid_of(cluster.data.path()).unwrap()))
-            .unwrap();
-    let line = status.lines().find(|l| l.starts_with(field)).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() / 1024
+    cluster.serve().resident_mib() as u64
 }
 
 /// Opens a connection whose flow-control windows hold only a part of one answer.
@@ -441,7 +431,7 @@ async fn concurrent_decompression_bombs_for_a_filter_are_refused_or_skipped_in_b
         pulled.messages[0].offset
     };
     let stored: u64 = futures::future::join_all((0..32).map(attack)).await.iter().sum();
-    let grown_mib = status_mib(&cluster, "VmHWM").saturating_sub(before);
+    let grown_mib = (cluster.serve().peak_mib() as u64).saturating_sub(before);
     println!("{stored} bombs were stored and skipped; memory grew by {grown_mib} MiB at most");
     assert!(grown_mib <= 300, "{grown_mib} MiB");
 }

@@ -2,8 +2,8 @@
 //! re-created under the same name is a different topic for its earlier clients.
 
 use crate::cluster::{
-    Cluster, PATIENCE, change, delete_subscription, delete_topic, make_topic, read_all, refreshed,
-    spec, start, subscribe, until, weir,
+    change, delete_subscription, delete_topic, empty, make_topic, read_all, refreshed, spec, start,
+    subscribe, weir,
 };
 use std::time::{Duration, Instant, SystemTime};
 use tonic::Code;
@@ -12,6 +12,7 @@ use weir_client::producer::{Options, Producer};
 use weir_client::schedule::{cancel, schedule};
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Error, Record};
+use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1;
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_proto::v1::subscriber_client::SubscriberClient;
@@ -57,8 +58,7 @@ fn soon() -> SystemTime {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_s_topic_is_not_internal_whatever_its_name_ends_with() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = empty(3);
     let longest = "x".repeat(253);
     for name in ["jobs", "jobs.scheduled", &longest] {
         make_topic(&client, name, 1, 3).await;
@@ -73,7 +73,7 @@ async fn a_user_s_topic_is_not_internal_whatever_its_name_ends_with() {
         schedule(&client, topic, vec![(record("later"), soon())]).await.unwrap();
     }
     for topic in ["jobs", &longest] {
-        until("the scheduled message is published", async || {
+        eventually("the scheduled message is published", async || {
             let seen = values(&client, topic).await;
             if seen == ["later"] { Ok(()) } else { Err(seen) }
         })
@@ -100,7 +100,7 @@ async fn a_user_s_topic_is_not_internal_whatever_its_name_ends_with() {
         .map(|n| (Record { key: Some(format!("{n}").into()), ..record("keyed") }, soon()))
         .collect();
     schedule(&client, "jobs", keyed).await.unwrap();
-    until("all messages are published", async || {
+    eventually("all messages are published", async || {
         let seen = read_all(&client, "jobs", 3).await;
         let partitions: std::collections::BTreeSet<u32> =
             seen.iter().map(|m| m.partition).collect();
@@ -127,7 +127,7 @@ async fn a_user_s_topic_is_not_internal_whatever_its_name_ends_with() {
     }
     delete_topic(&client, "jobs").await;
     // (any broker is asked, and it may receive the change a moment later)
-    until("its schedule is deleted, too", async || {
+    eventually("its schedule is deleted, too", async || {
         let left = weir(&cluster, &["topic", "list", "--all", "-o", "json"]);
         if left.matches("weir-system/scheduled-").count() == 2 { Ok(()) } else { Err(left) }
     })
@@ -136,9 +136,7 @@ async fn a_user_s_topic_is_not_internal_whatever_its_name_ends_with() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_cannot_use_internal_objects() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (cluster, client) = start(1).await;
     make_topic(&client, "dead", 1, 1).await;
     let with_dead = v1::SubscriptionSpec {
         dead_letter_topic: "dead".into(),
@@ -252,9 +250,7 @@ async fn clients_cannot_use_internal_objects() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reader_by_offset_gets_an_error_when_its_topic_is_re_created() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (cluster, client) = start(1).await;
     publish(&client, "t", &["a", "b"]).await;
     let (sender, mut reader) = tokio::sync::mpsc::channel(16);
     tokio::spawn(read_partition(client.clone(), "t".into(), 0, From::Earliest, false, sender));
@@ -310,9 +306,7 @@ async fn a_reader_by_offset_gets_an_error_when_its_topic_is_re_created() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_of_a_deleted_topic_get_an_error_that_names_the_deletion() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (_cluster, client) = start(1).await;
     subscribe(&client, "s", spec("t", v1::SubscriptionMode::Exclusive)).await.unwrap();
     publish(&client, "t", &["a"]).await;
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
@@ -332,9 +326,7 @@ async fn readers_of_a_deleted_topic_get_an_error_that_names_the_deletion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_gets_an_error_when_its_topic_is_re_created_and_then_uses_the_new_one() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (_cluster, client) = start(1).await;
     let producer = Producer::open(&client, "t", Options::default()).await.unwrap();
     let unused = Producer::open(&client, "t", Options::default()).await.unwrap();
     for value in ["a", "b"] {
@@ -358,8 +350,7 @@ async fn a_producer_gets_an_error_when_its_topic_is_re_created_and_then_uses_the
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acks_seeks_and_cancellations_for_the_earlier_topic_do_not_affect_a_re_created_one() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = empty(1);
     make_topic(&client, "t.one", 1, 1).await;
     // a subscription with a pattern outlives the topic
     subscribe(&client, "s", spec("t.*", v1::SubscriptionMode::Shared)).await.unwrap();
@@ -542,8 +533,7 @@ async fn a_topic_that_is_re_created_on_three_brokers_has_a_leader_each_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_of_deleted_objects_are_removed() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = empty(1);
     for name in ["t", "kept"] {
         make_topic(&client, name, 1, 1).await;
         publish(&client, name, &["a"]).await;
@@ -560,7 +550,7 @@ async fn metrics_of_deleted_objects_are_removed() {
             .map(str::to_owned)
             .collect::<Vec<_>>()
     };
-    until("the dead letter is counted", async || {
+    eventually("the dead letter is counted", async || {
         let seen = series("weir_dead_letters_total").await;
         if seen.iter().any(|l| l.contains("\"default/t\"")) { Ok(()) } else { Err(seen) }
     })
@@ -575,8 +565,7 @@ async fn metrics_of_deleted_objects_are_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_with_a_name_of_kafka_is_used_like_any_other() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (_cluster, client) = empty(3);
     let (topic, other_case, dead) = ("_Orders..EU-", "_orders..eu-", "Dead_Letters");
     for name in [topic, other_case, dead] {
         make_topic(&client, name, 1, 3).await;
@@ -591,7 +580,7 @@ async fn a_topic_with_a_name_of_kafka_is_used_like_any_other() {
     subscribe(&client, "No_Dns", reading(topic)).await.unwrap();
     publish(&client, topic, &["now"]).await;
     schedule(&client, topic, vec![(record("later"), soon())]).await.unwrap();
-    until("the scheduled message is published", async || {
+    eventually("the scheduled message is published", async || {
         let seen = values(&client, topic).await;
         if seen == ["now", "later"] { Ok(()) } else { Err(seen) }
     })

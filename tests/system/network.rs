@@ -3,10 +3,10 @@
 use crate::cluster;
 use crate::cluster::net::{Net, inside};
 use crate::cluster::writer::{Writer, check};
-use crate::cluster::{PATIENCE, until};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use weir_client::{Client, proto as v1};
+use weir_harness::{PATIENCE, eventually};
 
 /// Returns broker id and term if the broker at this index leads the only partition of `t`.
 async fn claim(client: &Client, at: usize) -> Option<(u64, u64)> {
@@ -21,16 +21,15 @@ async fn claim(client: &Client, at: usize) -> Option<(u64, u64)> {
 
 /// Returns the index of the leader's broker, and its term.
 async fn leader(client: &Client, among: &[usize]) -> (usize, u64) {
-    let end = Instant::now() + PATIENCE;
-    loop {
+    eventually("the partition has a leader", async || {
         for at in among {
             if let Some((_, term)) = claim(client, *at).await {
-                return (*at, term);
+                return Some((*at, term));
             }
         }
-        assert!(Instant::now() < end, "the partition has no leader");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        None
+    })
+    .await
 }
 
 /// Starts three or five brokers, and a writer to one partition.
@@ -49,12 +48,7 @@ async fn begin(count: usize, replicas: u32) -> (Net, Client, Writer) {
 /// lost.
 async fn end(net: Net, client: Client, writer: Writer, replicas: usize) {
     net.heal();
-    let before = writer.acknowledged();
-    until("publishing succeeds again", async || {
-        let now = writer.acknowledged();
-        if now > before + 1_000 { Ok(()) } else { Err(now) }
-    })
-    .await;
+    writer.wait_for_acks(1_001).await;
     let (seen, unknown) = writer.finish().await;
     println!("{} acknowledged, {unknown} unknown", seen.acknowledged());
     cluster::in_sync(&client, "t", replicas).await;
@@ -63,16 +57,12 @@ async fn end(net: Net, client: Client, writer: Writer, replicas: usize) {
 
 async fn wait_for_more_acks(writer: &Writer) -> Duration {
     let begun = Instant::now();
-    let before = writer.acknowledged();
-    while writer.acknowledged() <= before + 240 {
-        assert!(begun.elapsed() < PATIENCE, "no acks within {PATIENCE:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    writer.wait_for_acks(241).await;
     begun.elapsed()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_04_a_leader_cut_from_its_followers_acknowledges_nothing_and_steps_down() {
+async fn a_leader_cut_from_its_followers_acknowledges_nothing_and_steps_down() {
     if !inside() {
         return;
     }
@@ -96,7 +86,7 @@ async fn fault_04_a_leader_cut_from_its_followers_acknowledges_nothing_and_steps
         .publish(request)
         .await
         .expect_err("a leader without its followers acknowledged a record");
-    until("the old leader steps down", async || claim(&client, old).await.map_or(Ok(()), Err))
+    eventually("the old leader steps down", async || claim(&client, old).await.map_or(Ok(()), Err))
         .await;
     println!("the old leader stepped down {:?} after the cut", cut.elapsed());
     let (new, _) = leader(&client, &others).await;
@@ -106,7 +96,7 @@ async fn fault_04_a_leader_cut_from_its_followers_acknowledges_nothing_and_steps
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_05_after_a_one_way_cut_there_is_one_leader_and_terms_grow_slowly() {
+async fn after_a_one_way_cut_there_is_one_leader_and_terms_grow_slowly() {
     if !inside() {
         return;
     }
@@ -139,7 +129,7 @@ async fn fault_05_after_a_one_way_cut_there_is_one_leader_and_terms_grow_slowly(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_06_with_a_bridge_between_two_sides_each_term_has_one_leader_and_one_side_commits() {
+async fn with_a_bridge_between_two_sides_each_term_has_one_leader_and_one_side_commits() {
     if !inside() {
         return;
     }

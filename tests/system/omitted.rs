@@ -1,8 +1,9 @@
 //! Requests of clients whose contract does not mark `partition` and `offset` as `optional`, so that
 //! they omit a 0.
 
-use crate::cluster::{backlog, make_subscription, make_topic, read_all, start, until_is, weir};
+use crate::cluster::{backlog, make_subscription, make_topic, read_all, start, weir};
 use tonic::transport::Endpoint;
+use weir_harness::eventually_is;
 use weir_proto::v1;
 use weir_records::{Compression, Record};
 
@@ -62,7 +63,7 @@ async fn an_omitted_partition_or_offset_is_zero() {
     assert_eq!(subscriber.acknowledge(ack).await.unwrap().get_ref().acknowledged, 1);
     let range = v1::Nacked { start: 2, end: 3, ..Default::default() };
     subscriber.nack(request!(NackRequest { subscription: "s", offsets: [range] })).await.unwrap();
-    until_is("two are acknowledged", 1, async || backlog(&client, "s", &["t"]).await).await;
+    eventually_is("two are acknowledged", 1, async || backlog(&client, "s", &["t"]).await).await;
     let seek = request!(SeekRequest { subscription: "s", to: v1::seek_request::To::Latest(true) });
     assert_eq!(subscriber.seek(seek).await.unwrap().get_ref().offset, Some(3));
 

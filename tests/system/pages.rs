@@ -8,11 +8,11 @@ use std::process::Command as Process;
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 use weir_broker::Running;
-use weir_broker::config::Config;
 use weir_core::machine::metadata::command::{
     ApplySubscription, ApplyTopic, Command, CommandKind, Placement,
 };
 use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
+use weir_harness::{PATIENCE, broker_config, eventually, program};
 use weir_peer::formation::Identity;
 use weir_proto::v1::metadata_client::MetadataClient;
 use weir_proto::{pages, v1};
@@ -24,7 +24,6 @@ const PARTITIONS: usize = 8;
 const PAGE_BYTES_MAX: usize = 3 << 20;
 /// Default message limit of gRPC clients.
 const USUAL_BYTES_MAX: usize = 4 << 20;
-const PATIENCE: Duration = Duration::from_secs(120);
 
 fn name(at: usize) -> String {
     format!("shop/n{at:0>250}")
@@ -70,13 +69,9 @@ async fn broker(data: &Path, state: &MetadataState) -> Running {
     let identity = Identity { cluster_id: "pages".into(), broker_id: 1, active: true, state };
     store.put_own(weir_store::keys::incarnations::IDENTITY, &identity.encode_to_vec()).unwrap();
     drop(store);
-    let mut arguments = vec!["weir-broker".to_owned(), format!("--data={}", data.display())];
-    arguments.extend(
-        ["client", "peer", "admin", "metrics"]
-            .map(|listener| format!("--{listener}-listen=127.0.0.1:0")),
-    );
-    let running =
-        weir_broker::start(<Config as clap::Parser>::parse_from(arguments)).await.unwrap();
+    let running = weir_broker::start_within(broker_config(data, &[]), weir_harness::MEMORY_LIMIT)
+        .await
+        .unwrap();
     running.ready().await;
     running
 }
@@ -124,22 +119,14 @@ async fn metadata_of_thousands_of_topics_and_subscriptions_reaches_clients_with_
     assert_eq!(names(got.subscriptions.iter().map(|s| &s.name)), names(state.subscriptions.keys()));
     assert!(got.encoded_len() > USUAL_BYTES_MAX, "one page would be enough: {}", got.encoded_len());
     // each partition and each position appears once
-    let begun = Instant::now();
-    let described = loop {
+    let described = eventually("all are described", async || {
         let described = describe(&client).await;
         let positions: usize = described.partitions.iter().map(|p| p.subscriptions.len()).sum();
-        if described.partitions.len() == TOPICS + PARTITIONS
-            && positions == PARTITIONS * SUBSCRIPTIONS
-        {
-            break described;
-        }
-        assert!(
-            begun.elapsed() < PATIENCE,
-            "{} partitions, {positions} positions",
-            described.partitions.len()
-        );
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    };
+        let counts = (described.partitions.len(), positions);
+        let is_whole = counts == (TOPICS + PARTITIONS, PARTITIONS * SUBSCRIPTIONS);
+        if is_whole { Ok(described) } else { Err(counts) }
+    })
+    .await;
     assert!(
         described.encoded_len() > USUAL_BYTES_MAX,
         "one page would be enough: {}",
@@ -181,10 +168,8 @@ async fn metadata_of_thousands_of_topics_and_subscriptions_reaches_clients_with_
         }
     }
     for (kind, count) in [("topic", TOPICS), ("subscription", SUBSCRIPTIONS)] {
-        let list = Process::new(crate::cluster::program())
-            .args(["--server", &address, kind, "list"])
-            .output()
-            .unwrap();
+        let list =
+            Process::new(program()).args(["--server", &address, kind, "list"]).output().unwrap();
         let list = String::from_utf8_lossy(&list.stdout).into_owned();
         assert_eq!(list.lines().filter(|line| line.contains("shop/n")).count(), count, "{kind}");
     }

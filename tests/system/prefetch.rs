@@ -2,12 +2,13 @@
 //! consumer leaves, so they never become dead letters.
 
 use crate::cluster;
-use crate::cluster::{Cluster, PATIENCE, make_topic, read_all, spec, subscribe, until_is, weir};
-use std::process::{Command, Stdio};
+use crate::cluster::{make_topic, read_all, spec, subscribe, weir};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 use weir_client::producer::{Options, Producer};
 use weir_client::subscriber::{self, Delivered, Subscriber};
 use weir_client::{Client, Record};
+use weir_harness::{Cluster, PATIENCE, Spawned, eventually_is};
 use weir_proto::v1;
 
 const COUNT: u64 = 40;
@@ -71,18 +72,14 @@ async fn run_terminated_consumer(cluster: &Cluster) {
             metrics.lines().find_map(|l| l.strip_prefix("weir_open_streams ")).map(str::to_owned);
         line.expect("the metric is there").parse::<u64>().unwrap()
     };
-    until_is("earlier consumers have left", 0, &streams).await;
-    let mut consume = Command::new(cluster::program());
-    consume.args(["consume", "--subscription", "s"]).env("WEIR_SERVER", &cluster.servers);
-    let mut consume = consume.stdout(Stdio::null()).spawn().unwrap();
+    eventually_is("earlier consumers have left", 0, &streams).await;
+    let mut consume =
+        Spawned::new(cluster.weir().args(["consume", "--subscription", "s"]).stdout(Stdio::null()));
     let end = Instant::now() + PATIENCE;
     while streams().await == 0 {
         assert!(Instant::now() < end, "the consumer opens no stream");
     }
-    assert!(
-        Command::new("kill").args(["-TERM", &consume.id().to_string()]).status().unwrap().success()
-    );
-    let status = consume.wait().unwrap();
+    let status = consume.terminate().status;
     assert!(status.success(), "{status}");
 }
 

@@ -2,18 +2,19 @@
 //! checker reads all records at the end.
 
 use crate::cluster::writer::{Writer, check};
-use crate::cluster::{Cluster, PATIENCE, in_sync, make_topic, program, subscribe, until};
+use crate::cluster::{
+    empty, good, in_sync, metadata_shows, start, start_with_partitions, subscribe,
+};
 use std::collections::HashMap;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 use weir_client::{Client, Record};
+use weir_harness::stats::median;
+use weir_harness::{Cluster, PATIENCE};
 use weir_proto::v1;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_01_no_acknowledged_record_is_lost_when_brokers_are_killed_one_after_the_other() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 6, 3).await;
+async fn no_acknowledged_record_is_lost_when_brokers_are_killed_one_after_the_other() {
+    let (cluster, client) = start_with_partitions(3, 6).await;
     // With KILLS, the gaps are measured under full load, and leaders have time to move back.
     let measured = std::env::var("KILLS").ok().and_then(|v| v.parse().ok());
     let (writer, interval) = match measured {
@@ -23,7 +24,7 @@ async fn fault_01_no_acknowledged_record_is_lost_when_brokers_are_killed_one_aft
     let (kills, mut gaps) = (measured.unwrap_or(30), Vec::new());
     for at in 0..kills {
         let name = ["weir-0", "weir-1", "weir-2"][at % 3];
-        let before = cluster.pid(name);
+        let before = cluster.process(name);
         writer.surge().await;
         writer.take_gap();
         cluster.kill(name);
@@ -34,37 +35,17 @@ async fn fault_01_no_acknowledged_record_is_lost_when_brokers_are_killed_one_aft
     }
     let (seen, unknown) = writer.finish().await;
     println!("{kills} kills, {} records acknowledged, {unknown} unknown", seen.acknowledged());
-    histogram(gaps);
     assert!(seen.acknowledged() > 1_000);
     check(&client, "t", 6, &seen).await;
-}
-
-/// Prints the distribution of the longest gaps in a key's acknowledgements, one for each kill.
-fn histogram(mut gaps: Vec<Duration>) {
-    gaps.sort();
-    let at =
-        |part: f64| gaps[((gaps.len() as f64 * part).ceil() as usize).clamp(1, gaps.len()) - 1];
-    println!(
-        "longest gap in a key's acks: median {:?}, p99 {:?}, worst {:?}",
-        at(0.5),
-        at(0.99),
-        at(1.0)
-    );
-    for step in 0..=gaps[gaps.len() - 1].as_millis() / 100 {
-        let count = gaps.iter().filter(|g| g.as_millis() / 100 == step).count();
-        println!(
-            "{:>5} to {:>4} ms {count:>4} {}",
-            step * 100,
-            (step + 1) * 100,
-            "#".repeat(count)
-        );
-    }
+    let gaps = || gaps.iter().map(|gap| gap.as_secs_f64() * 1e3);
+    println!("figure: longest pause, median | {:.0} ms", median(gaps()).unwrap());
+    println!("figure: longest pause, worst | {:.0} ms", gaps().fold(0.0, f64::max));
+    println!("figure: acknowledged records | {}", seen.acknowledged());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_records_survive_when_all_brokers_are_killed_at_once() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = empty(3);
     let writer = Writer::start(&client, "t", 3).await;
     for _ in 0..3 {
         writer.surge().await;
@@ -80,10 +61,8 @@ async fn acknowledged_records_survive_when_all_brokers_are_killed_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_13_a_broker_whose_folder_is_removed_is_rebuilt_from_the_others() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 3, 3).await;
+async fn a_broker_whose_folder_is_removed_is_rebuilt_from_the_others() {
+    let (cluster, client) = start_with_partitions(3, 3).await;
     let writer = Writer::start_on(&client, "t").await;
     writer.surge().await;
     lose_volume(&cluster, "weir-1");
@@ -98,29 +77,21 @@ async fn fault_13_a_broker_whose_folder_is_removed_is_rebuilt_from_the_others() 
 
 /// Waits until another broker has replaced a broker, with all its replicas.
 async fn replaced(client: &Client, topic: &str, old: u64) {
-    until("it is replaced", async || {
-        let seen = client.refresh().await.map_err(|e| e.to_string())?;
-        let ids: Vec<u64> = seen.metadata.brokers.iter().map(|b| b.id).collect();
-        let whole = |p: &v1::Partition| {
-            p.settled && p.replicas.iter().all(|r| *r != old) && p.replicas.len() == 3
-        };
-        let all = seen.topic(topic).is_some_and(|t| t.partitions.iter().all(whole));
-        if ids.len() == 3 && !ids.contains(&old) && all {
-            Ok(())
-        } else {
-            Err(format!("{:?}", seen.metadata))
-        }
+    metadata_shows(client, "it is replaced", |known| {
+        let ids: Vec<u64> = known.metadata.brokers.iter().map(|b| b.id).collect();
+        let whole =
+            |p: &v1::Partition| p.settled && !p.replicas.contains(&old) && p.replicas.len() == 3;
+        let all = known.topic(topic).is_some_and(|t| t.partitions.iter().all(whole));
+        ids.len() == 3 && !ids.contains(&old) && all
     })
     .await;
 }
 
-/// Found by `make soak`: the metadata starts with the brokers that formed the cluster, and a broker
-/// that joined later refused messages from all others.
+/// The metadata starts with the brokers that formed the cluster. A broker that joins later must
+/// accept messages from their successors.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_survives_the_replacement_of_all_brokers_that_formed_it() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 3, 3).await;
+    let (cluster, client) = start_with_partitions(3, 3).await;
     // each broker receives all data again, at a limited rate
     let writer = Writer::start_on(&client, "t").await;
     for name in ["weir-0", "weir-1", "weir-2", "weir-1"] {
@@ -130,15 +101,7 @@ async fn a_cluster_survives_the_replacement_of_all_brokers_that_formed_it() {
         };
         let old = id(&client.cluster());
         lose_volume(&cluster, name);
-        until("it has joined under another id", async || {
-            let now = client.refresh().await.map_err(|e| e.to_string())?;
-            if [0, old].contains(&id(&now)) {
-                Err(format!("{:?}", now.metadata.brokers))
-            } else {
-                Ok(())
-            }
-        })
-        .await;
+        metadata_shows(&client, "it has another id", |now| ![0, old].contains(&id(now))).await;
         // the broker must find the members again that it met while it joined
         cluster.kill(name);
         replaced(&client, "t", old).await;
@@ -157,25 +120,22 @@ fn lose_volume(cluster: &Cluster, name: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_embedded_broker_keeps_messages_and_cursors_across_a_restart() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (cluster, client) = start(1).await;
     let spec =
         v1::SubscriptionSpec { topic: "t".into(), from_earliest: true, ..Default::default() };
     subscribe(&client, "s", spec).await.unwrap();
-    run(&cluster, &["publish", "t"], "one\ntwo\nthree\n");
+    good(&cluster, &["publish", "t"], "one\ntwo\nthree\n");
     assert_eq!(
-        run(&cluster, &["consume", "--subscription", "s", "--max", "2", "-o", "raw"], ""),
+        good(&cluster, &["consume", "--subscription", "s", "--max", "2", "-o", "raw"], ""),
         "one\ntwo\n"
     );
-    let data = cluster.stop();
-    let cluster = Cluster::start_in(data, 1);
+    let cluster = cluster.stop().start();
     assert_eq!(
-        run(&cluster, &["consume", "--subscription", "s", "--max", "1", "-o", "raw"], ""),
+        good(&cluster, &["consume", "--subscription", "s", "--max", "1", "-o", "raw"], ""),
         "three\n"
     );
     assert_eq!(
-        run(
+        good(
             &cluster,
             &["consume", "--topic", "t", "--from", "earliest", "--max", "3", "-o", "raw"],
             ""
@@ -184,26 +144,9 @@ async fn an_embedded_broker_keeps_messages_and_cursors_across_a_restart() {
     );
 }
 
-fn run(cluster: &Cluster, args: &[&str], input: &str) -> String {
-    use std::io::Write as _;
-    let mut command = Command::new(program());
-    command
-        .args(args)
-        .env("WEIR_SERVER", &cluster.servers)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped());
-    let mut child = command.spawn().unwrap();
-    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    let output = child.wait_with_output().unwrap();
-    assert!(output.status.success(), "weir {args:?}");
-    String::from_utf8(output.stdout).unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_requests_are_refused_with_their_reason() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (cluster, client) = start(1).await;
     let channel = client.channel(&cluster.servers).unwrap();
     let mut publisher = v1::publisher_client::PublisherClient::new(channel.clone())
         .max_encoding_message_size(64 << 20);
@@ -261,20 +204,12 @@ async fn invalid_requests_are_refused_with_their_reason() {
     assert_eq!(outcomes[&2], v1::publish_ack::Outcome::BaseOffset(1));
 }
 
-/// Sends a thousand of each of the bad inputs 1 to 4. The state does not change, each input is
+/// Sends invalid batches and names. The state does not change, each input is
 /// counted, and the memory does not grow.
 #[tokio::test(flavor = "multi_thread")]
 async fn thousands_of_invalid_requests_are_refused_and_counted_and_use_no_memory() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
-    let number = async |name: &str| -> f64 {
-        let text = cluster.metrics(0).await;
-        text.lines()
-            .filter(|l| l.starts_with(name))
-            .filter_map(|l| l.rsplit(' ').next()?.parse::<f64>().ok())
-            .sum()
-    };
+    let (cluster, client) = start(1).await;
+    let number = async |name| cluster.metric(0, name).await;
     let record = Record { value: Some(vec![7; 100_000].into()), ..Default::default() };
     let good = weir_records::encode(&[record], Default::default(), None).unwrap().to_vec();
     let broken = |at: usize, byte: u8| {

@@ -2,11 +2,10 @@
 //! failovers, filters, rate limits, and request and reply.
 
 use crate::cluster::{
-    Cluster, PATIENCE, backlog, make_topic, program, read_all, refreshed, spec, subscribe,
-    until_is, weir,
+    backlog, empty, make_topic, read_all, refreshed, spec, start, start_with_partitions, subscribe,
+    weir,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -15,6 +14,7 @@ use weir_client::producer::{Options, Producer};
 use weir_client::requester::{Requester, reply};
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Error, Record};
+use weir_harness::{PATIENCE, eventually, eventually_is};
 use weir_proto::v1;
 
 fn numbered(number: u64) -> Record {
@@ -79,9 +79,7 @@ async fn consumer(
 async fn every_message_is_acknowledged_or_becomes_one_dead_letter_while_leaders_are_killed() {
     const COUNT: u64 = 3_000;
     let poison = |at: u64| at % 50 == 3;
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 2, 3).await;
+    let (cluster, client) = start_with_partitions(3, 2).await;
     make_topic(&client, "dead", 2, 3).await;
     let wanted = v1::SubscriptionSpec {
         deliveries_max: Some(3),
@@ -102,22 +100,16 @@ async fn every_message_is_acknowledged_or_becomes_one_dead_letter_while_leaders_
     }
     let good = (0..COUNT).filter(|at| !poison(*at)).count();
     let bad: BTreeSet<u64> = (0..COUNT).filter(|at| poison(*at)).collect();
-    let end = Instant::now() + PATIENCE;
-    let dead = loop {
+    let dead = eventually("all are acknowledged or dead", async || {
         let dead = read_all(&client, "dead", 2).await;
         let done = acked.lock().unwrap().len();
         // a killed leader loses acknowledgements, which the consumers must send again
         if done == good && dead.len() >= bad.len() && backlog(&client, "s", &["t"]).await == 0 {
-            break dead;
+            return Ok(dead);
         }
-        assert!(
-            Instant::now() < end,
-            "{done} of {good} acked, {} of {} dead",
-            dead.len(),
-            bad.len()
-        );
-        tokio::time::sleep(Duration::from_millis(300)).await;
-    };
+        Err(format!("{done} of {good} acked, {} of {} dead", dead.len(), bad.len()))
+    })
+    .await;
     stop.store(true, Ordering::Relaxed);
     for consumer in consumers {
         consumer.await.unwrap();
@@ -174,8 +166,7 @@ async fn every_message_is_acknowledged_or_becomes_one_dead_letter_while_leaders_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_redrive_returns_each_letter_once_from_the_present_and_former_dead_letter_topics() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = empty(1);
     for topic in ["t", "dead-1", "dead-2"] {
         make_topic(&client, topic, 1, 1).await;
     }
@@ -194,7 +185,7 @@ async fn a_redrive_returns_each_letter_once_from_the_present_and_former_dead_let
         subscriber.next().await.unwrap().unwrap().nack(None);
     }
     subscriber.close().await;
-    until_is("dead letters", 5, async || read_all(&client, "dead-1", 1).await.len()).await;
+    eventually_is("dead letters", 5, async || read_all(&client, "dead-1", 1).await.len()).await;
     let redrive =
         |more: &[&str]| weir(&cluster, &[&["subscription", "redrive", "s"], more].concat());
     assert_eq!(redrive(&["--max", "2"]), "2 dead letters of s redriven\n");
@@ -208,12 +199,7 @@ async fn a_redrive_returns_each_letter_once_from_the_present_and_former_dead_let
     for position in &opened.positions {
         running.push(Subscriber::open(&client, position, Default::default()).await.unwrap());
     }
-    let refused = Command::new(program())
-        .args(["subscription", "redrive", "s"])
-        .env("WEIR_SERVER", &cluster.servers)
-        .output()
-        .unwrap();
-    let error = String::from_utf8(refused.stderr).unwrap();
+    let (_, _, error) = crate::cluster::run(&cluster, &["subscription", "redrive", "s"], "");
     assert!(error.contains("another redrive of subscription s is running"), "{error}");
     for other in running {
         other.close().await;
@@ -226,9 +212,7 @@ async fn a_redrive_returns_each_letter_once_from_the_present_and_former_dead_let
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_of_delivery_attempts_survives_the_leader() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 3).await;
+    let (cluster, client) = start(3).await;
     subscribe(&client, "s", spec("t", v1::SubscriptionMode::Failover)).await.unwrap();
     publish(&client, "t", 0..1).await;
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
@@ -278,9 +262,7 @@ async fn the_number_of_delivery_attempts_survives_the_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn filters_select_messages_and_rates_limit_delivery() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 2, 1).await;
+    let (_cluster, client) = start_with_partitions(1, 2).await;
     let bad = v1::SubscriptionSpec {
         filter: "headers.parity = 'even'".into(),
         ..spec("t", v1::SubscriptionMode::Shared)
@@ -318,7 +300,8 @@ async fn filters_select_messages_and_rates_limit_delivery() {
         assert_eq!(seen, (0..500).map(|at| at * 2).collect::<Vec<_>>(), "{name}");
         subscriber.close().await;
         // messages that do not match count as processed, so they do not delay retention
-        until_is("the backlog is empty", 0, async || backlog(&client, name, &["t"]).await).await;
+        eventually_is("the backlog is empty", 0, async || backlog(&client, name, &["t"]).await)
+            .await;
     }
     let begun = Instant::now();
     let mut subscriber = Subscriber::open(&client, "slow", Default::default()).await.unwrap();
@@ -337,8 +320,7 @@ async fn filters_select_messages_and_rates_limit_delivery() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_reach_the_requester_at_any_broker() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = empty(3);
     make_topic(&client, "work", 3, 3).await;
     subscribe(&client, "worker", spec("work", v1::SubscriptionMode::Shared)).await.unwrap();
     let worker = client.clone();

@@ -1,7 +1,8 @@
 //! The Rust client and the command line with a topic that has a limit.
 
-use crate::cluster::{PATIENCE, make_topic_of, program, start};
+use crate::cluster::{make_topic_of, start};
 use weir_client::producer::{Options, Producer};
+use weir_harness::PATIENCE;
 use weir_proto::v1;
 use weir_records::Record;
 
@@ -13,10 +14,8 @@ async fn a_throttled_producer_blocks_no_other_request_of_its_client_and_stores_e
     let limited =
         v1::TopicSpec { publish_bytes_per_second: Some(1), log_append_time: true, ..unlimited };
     make_topic_of(&client, "slow", limited).await;
-    let mut describe = std::process::Command::new(program());
-    describe.args(["topic", "describe", "slow", "-o", "json"]).env("WEIR_SERVER", &cluster.servers);
-    let topic: serde_json::Value =
-        serde_json::from_slice(&describe.output().unwrap().stdout).unwrap();
+    let described = crate::cluster::weir(&cluster, &["topic", "describe", "slow", "-o", "json"]);
+    let topic: serde_json::Value = serde_json::from_str(&described).unwrap();
     assert_eq!(topic["publishBytesPerSecond"], 1);
     assert_eq!(topic["timestampType"], "logAppendTime");
     let options = || Options { deadline: 4 * PATIENCE, ..Default::default() };

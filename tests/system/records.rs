@@ -5,21 +5,21 @@ use crate::cluster;
 use crate::cluster::endpoint::endpoint;
 use crate::cluster::power::Power;
 use crate::cluster::{
-    Cluster, PATIENCE, delete_subscription, make_topic, make_topic_of, program, read_all,
-    refreshed, spec, start, subscribe, until, until_is,
+    delete_subscription, empty, make_topic, make_topic_of, read_all, refreshed, spec, start,
+    subscribe,
 };
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::ready;
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 use weir_client::consumer::Message;
 use weir_client::producer::{Options, Producer};
 use weir_client::schedule::{cancel, schedule};
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Compression, Record, proto as v1};
 use weir_core::machine::partition::producer::PRODUCERS_MAX;
+use weir_harness::{Cluster, PATIENCE, eventually, eventually_is};
 use weir_proto::v1::publish_ack::Outcome;
 use weir_records::{Stamp, encode, of_encoded};
 
@@ -72,11 +72,10 @@ fn unreadable() -> Vec<(&'static str, Bytes)> {
 /// Starts brokers with a topic `t` that has these batches, as a log of version 0.1.0 may. They take
 /// the way of the records that brokers move, which are not checked, and that needs a second broker.
 async fn start_with_stored(batches: Vec<Bytes>) -> (Cluster, Client) {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = empty(3);
     make_topic(&client, "t", 1, 1).await;
     for batch in batches {
-        until("the batch is stored", async || forward(&cluster, &client, batch.clone()).await)
+        eventually("the batch is stored", async || forward(&cluster, &client, batch.clone()).await)
             .await;
     }
     (cluster, client)
@@ -114,13 +113,8 @@ async fn publish(client: &Client, topic: &str, batches: Vec<Bytes>) {
 
 /// Publishes a batch unchanged to the leader, which is looked up again if it has changed.
 async fn send(client: &Client, topic: &str, batch: Bytes) -> Result<u64, v1::Error> {
-    let end = Instant::now() + PATIENCE;
-    loop {
-        let Some(leader) = refreshed(client).await.leader(topic, 0) else {
-            assert!(Instant::now() < end, "{topic} has no leader");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            continue;
-        };
+    eventually("the leader takes the batch", async || {
+        let leader = refreshed(client).await.leader(topic, 0)?;
         let mut publisher =
             v1::publisher_client::PublisherClient::new(client.channel(&leader).unwrap());
         let batch = batch.clone();
@@ -134,13 +128,12 @@ async fn send(client: &Client, topic: &str, batch: Bytes) -> Result<u64, v1::Err
         let mut acks =
             publisher.publish_stream(futures::stream::iter([batch])).await.unwrap().into_inner();
         match acks.message().await.unwrap().unwrap().outcome.unwrap() {
-            v1::publish_ack::Outcome::BaseOffset(offset) => return Ok(offset),
-            v1::publish_ack::Outcome::Error(error)
-                if error.reason == "NOT_LEADER" && Instant::now() < end => {}
-            v1::publish_ack::Outcome::Error(error) => return Err(error),
+            v1::publish_ack::Outcome::BaseOffset(offset) => Some(Ok(offset)),
+            v1::publish_ack::Outcome::Error(error) if error.reason == "NOT_LEADER" => None,
+            v1::publish_ack::Outcome::Error(error) => Some(Err(error)),
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    })
+    .await
 }
 
 fn one(record: Record) -> Bytes {
@@ -169,9 +162,7 @@ async fn schedule_of_t(client: &Client) -> String {
 async fn metric(cluster: &Cluster, name: &str) -> u64 {
     let mut sum = 0;
     for at in 0..cluster.servers.split(',').count() {
-        let text = cluster.metrics(at).await;
-        let line = text.lines().find(|line| line.starts_with(name));
-        sum += line.map_or(0u64, |line| line.rsplit(' ').next().unwrap().parse().unwrap());
+        sum += cluster.metric(at, name).await as u64;
     }
     sum
 }
@@ -191,9 +182,7 @@ async fn every_reader_skips_and_reports_batches_that_cannot_be_decoded() {
     // the command line reports which offsets are missing from its output
     let consume = |from: &[&str], output: &str| {
         let arguments = [&["consume", "--max", "3", "-o", output], from].concat();
-        let printed =
-            Command::new(program()).args(["--server", &cluster.servers]).args(arguments).output();
-        let printed = printed.unwrap();
+        let printed = cluster.weir().args(arguments).output().unwrap();
         assert!(printed.status.success());
         let lines = |bytes: &[u8]| {
             String::from_utf8_lossy(bytes).lines().map(str::to_owned).collect::<Vec<_>>()
@@ -244,7 +233,7 @@ async fn every_reader_skips_and_reports_batches_that_cannot_be_decoded() {
                 assert_eq!(delivered.message.record, *wanted, "{name}");
                 delivered.ack();
             }
-            until_is(&name, 0, async || backlog(&client, &name).await).await;
+            eventually_is(&name, 0, async || backlog(&client, &name).await).await;
             subscriber.close().await;
             found += bad.len() as u64;
             let counted =
@@ -255,7 +244,7 @@ async fn every_reader_skips_and_reports_batches_that_cannot_be_decoded() {
             let wanted_spec = v1::SubscriptionSpec { filter: filter.into(), ..spec("t", mode) };
             subscribe(&client, &name, wanted_spec).await.unwrap();
             says_all(&["--subscription", &name]);
-            until_is(&name, 0, async || backlog(&client, &name).await).await;
+            eventually_is(&name, 0, async || backlog(&client, &name).await).await;
             found += bad.len() as u64;
         }
     }
@@ -340,7 +329,7 @@ async fn push_delivers_what_is_behind_a_batch_that_cannot_be_decoded() {
         let body = tokio::time::timeout(PATIENCE, bodies.recv()).await;
         assert_eq!(body.expect("a message is pushed").as_deref(), Some(wanted));
     }
-    until_is("backlog", 0, async || backlog(&client, "pushed").await).await;
+    eventually_is("backlog", 0, async || backlog(&client, "pushed").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -364,7 +353,7 @@ async fn batches_that_cannot_be_decoded_are_moved_unchanged_to_the_dead_letter_t
         delivered.ack();
     }
     let offsets: u64 = 3 + 1 + 2 + 1 + 2;
-    until_is("messages that were not moved are not acknowledged", offsets, async || {
+    eventually_is("messages that were not moved are not acknowledged", offsets, async || {
         backlog(&client, "s").await
     })
     .await;
@@ -376,7 +365,7 @@ async fn batches_that_cannot_be_decoded_are_moved_unchanged_to_the_dead_letter_t
         ..Default::default()
     };
     make_topic_of(&client, "dead", small).await;
-    until_is("all are moved", 0, async || backlog(&client, "s").await).await;
+    eventually_is("all are moved", 0, async || backlog(&client, "s").await).await;
     let dead = read_all(&client, "dead", 1).await;
     let moved: BTreeSet<Bytes> = dead.iter().map(|m| m.record.value.clone().unwrap()).collect();
     assert_eq!(dead.len(), bad.len());
@@ -390,13 +379,8 @@ async fn batches_that_cannot_be_decoded_are_moved_unchanged_to_the_dead_letter_t
     assert_eq!(places, [1, 4, 5, 7, 8]);
     assert!(dead.iter().all(|m| header(m, "weir-dead-subscription") == "default/s"));
     // they would become dead letters again, so they are not redriven, and the command reports it
-    let output = Command::new(program())
-        .args(["subscription", "redrive", "s"])
-        .env("WEIR_SERVER", &cluster.servers)
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains("cannot be decoded"), "{output:?}");
+    let (code, _, said) = cluster::run(&cluster, &["subscription", "redrive", "s"], "");
+    assert!(code != 0 && said.contains("cannot be decoded"), "{said}");
     assert_eq!(said.matches("not redriven: ").count(), bad.len(), "{said}");
     subscriber.close().await;
 }
@@ -426,7 +410,7 @@ async fn dead_letters_are_moved_and_redriven_unchanged_whatever_their_compressio
             next(&mut subscriber, "the message").await.nack(None);
         }
     };
-    let are_dead = until_is("all are dead", 0, async || backlog(&client, "s").await);
+    let are_dead = eventually_is("all are dead", 0, async || backlog(&client, "s").await);
     tokio::select! { () = refuse => {}, () = are_dead => {} }
     let plain = |record: &Record| {
         let mut record = record.clone();
@@ -473,7 +457,7 @@ async fn dead_letters_are_moved_and_redriven_unchanged_whatever_their_compressio
     subscriber.close().await;
     // the internal objects of a redrive are deleted with their subscription
     delete_subscription(&client, "s").await;
-    until_is("no subscription is left", 0, async || {
+    eventually_is("no subscription is left", 0, async || {
         refreshed(&client).await.metadata.subscriptions.len()
     })
     .await;
@@ -512,18 +496,16 @@ async fn scheduled_messages_are_published_whatever_their_headers_and_later_limit
     let version = client.cluster().metadata.version;
     for server in cluster.servers.split(',') {
         let mut broker = v1::metadata_client::MetadataClient::new(client.channel(server).unwrap());
-        let end = Instant::now() + PATIENCE;
-        while broker.get(v1::GetMetadataRequest::default()).await.unwrap().get_ref().version
-            < version
-        {
-            assert!(Instant::now() < end, "{server} does not receive the change");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        eventually(server, async || {
+            broker.get(v1::GetMetadataRequest::default()).await.unwrap().get_ref().version
+                >= version
+        })
+        .await;
     }
     let too_late = schedule(&client, "t", vec![(large.clone(), at)]).await;
     assert!(too_late.is_err(), "a message beyond the topic's present limit was scheduled");
     power.restart_in(DAY.as_secs() as i64 + 60, &cluster);
-    until_is("all are published", 1_001, async || read_all(&client, "t", 1).await.len()).await;
+    eventually_is("all are published", 1_001, async || read_all(&client, "t", 1).await.len()).await;
     let mut numbers = BTreeSet::new();
     for message in read_all(&client, "t", 1).await {
         let mut found = message.record;
@@ -551,7 +533,7 @@ async fn scheduled_messages_use_no_disk_space_after_their_publication() {
         let record = Record { value: Some(vec![1; 900_000].into()), ..Default::default() };
         schedule(&client, "t", vec![(record, now)]).await.unwrap();
     }
-    until("the log of scheduled messages is truncated", async || {
+    eventually("the log of scheduled messages is truncated", async || {
         let statuses =
             client.describe(&[schedule_of_t(&client).await]).await.map_err(|e| e.to_string())?;
         match statuses.first().map_or(0, |p| p.start_offset) {
@@ -560,12 +542,12 @@ async fn scheduled_messages_use_no_disk_space_after_their_publication() {
         }
     })
     .await;
-    until_is("all are published", 70, async || read_all(&client, "t", 1).await.len()).await;
+    eventually_is("all are published", 70, async || read_all(&client, "t", 1).await.len()).await;
     // it is still stored, and has the same offset
     cancel(&client, &later).await.unwrap();
     assert!(cancel(&client, &later).await.is_err(), "twice");
     let schedule = schedule_of_t(&client).await;
-    until_is("no message is scheduled", 0, async || {
+    eventually_is("no message is scheduled", 0, async || {
         cluster::backlog(&client, &schedule, &[&schedule]).await
     })
     .await;
@@ -582,7 +564,7 @@ async fn scheduled_messages_that_were_written_again_are_published_once_and_uncha
     for _ in 0..70 {
         schedule(&client, "t", vec![(large.clone(), now)]).await.unwrap();
     }
-    until("the scheduled messages are written again", async || {
+    eventually("the scheduled messages are written again", async || {
         let statuses =
             client.describe(&[schedule_of_t(&client).await]).await.map_err(|e| e.to_string())?;
         match statuses.first().map_or(0, |p| p.high_watermark) {
@@ -592,7 +574,7 @@ async fn scheduled_messages_that_were_written_again_are_published_once_and_uncha
     })
     .await;
     power.restart_in(DAY.as_secs() as i64 + 60, &cluster);
-    until_is("all are published", 120, async || read_all(&client, "t", 1).await.len()).await;
+    eventually_is("all are published", 120, async || read_all(&client, "t", 1).await.len()).await;
     tokio::time::sleep(Duration::from_secs(2)).await;
     let found = read_all(&client, "t", 1).await;
     assert_eq!(found.len(), 120, "each once");

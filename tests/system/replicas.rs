@@ -3,8 +3,8 @@
 
 use crate::cluster;
 use crate::cluster::{
-    Cluster, PATIENCE, change, in_sync, make_topic, make_topic_of, refreshed, replaced_stores,
-    start, until,
+    change, empty, in_sync, launch, make_topic, make_topic_of, metadata_shows,
+    preferred_replicas_lead, refreshed, replaced_stores, start, start_with_partitions,
 };
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use weir_client::consumer::{From, read_partition};
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Error, Record};
+use weir_harness::{Builder, Cluster, PATIENCE, eventually};
 use weir_proto::v1;
 
 /// Publishes `count` values of `bytes` each, and waits for their acknowledgements.
@@ -50,15 +51,11 @@ async fn read(client: &Client, topic: &str) -> Result<HashMap<u64, u32>, Error> 
     Ok(out)
 }
 
-fn once_each(count: u64) -> HashMap<u64, u32> {
-    (0..count).map(|at| (at, 1)).collect()
-}
-
-async fn leader_is(client: &Client, topic: &str, broker: u64) {
-    until("the preferred leader leads", async || {
-        let cluster = client.refresh().await.map_err(|e| e.to_string())?;
-        let leader = cluster.topic(topic).map_or(0, |t| t.partitions[0].leader);
-        if leader == broker { Ok(()) } else { Err(leader.to_string()) }
+/// Waits until a topic has each of `count` values once.
+async fn readable(client: &Client, topic: &str, count: u64) {
+    eventually("all records are readable", async || match read(client, topic).await {
+        Ok(seen) if seen == (0..count).map(|at| (at, 1)).collect() => Ok(()),
+        other => Err(other.map(|seen| (seen.len(), seen.values().sum::<u32>()))),
     })
     .await;
 }
@@ -66,7 +63,7 @@ async fn leader_is(client: &Client, topic: &str, broker: u64) {
 /// Waits until all replicas of `t` have synced its whole log. A publish waits only for a majority,
 /// and damage to unsynced data is a torn tail, which needs no rebuild.
 async fn synced_by_all(client: &Client) {
-    until("no replica is behind", async || {
+    eventually("no replica is behind", async || {
         let statuses = client.describe(&["t".to_owned()]).await.unwrap_or_default();
         let replicas = statuses.iter().flat_map(|status| &status.replicas);
         if replicas.filter(|r| r.entries_behind == 0).count() == 3 { Ok(()) } else { Err(statuses) }
@@ -99,17 +96,17 @@ fn halve(file: &Path) {
 /// Kills a broker, and changes its folder before it is started again.
 async fn killed(cluster: &Cluster, name: &str, meanwhile: impl Fn(&Path) -> bool) {
     let folder = cluster.data.path().join(name).join("db");
-    let end = Instant::now() + PATIENCE;
     // the write-ahead log is written to table and blob files at each start
-    loop {
-        let before = cluster.pid(name);
-        if cluster.kill_and(name, || meanwhile(&folder)) {
-            return;
+    eventually("the folder has the required files", async || {
+        let before = cluster.process(name);
+        let is_changed = cluster.kill_and(name, || meanwhile(&folder));
+        if !is_changed {
+            cluster.started_again(name, before).await;
+            tokio::time::sleep(Duration::from_secs(2)).await;
         }
-        assert!(Instant::now() < end, "the folder never has the required files");
-        cluster.started_again(name, before).await;
-        tokio::time::sleep(Duration::from_secs(2)).await;
-    }
+        is_changed
+    })
+    .await;
 }
 
 /// The partitions in which no broker of this name votes, as their leaders see it: other brokers
@@ -139,12 +136,10 @@ async fn without_vote_of(client: &Client, name: &str) -> Result<Vec<String>, Err
 /// drained too early.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_lost_its_disk_is_ready_only_once_all_its_replicas_have_caught_up() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 3, 3).await;
+    let (cluster, client) = start_with_partitions(3, 3).await;
     publish(&client, "t", 2_000, 50 << 10).await;
     in_sync(&client, "t", 3).await;
-    let before = cluster.pid("weir-2");
+    let before = cluster.process("weir-2");
     cluster.kill_and("weir-2", || {
         std::fs::remove_dir_all(cluster.data.path().join("weir-2/db")).unwrap()
     });
@@ -152,26 +147,21 @@ async fn a_broker_that_lost_its_disk_is_ready_only_once_all_its_replicas_have_ca
     let (end, mut said) = (Instant::now() + PATIENCE, std::collections::BTreeSet::new());
     loop {
         assert!(Instant::now() < end, "not ready: {said:?}");
-        let answer = cluster.try_get(2, "/readyz").await.unwrap_or_default();
+        let answer = cluster.get(2, "/readyz").await.unwrap_or_default();
         if answer.contains("200 OK") {
             break;
         }
         said.extend(answer.lines().last().map(str::to_owned));
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let lacks = loop {
-        match without_vote_of(&client, "weir-2").await {
-            Ok(lacks) => break lacks,
-            Err(error) => assert!(Instant::now() < end, "{error}"),
-        }
-    };
+    let lacks = eventually("all report", async || without_vote_of(&client, "weir-2").await).await;
     assert!(lacks.is_empty(), "ready, and not a voter of {lacks:?}; before: {said:?}");
     in_sync(&client, "t", 3).await;
     assert!(said.iter().any(|s| s.contains("have not caught up")), "{said:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_10_a_replica_with_a_flipped_bit_in_an_old_record_is_rebuilt() {
+async fn a_replica_with_a_flipped_bit_in_an_old_record_is_rebuilt() {
     let (cluster, client) = start(3).await;
     // more than the broker keeps in memory after a start
     publish(&client, "t", 1_500, 32 << 10).await;
@@ -183,14 +173,10 @@ async fn fault_10_a_replica_with_a_flipped_bit_in_an_old_record_is_rebuilt() {
         !blobs.is_empty()
     })
     .await;
-    leader_is(&client, "t", preferred).await;
+    preferred_replicas_lead(&client, Some("t")).await;
     // a reader may find the damage, or the replica may already be replaced; in the end all records
     // are readable
-    until("all records are readable", async || {
-        let seen = read(&client, "t").await.map_err(|e| e.to_string())?;
-        if seen == once_each(1_500) { Ok(()) } else { Err(format!("{} values", seen.len())) }
-    })
-    .await;
+    readable(&client, "t", 1_500).await;
     publish(&client, "t", 1, 10).await;
     in_sync(&client, "t", 3).await;
     let metrics = cluster.metrics(preferred as usize - 1).await;
@@ -203,22 +189,15 @@ async fn fault_10_a_replica_with_a_flipped_bit_in_an_old_record_is_rebuilt() {
 
 /// Waits until a broker with another id has replaced the second one, with all its replicas.
 async fn replaced(client: &Client) {
-    until("a new broker under the old name", async || {
-        let seen = client.refresh().await.map_err(|e| e.to_string())?;
-        let ids: Vec<(u64, String)> =
-            seen.metadata.brokers.iter().map(|b| (b.id, b.name.clone())).collect();
-        if ids.len() == 3 && ids.iter().all(|(id, _)| *id != 2) {
-            Ok(())
-        } else {
-            Err(format!("{ids:?}"))
-        }
+    metadata_shows(client, "a new broker under the old name", |known| {
+        known.metadata.brokers.len() == 3 && known.metadata.brokers.iter().all(|b| b.id != 2)
     })
     .await;
     in_sync(client, "t", 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_10_a_damaged_store_is_replaced_and_rebuilt_from_the_other_brokers() {
+async fn a_damaged_store_is_replaced_and_rebuilt_from_the_other_brokers() {
     let (cluster, client) = start(3).await;
     publish(&client, "t", 200, 1 << 10).await;
     synced_by_all(&client).await;
@@ -232,11 +211,7 @@ async fn fault_10_a_damaged_store_is_replaced_and_rebuilt_from_the_other_brokers
     replaced(&client).await;
     assert_eq!(replaced_stores(&cluster.data.path().join("weir-1")).len(), 1);
     cluster.kill("weir-0"); // the rebuilt broker and one other are a majority
-    until("all records are readable", async || match read(&client, "t").await {
-        Ok(seen) if seen == once_each(200) => Ok(()),
-        other => Err(format!("{other:?}")),
-    })
-    .await;
+    readable(&client, "t", 200).await;
 }
 
 /// Waits until the second broker is [`replaced`] and all records are readable. Returns the folder
@@ -256,16 +231,12 @@ async fn rebuilt(cluster: &Cluster, client: &Client, count: u64) -> PathBuf {
     );
     let mut stores = replaced_stores(&cluster.data.path().join("weir-1"));
     assert_eq!(stores.len(), 1, "the store was not rebuilt exactly once");
-    until("all records are readable", async || match read(client, "t").await {
-        Ok(seen) if seen == once_each(count) => Ok(()),
-        other => Err(format!("{:?}", other.map(|seen| seen.len()))),
-    })
-    .await;
+    readable(client, "t", count).await;
     stores.remove(0)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_10_a_flipped_bit_in_any_table_leads_to_one_rebuild() {
+async fn a_flipped_bit_in_any_table_leads_to_one_rebuild() {
     let (cluster, client) = start(3).await;
     publish(&client, "t", 200, 1 << 10).await;
     // The largest tables are those of the state and of the log. The damage may be found at the
@@ -283,7 +254,7 @@ async fn fault_10_a_flipped_bit_in_any_table_leads_to_one_rebuild() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_10_a_missing_manifest_leads_to_one_rebuild() {
+async fn a_missing_manifest_leads_to_one_rebuild() {
     let (cluster, client) = start(3).await;
     publish(&client, "t", 200, 1 << 10).await;
     killed(&cluster, "weir-1", |db| {
@@ -298,7 +269,7 @@ async fn fault_10_a_missing_manifest_leads_to_one_rebuild() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_10_a_truncated_write_ahead_log_leads_to_one_rebuild() {
+async fn a_truncated_write_ahead_log_leads_to_one_rebuild() {
     let (cluster, client) = start(3).await;
     publish(&client, "t", 200, 1 << 10).await;
     synced_by_all(&client).await;
@@ -322,11 +293,10 @@ fn verify(database: &Path) -> serde_json::Value {
 }
 
 /// Returns a single killed broker whose records are in blob files.
-async fn alone_with_files() -> cluster::Down {
+async fn alone_with_files() -> Builder {
     let (cluster, client) = start(1).await;
     publish(&client, "t", 700, 32 << 10).await;
-    let cluster = cluster.kill_all().start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = launch(cluster.kill_all());
     make_topic(&client, "t", 1, 1).await;
     make_topic(&client, "u", 1, 1).await;
     publish(&client, "u", 10, 100).await;
@@ -334,7 +304,7 @@ async fn alone_with_files() -> cluster::Down {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_10_a_single_broker_serves_what_it_can_read_and_all_once_files_are_restored() {
+async fn a_single_broker_serves_what_it_can_read_and_all_once_files_are_restored() {
     let mut down = alone_with_files().await;
     let (db, away) = (down.data.path().join("db"), down.data.path().join("away"));
     std::fs::create_dir(&away).unwrap();
@@ -346,84 +316,51 @@ async fn fault_10_a_single_broker_serves_what_it_can_read_and_all_once_files_are
     moved(&db, &away);
     assert_eq!(verify(&db)["remedy"], "restore");
     for _ in 0..2 {
-        let cluster = down.start(|_| {});
-        let client = Client::new(&cluster.servers).unwrap();
-        until("the other records are served", async || match read(&client, "u").await {
-            Ok(seen) if seen == once_each(10) => Ok(()),
-            other => Err(format!("{other:?}")),
-        })
-        .await;
+        let (cluster, client) = launch(down);
+        readable(&client, "u", 10).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         down = cluster.kill_all();
     }
     moved(&away, &db);
     assert_eq!(verify(&db)["remedy"], "none");
-    let cluster = down.start(|_| {});
-    let client = Client::new(&cluster.servers).unwrap();
-    until("all records are readable", async || match read(&client, "t").await {
-        Ok(seen) if seen == once_each(700) => Ok(()),
-        other => Err(format!("{:?}", other.map(|seen| seen.len()))),
-    })
-    .await;
+    let (_cluster, client) = launch(down);
+    readable(&client, "t", 700).await;
     publish(&client, "t", 1, 10).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_10_a_single_broker_with_a_damaged_state_names_the_remedy() {
+async fn a_single_broker_with_a_damaged_state_names_the_remedy() {
     let down = alone_with_files().await;
     let tables = files(&down.data.path().join("db"), "sst");
     tables.iter().for_each(|table| flip(table));
     assert!(!tables.is_empty(), "no table was damaged");
-    let mut serve = std::process::Command::new(cluster::program());
-    serve.args(["serve", "--listen", "127.0.0.1:0", "--data"]).arg(down.data.path());
-    let refused = serve.output().unwrap();
-    let text = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && text.contains("restore the damaged file"), "{text}");
+    let (_, text) = down.refused();
+    assert!(text.contains("restore the damaged file"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_09_a_single_broker_without_its_log_does_not_start_until_the_loss_is_accepted() {
+async fn a_single_broker_without_its_log_does_not_start_until_the_loss_is_accepted() {
     let (cluster, client) = start(1).await;
     publish(&client, "t", 100, 500).await;
     let down = cluster.kill_all();
     let log = files(&down.data.path().join("db"), "log").pop().unwrap();
     halve(&log);
-    let serve = |more: &[(&str, &str)]| {
-        let mut serve = std::process::Command::new(cluster::program());
-        serve.args(["serve", "--listen", "127.0.0.1:0", "--data"]).arg(down.data.path());
-        serve.envs(more.iter().copied()).output().unwrap()
-    };
-    let refused = serve(&[]);
-    let text = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && text.contains("acknowledged records are lost"), "{text}");
+    let (_, text) = down.refused();
+    assert!(text.contains("acknowledged records are lost"), "{text}");
     let write = text.split("--accept-loss ").nth(1).expect("the flag is named");
     let write: String = write.chars().take_while(char::is_ascii_digit).collect();
-    assert!(!serve(&[("WEIR_ACCEPT_LOSS", "1")]).status.success(), "another loss");
-    let cluster = down.start(|serve| {
-        serve.env("WEIR_ACCEPT_LOSS", &write);
-    });
-    let client = Client::new(&cluster.servers).unwrap();
-    let end = Instant::now() + PATIENCE;
-    let left = loop {
-        match read(&client, "t").await {
-            Ok(seen) => break seen.len(),
-            Err(error) => assert!(Instant::now() < end, "{error}"),
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    };
+    down.clone().env("WEIR_ACCEPT_LOSS", "1").refused(); // another loss
+    let (_cluster, client) = launch(down.env("WEIR_ACCEPT_LOSS", write));
+    let left = eventually("the rest is read", async || read(&client, "t").await).await.len();
     assert!(left < 100, "{left}");
     publish(&client, "t", 1, 10).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fault_14_a_drained_and_removed_broker_can_join_again_under_its_name() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+async fn a_drained_and_removed_broker_can_join_again_under_its_name() {
+    let (_cluster, client) = empty(3);
     make_topic(&client, "t", 2, 1).await;
     publish(&client, "t", 100, 100).await;
-    let brokers = async || {
-        client.refresh().await.map(|c| c.metadata.brokers.clone()).map_err(|e| e.to_string())
-    };
     let drain = async |id, cancel| {
         let drained = change(&client, async |mut admin| {
             admin.drain_broker(v1::DrainBrokerRequest { id, cancel }).await
@@ -444,27 +381,17 @@ async fn fault_14_a_drained_and_removed_broker_can_join_again_under_its_name() {
         v1::ApplyTopicRequest { name: "three".into(), spec: Some(spec), ..Default::default() };
     let refusal = client.admin().await.unwrap().apply_topic(request).await.unwrap_err();
     assert!(refusal.message().contains("3 replicas need 3 brokers, 2 are active"), "{refusal}");
-    until("drained and removed", async || {
-        let seen = brokers().await?;
-        if seen.iter().all(|b| b.id != 3) { Ok(()) } else { Err(format!("{seen:?}")) }
+    metadata_shows(&client, "drained and removed", |known| {
+        known.metadata.brokers.iter().all(|b| b.id != 3)
     })
     .await;
-    until("the broker may join again", async || {
+    eventually("the broker may join again", async || {
         let request = v1::AddBrokerRequest { name: "weir-2".into() };
-        client
-            .admin()
-            .await
-            .map_err(|e| e.to_string())?
-            .add_broker(request)
-            .await
-            .map(drop)
-            .map_err(|e| e.to_string())
+        Ok::<_, Error>(client.admin().await?.add_broker(request).await?)
     })
     .await;
-    until("the broker joins again", async || {
-        let seen = brokers().await?;
-        let again = seen.iter().any(|b| b.name == "weir-2" && b.id > 3 && b.phase == "active");
-        if again { Ok(()) } else { Err(format!("{seen:?}")) }
+    metadata_shows(&client, "the broker joins again", |known| {
+        known.metadata.brokers.iter().any(|b| b.name == "weir-2" && b.id > 3 && b.phase == "active")
     })
     .await;
     make_topic(&client, "u", 1, 3).await;
@@ -498,19 +425,13 @@ async fn batches_of_the_largest_size_are_published_replicated_rebuilt_and_read()
     cluster.kill_and("weir-1", || {
         std::fs::remove_dir_all(cluster.data.path().join("weir-1")).unwrap()
     });
-    until("a new broker", async || {
-        let seen = client.refresh().await.map_err(|e| e.to_string())?;
-        if seen.metadata.brokers.iter().any(|b| b.id > 3) { Ok(()) } else { Err(String::new()) }
+    metadata_shows(&client, "a new broker", |known| {
+        known.metadata.brokers.iter().any(|b| b.id > 3)
     })
     .await;
     in_sync(&client, "t", 3).await;
     cluster.kill("weir-0");
-    until("all are read", async || match read(&client, "t").await {
-        Ok(seen) if seen == once_each(4) => Ok(()),
-        Ok(seen) => Err(format!("{seen:?}")),
-        Err(error) => Err(error.to_string()),
-    })
-    .await;
+    readable(&client, "t", 4).await;
     let mut value = b"9 ".to_vec();
     value.resize(33 << 20, b'.');
     let sent =

@@ -2,7 +2,9 @@
 //! to a snapshot, and results that are published together with an acknowledgement.
 
 use crate::cluster::endpoint::endpoint;
-use crate::cluster::{Cluster, PATIENCE, backlog, make_topic, read_all, spec, subscribe, weir};
+use crate::cluster::{
+    backlog, empty, make_topic, read_all, spec, start, start_with_partitions, subscribe, weir,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,6 +13,7 @@ use tokio::sync::watch;
 use weir_client::producer::{Options, Producer};
 use weir_client::subscriber::{self, Delivered, Subscriber};
 use weir_client::{Client, Error, Record};
+use weir_harness::{Cluster, PATIENCE, eventually};
 use weir_proto::v1;
 
 fn record(value: &str, headers: &[(&str, &str)]) -> Record {
@@ -28,16 +31,12 @@ async fn publish(client: &Client, topic: &str, records: Vec<Record>) {
 
 /// Repeats a command until its output is `right`. The output may be slightly out of date, and it
 /// lacks partitions without a leader.
-async fn until(cluster: &Cluster, args: &[&str], right: impl Fn(&serde_json::Value) -> bool) {
-    let end = Instant::now() + PATIENCE;
-    loop {
+async fn prints(cluster: &Cluster, args: &[&str], right: impl Fn(&serde_json::Value) -> bool) {
+    eventually(&format!("weir {args:?}"), async || {
         let said: serde_json::Value = serde_json::from_str(&weir(cluster, args)).unwrap();
-        if right(&said) {
-            return;
-        }
-        assert!(Instant::now() < end, "weir {args:?}: {said}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+        if right(&said) { Ok(()) } else { Err(said) }
+    })
+    .await;
 }
 
 fn value(delivered: &Delivered) -> String {
@@ -51,9 +50,7 @@ async fn next(subscriber: &mut Subscriber) -> Delivered {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscription_starts_at_the_time_it_declares() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 2, 3).await;
+    let (cluster, client) = start_with_partitions(3, 2).await;
     publish(&client, "t", (0..20).map(|n| record(&format!("before {n}"), &[])).collect()).await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     let time = std::time::SystemTime::now();
@@ -92,8 +89,7 @@ async fn a_subscription_starts_at_the_time_it_declares() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pattern_reads_topics_that_come_later_from_their_beginning_and_routing_keys_choose() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = empty(3);
     make_topic(&client, "orders.eu", 2, 3).await;
     make_topic(&client, "refunds.eu", 1, 3).await;
     subscribe(&client, "all", spec("orders.*", v1::SubscriptionMode::Shared)).await.unwrap();
@@ -137,7 +133,7 @@ async fn a_pattern_reads_topics_that_come_later_from_their_beginning_and_routing
     assert_eq!(value(&next(&mut paid).await), "last");
     let left =
         |said: &serde_json::Value| said["partitions"].as_array().is_some_and(|p| p.len() == 2);
-    until(&cluster, &["subscription", "describe", "all", "-o", "json"], left).await;
+    prints(&cluster, &["subscription", "describe", "all", "-o", "json"], left).await;
     for (bad, reason) in [("orders.*x", "PATTERN"), ("or@ders.#", "NAME")] {
         let refused =
             subscribe(&client, "bad", spec(bad, v1::SubscriptionMode::Shared)).await.unwrap_err();
@@ -149,9 +145,7 @@ async fn a_pattern_reads_topics_that_come_later_from_their_beginning_and_routing
 async fn urgent_messages_overtake_and_one_consumer_holds_no_more_than_it_may() {
     const COUNT: usize = 2_000;
     const URGENT: usize = COUNT - 5;
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 3).await;
+    let (_cluster, client) = start(3).await;
     // the broker needs several turns to read the messages with this filter
     let filter = format!("!headers.note.matches('{}')", "(a|b)*c".repeat(8));
     let wanted = v1::SubscriptionSpec {
@@ -194,9 +188,7 @@ async fn urgent_messages_overtake_and_one_consumer_holds_no_more_than_it_may() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_are_pushed_until_accepted_although_leaders_fail_or_become_dead_letters() {
     const COUNT: usize = 60;
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 2, 3).await;
+    let (cluster, client) = start_with_partitions(3, 2).await;
     make_topic(&client, "dead", 1, 3).await;
     let taken: Arc<Mutex<BTreeMap<String, u32>>> = Default::default();
     let closed = Arc::new(AtomicBool::new(true));
@@ -234,15 +226,12 @@ async fn messages_are_pushed_until_accepted_although_leaders_fail_or_become_dead
     cluster.kill("weir-0");
     publish(&client, "t", (COUNT / 2..COUNT).map(|at| record(&at.to_string(), &[])).collect())
         .await;
-    let end = Instant::now() + PATIENCE;
-    let dead = loop {
+    let dead = eventually("all are taken or dead", async || {
         let dead = read_all(&client, "dead", 1).await;
-        if taken.lock().unwrap().len() == COUNT && !dead.is_empty() {
-            break dead;
-        }
-        assert!(Instant::now() < end, "{} taken, {} dead", taken.lock().unwrap().len(), dead.len());
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    };
+        let taken = taken.lock().unwrap().len();
+        if taken == COUNT && !dead.is_empty() { Ok(dead) } else { Err((taken, dead.len())) }
+    })
+    .await;
     let dead: Vec<_> = dead.iter().map(|m| m.record.value.clone().unwrap()).collect();
     assert_eq!(dead, ["poison"]);
     let twice = taken.lock().unwrap().values().filter(|n| **n > 1).count();
@@ -272,9 +261,7 @@ async fn work_down_to(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_brings_back_what_was_not_acked_then() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 2, 3).await;
+    let (cluster, client) = start_with_partitions(3, 2).await;
     subscribe(&client, "s", spec("t", v1::SubscriptionMode::Shared)).await.unwrap();
     publish(&client, "t", (0..40).map(|at| record(&at.to_string(), &[])).collect()).await;
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
@@ -290,12 +277,12 @@ async fn a_snapshot_brings_back_what_was_not_acked_then() {
     subscriber.close().await;
     cluster.kill("weir-1"); // snapshots are replicated like acknowledgements
     let listed = ["subscription", "snapshots", "s", "-o", "json"];
-    until(&cluster, &listed, |said| said[0]["holds"] == 20).await;
+    prints(&cluster, &listed, |said| said[0]["holds"] == 20).await;
     weir(&cluster, &["subscription", "seek", "s", "--to-snapshot", "half"]);
     let is_back = |said: &serde_json::Value| {
         said["backlog"] == 20 && said["partitions"].as_array().is_some_and(|p| p.len() == 2)
     };
-    until(&cluster, &["subscription", "describe", "s", "-o", "json"], is_back).await;
+    prints(&cluster, &["subscription", "describe", "s", "-o", "json"], is_back).await;
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
     let mut again = BTreeSet::new();
     work_down_to(0, &client, &mut subscriber, |delivered| {
@@ -313,14 +300,13 @@ async fn a_snapshot_brings_back_what_was_not_acked_then() {
             .contains("no snapshot")
     );
     weir(&cluster, &["subscription", "snapshot", "s", "half", "--delete"]);
-    until(&cluster, &listed, |said| *said == serde_json::json!([])).await;
+    prints(&cluster, &listed, |said| *said == serde_json::json!([])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_result_is_published_once_with_its_ack_while_leaders_are_killed() {
     const COUNT: usize = 400;
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (cluster, client) = empty(3);
     make_topic(&client, "work", 2, 3).await;
     make_topic(&client, "results", 2, 3).await;
     let quick = v1::SubscriptionSpec {
@@ -357,7 +343,7 @@ async fn a_result_is_published_once_with_its_ack_while_leaders_are_killed() {
         let is_empty = |said: &serde_json::Value| {
             said["backlog"] == 0 && said["partitions"].as_array().is_some_and(|p| p.len() == 2)
         };
-        until(&cluster, &["subscription", "describe", "s", "-o", "json"], is_empty).await;
+        prints(&cluster, &["subscription", "describe", "s", "-o", "json"], is_empty).await;
     };
     tokio::select! {
         () = work => {}

@@ -2,15 +2,14 @@
 //! becomes of the leaders.
 
 use crate::cluster::power::Power;
-use crate::cluster::{
-    Cluster, Down, PATIENCE, delete_topic, make_topic, pid_of, read_all, until_is,
-};
+use crate::cluster::{delete_topic, launch, make_topic, read_all, start};
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use weir_client::consumer::{Message, read_partition};
 use weir_client::schedule::{cancel, schedule};
-use weir_client::{Client, Error, Record, proto as v1};
+use weir_client::{Error, Record, proto as v1};
+use weir_harness::{Cluster, PATIENCE, eventually_is, setting};
 
 fn ms(at: SystemTime) -> u64 {
     at.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
@@ -129,14 +128,14 @@ async fn scheduled_messages_are_published_once_when_due_although_leaders_are_kil
     schedule(&client, "t", list).await.unwrap();
     let ready: Vec<u64> = due.keys().copied().chain(soon).collect();
     let all = ready.len() + last.count();
-    until_is("those that are due come, and no others", ready, async || {
+    eventually_is("those that are due come, and no others", ready, async || {
         let mut seen: Vec<u64> = read_all(&client, "t", 2).await.iter().map(number).collect();
         seen.sort_unstable();
         seen
     })
     .await;
     power.restart_in(3 * HOUR.as_secs() as i64, &cluster);
-    until_is("all come but those that were cancelled", all, async || {
+    eventually_is("all come but those that were cancelled", all, async || {
         read_all(&client, "t", 2).await.len()
     })
     .await;
@@ -146,9 +145,7 @@ async fn scheduled_messages_are_published_once_when_due_although_leaders_are_kil
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_is_repeated_is_stored_once() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (cluster, client) = start(1).await;
     let channel = client.channel(&cluster.servers).unwrap();
     let mut publisher = v1::publisher_client::PublisherClient::new(channel);
     let id =
@@ -190,7 +187,7 @@ async fn a_call_that_is_repeated_is_stored_once() {
     use tonic::Code::{InvalidArgument, PermissionDenied};
     assert_eq!([nowhere, nobody, own], [InvalidArgument, InvalidArgument, PermissionDenied]);
     assert_ne!(gap, tonic::Code::Ok);
-    until_is("two at once, and the one that was due", 3, async || {
+    eventually_is("two at once, and the one that was due", 3, async || {
         read_all(&client, "t", 1).await.len()
     })
     .await;
@@ -204,10 +201,8 @@ async fn a_call_that_is_repeated_is_stored_once() {
 async fn large_messages_that_are_due_together_are_published_in_order_with_bounded_memory() {
     const COUNT: u64 = 150;
     const DAY: Duration = Duration::from_secs(86_400);
-    let (power, down) = (Power::new(), Down::of(1));
-    let folder = down.data.path().to_owned();
-    let cluster = down.start(|serve| power.preload(serve, &folder));
-    let client = Client::new(&cluster.servers).unwrap();
+    let power = Power::new();
+    let (cluster, client) = launch(power.preload(Cluster::builder()));
     make_topic(&client, "t", 1, 1).await;
     let tomorrow = SystemTime::now() + DAY;
     for number in 0..COUNT {
@@ -219,17 +214,14 @@ async fn large_messages_that_are_due_together_are_published_in_order_with_bounde
     }
     power.jump(2 * DAY.as_secs() as i64);
     // a broker reads the clock when it starts
-    let cluster = cluster.kill_all().start(|serve| power.preload(serve, &folder));
-    until_is("all are published", COUNT, async || {
+    let cluster = cluster.kill_all().start();
+    eventually_is("all are published", COUNT, async || {
         let partitions = client.describe(&["t".to_owned()]).await.unwrap_or_default();
         partitions.first().map_or(0, |partition| partition.high_watermark)
     })
     .await;
-    let pid = pid_of(cluster.data.path()).unwrap();
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let most = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
-    let most_mib = most.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() / 1024;
-    assert!(most_mib < 640, "{most_mib} MiB");
+    let most_mib = cluster.serve().peak_mib();
+    assert!(most_mib < 640.0, "{most_mib} MiB");
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
     let from = weir_client::consumer::From::Earliest;
     tokio::spawn(read_partition(client.clone(), "t".to_owned(), 0, from, true, sender));
@@ -240,14 +232,12 @@ async fn large_messages_that_are_due_together_are_published_in_order_with_bounde
     assert_eq!(numbers, (0..COUNT).rev().collect::<Vec<_>>());
 }
 
-/// `SCHEDULED=1000000` for the figure in docs/measurements.md.
+/// `SCHEDULED` sets the number of messages.
 #[tokio::test(flavor = "multi_thread")]
 async fn very_many_due_in_the_same_minute_are_delivered_with_bounded_memory() {
-    let count: u64 = std::env::var("SCHEDULED").ok().and_then(|v| v.parse().ok()).unwrap_or(30_000);
+    let count: u64 = setting("SCHEDULED", 30_000);
     let minute = Duration::from_millis(if count > 100_000 { 60_000 } else { 5_000 });
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (cluster, client) = start(1).await;
     let span = minute.as_millis() as u64;
     let at = |first: SystemTime, number: u64| {
         first + Duration::from_millis(number.wrapping_mul(2_654_435_761) % span)

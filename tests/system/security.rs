@@ -3,16 +3,20 @@
 mod administration;
 mod standalone;
 
-use crate::cluster::{self, Cluster, Down, PATIENCE, program, until};
+use crate::cluster;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use weir_client::consumer::Pull;
 use weir_client::producer::Producer;
 use weir_client::subscriber::Subscriber;
 use weir_client::{Builder, Client, Credential, Error, Record};
+use weir_harness::{
+    Addresses, Cluster, PATIENCE, Process, eventually, eventually_blocking, eventually_is,
+    free_address, program, setting,
+};
 use weir_proto::now_ms;
 use weir_proto::v1::SubscriptionMode::Exclusive;
 use weir_security::jwt::{Claims, LEEWAY_MS, Signer};
@@ -37,13 +41,6 @@ struct Secure {
     client_ca: Identity,
 }
 
-fn serve(down: Down, folder: &Path) -> Cluster {
-    down.start(|serve| {
-        let flags = "--secure --token-lifetime 6s --settings settings --manifests . --http-port 0";
-        serve.current_dir(folder).args(flags.split(' '));
-    })
-}
-
 impl Secure {
     async fn start(brokers: u32, settings: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
@@ -54,18 +51,17 @@ impl Secure {
         {
             std::fs::write(folder.path().join(name), text).unwrap();
         }
-        let secure = Self { cluster: serve(Down::of(brokers), folder.path()), folder, client_ca };
-        let admin = secure.client(|c| c.token_file(secure.printed("admin_token_file")));
+        let flags =
+            "--token-lifetime 6s --settings settings --manifests . --http-port 0".split(' ');
+        let serve = Cluster::builder().brokers(brokers).secure().args(flags).current_dir(&folder);
+        let secure = Self { cluster: serve.start(), folder, client_ca };
+        let admin = cluster::administrator(&secure.cluster);
         cluster::make_topic(&admin, "t", 1, brokers).await;
         cluster::make_subscription(&admin, "s", "t", Exclusive).await;
-        let own = secure.printed("ca_file").with_file_name("");
+        let own = secure.cluster.file("ca_file").with_file_name("");
         std::os::unix::fs::symlink(own, secure.path("own")).unwrap();
-        secure.until("whoami AS_USER", "user:default/erp").await;
+        secure.says("whoami AS_USER", "user:default/erp").await;
         secure
-    }
-
-    fn printed(&self, field: &str) -> PathBuf {
-        self.cluster.printed[field].as_str().unwrap().into()
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -79,7 +75,7 @@ impl Secure {
     }
 
     fn client(&self, identity: impl FnOnce(Builder) -> Builder) -> Client {
-        let builder = Client::builder().ca_file(self.printed("ca_file"));
+        let builder = Client::builder().ca_file(self.cluster.file("ca_file"));
         identity(builder).build(&self.cluster.servers).unwrap()
     }
 
@@ -125,8 +121,8 @@ impl Secure {
         text
     }
 
-    async fn until(&self, line: &str, part: &str) {
-        until(line, async || match self.weir(line) {
+    async fn says(&self, line: &str, part: &str) {
+        eventually(line, async || match self.weir(line) {
             (_, text) if text.contains(part) => Ok(()),
             other => Err(other),
         })
@@ -141,7 +137,7 @@ async fn publish(producer: &Producer) -> Result<u64, Error> {
 /// Returns the addresses at which a port is bound, as the kernel prints them.
 fn bound(address: &Value) -> Vec<String> {
     let port: u16 = address.as_str().unwrap().rsplit_once(':').unwrap().1.parse().unwrap();
-    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    let table = Process::this().read("net/tcp");
     let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let listening = rows.filter(|row| row[3] == "0A");
     listening.filter_map(|row| Some(row[1].strip_suffix(&format!(":{port:04X}"))?.into())).collect()
@@ -149,17 +145,14 @@ fn bound(address: &Value) -> Vec<String> {
 
 #[tokio::test]
 async fn serve_listens_beyond_the_machine_only_on_request_and_only_for_clients() {
-    let (data, everywhere) = (tempfile::tempdir().unwrap(), ["--listen", "0.0.0.0:0"]);
-    let mut serve = Command::new(program());
-    let refused = serve.arg("serve").args(everywhere).current_dir(&data).output().unwrap();
+    let everywhere = Cluster::builder().args(["--listen", "0.0.0.0:0"]);
+    let (code, said) = everywhere.refused();
     let sentence =
         "refusing to listen beyond this machine without authentication: add --secure or --insecure";
-    assert!(String::from_utf8_lossy(&refused.stderr).contains(sentence), "{refused:?}");
-    assert_eq!(refused.status.code(), Some(2));
+    assert!(code == 2 && said.contains(sentence), "{code}: {said}");
     // The peer ports cannot be reached at the advertised address.
-    let cluster = Cluster::start_with(data, 3, |serve| {
-        serve.args(everywhere).args(["--insecure", "--advertise-host", "127.0.0.2"]);
-    });
+    let cluster =
+        everywhere.brokers(3).args(["--insecure", "--advertise-host", "127.0.0.2"]).start();
     for broker in cluster.printed["brokers"].as_array().unwrap() {
         assert_eq!(bound(&broker["client"]), ["00000000"]);
         for port in ["peer", "admin", "metrics"] {
@@ -219,24 +212,22 @@ async fn each_wrong_setup_is_answered_with_what_to_set() {
     }
     let revoke = "security revoke --principal system:serviceaccount:billing:job AS_ADMIN";
     secure.expect(revoke, 0, "is revoked until");
-    secure.until(&format!("{job} whoami"), "check that the token").await;
+    secure.says(&format!("{job} whoami"), "check that the token").await;
     secure.expect(&format!("{revoke} --cancel"), 0, "is not revoked");
-    secure.until(&format!("{job} whoami"), "namespace billing").await;
+    secure.says(&format!("{job} whoami"), "namespace billing").await;
 }
 
 /// `WEIR_TOKEN_SECONDS=600 WEIR_RENEWAL_SECONDS=3600` runs it with the tokens of Kubernetes.
 #[tokio::test(flavor = "multi_thread")]
 async fn renewed_tokens_and_certificates_end_no_stream() {
-    let seconds = |name, default| {
-        Duration::from_secs(std::env::var(name).map_or(default, |text| text.parse().unwrap()))
-    };
+    let seconds = |name, default| Duration::from_secs(setting(name, default));
     let (life, duration) = (seconds("WEIR_TOKEN_SECONDS", 5), seconds("WEIR_RENEWAL_SECONDS", 7));
     let secure = Secure::start(1, WITH_CERTIFICATES).await;
-    let admin = secure.client(|c| c.token_file(secure.printed("admin_token_file")));
+    let admin = cluster::administrator(&secure.cluster);
     for name in ["certificate", "late", "never"] {
         cluster::make_subscription(&admin, name, "t", Exclusive).await;
     }
-    let own_token = || std::fs::read(secure.printed("token_file")).unwrap();
+    let own_token = || std::fs::read(secure.cluster.file("token_file")).unwrap();
     let first_own_token = own_token();
     let renew = || (secure.write("job", &secure.token("default", life)), secure.certificate(life));
     let (token, pem) = renew();
@@ -312,8 +303,8 @@ async fn suggested_policies_allow_what_mode_audit_has_seen_and_nothing_else() {
     print!("{policies}");
     secure.write("suggested.yaml", &policies);
     secure.write("settings", "authorization: {mode: Enforce}");
-    secure.until("access who-can Publish t AS_ADMIN", "billing:job").await;
-    secure.until("security status AS_ADMIN", "authorization Enforce").await;
+    secure.says("access who-can Publish t AS_ADMIN", "billing:job").await;
+    secure.says("security status AS_ADMIN", "authorization Enforce").await;
     work();
     secure.expect("bench verify --topic default/t --seconds 1 --token-file job", 0, " 0 failed");
     secure.expect("subscription seek default/s --to earliest --token-file job", 1, "may not Seek");
@@ -322,7 +313,7 @@ async fn suggested_policies_allow_what_mode_audit_has_seen_and_nothing_else() {
     let producer = Producer::open(&job, "default/t", Default::default()).await.unwrap();
     publish(&producer).await.unwrap();
     std::fs::remove_file(secure.path("suggested.yaml")).unwrap();
-    secure.until("access can i Publish default/t --token-file job", "no: ").await;
+    secure.says("access can i Publish default/t --token-file job", "no: ").await;
     for _ in 0..3 {
         let error = publish(&producer).await.unwrap_err();
         assert!(error.to_string().contains("may not Publish to default/t"), "{error}");
@@ -330,7 +321,7 @@ async fn suggested_policies_allow_what_mode_audit_has_seen_and_nothing_else() {
     }
     let requested = secure.expect("access request Publish default/t --token-file job", 0, "");
     secure.write("requested.yaml", &requested);
-    until("the grant is back", async || publish(&producer).await.map(drop)).await;
+    eventually("the grant is back", async || publish(&producer).await.map(drop)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -354,17 +345,15 @@ async fn clients_of_a_secure_cluster_continue_after_a_failover_and_a_restart() {
     };
     exchange(0).await;
     cluster::in_sync(&job, "t", 3).await;
-    let known = cluster::refreshed(&job).await;
-    let leader = known.topic("t").unwrap().partitions[0].leader;
-    secure.cluster.kill(&known.metadata.brokers.iter().find(|b| b.id == leader).unwrap().name);
+    secure.cluster.kill(&cluster::leader(&job, "t").await.1);
     let killed = Instant::now();
     exchange(1).await;
     println!("the next message arrived after {:?}", killed.elapsed());
     // Brokers forget the tokens of SCRAM. The CA and the issuer stay.
-    secure.cluster = serve(secure.cluster.kill_all(), secure.folder.path());
+    secure.cluster = secure.cluster.kill_all().start();
     exchange(2).await;
     std::fs::remove_file(secure.path("user.yaml")).unwrap();
-    secure.until("whoami AS_USER", "check WEIR_USER").await;
+    secure.says("whoami AS_USER", "check WEIR_USER").await;
 }
 
 /// Answers like kubectl, and records the calls and the created pod.
@@ -425,14 +414,13 @@ esac"#;
 async fn the_kubectl_plugin_publishes_through_a_forwarded_port() {
     // the listener advertises a port at which nothing listens
     let secure = Secure::start(1, "{}").await;
-    let to = std::net::SocketAddr::from(([127, 0, 0, 1], cluster::free_port()));
+    let to = free_address();
     let listener = "name: b, authentication: [serviceAccount], advertise: {weir-0: '127.0.0.1:1'}";
     secure.write("settings", &format!("listeners: [{{{listener}, port: {}}}]", to.port()));
     let client = Client::builder().ca_file(secure.path("own/ca.crt"));
     let client = client.token_file(secure.path("own/token")).build(&to.to_string()).unwrap();
-    until("it is advertised", async || match client.refresh().await.map(|c| c.leader("t", 0)) {
-        Ok(Some(leader)) if leader == "127.0.0.1:1" => Ok(()),
-        other => Err(other),
+    cluster::metadata_shows(&client, "it is advertised", |known| {
+        known.leader("t", 0).is_some_and(|leader| leader == "127.0.0.1:1")
     })
     .await;
     secure.write("kubectl", FORWARDING_KUBECTL);

@@ -1,16 +1,18 @@
 //! Data folders that earlier versions have stored. `tests/released/stored/README.md` describes the
 //! recordings.
 
-use crate::cluster::{Cluster, Down, PATIENCE, program, until};
+use crate::cluster::preferred_replicas_lead;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use weir_client::Client;
 use weir_core::features::LEVEL_MAX;
 use weir_core::ids::METADATA_GROUP;
 use weir_core::machine::StateMachine as _;
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::storage::{Checkpoint, Store as _};
+use weir_harness::{Cluster, PATIENCE, eventually, programs};
 use weir_store::rocks::RocksStore;
 
 /// Folder of the recordings.
@@ -38,22 +40,23 @@ impl Recording {
 
     /// Starts the brokers of this build on a copy of the folders.
     pub(crate) fn open(&self) -> Cluster {
-        let down = Down::new();
-        self.unpack(down.data.path());
-        start(down)
+        // brokers dial the addresses of `--peers`, and not those that their folders store
+        let serve = Cluster::builder().brokers(3).kafka();
+        self.unpack(serve.data.path());
+        serve.arg(format!("--settings={FOLDER}/settings.yaml")).start()
     }
 
     /// Waits until each command that changes nothing prints what is recorded.
     pub(crate) async fn is_served(&self, shell: &Shell) {
         shell.settle().await;
         for step in self.steps("reads") {
-            until(&self.name, async || shell.check(step)).await;
+            eventually(&self.name, async || shell.check(step)).await;
         }
     }
 
     /// Runs each command that changes something, once.
     pub(crate) async fn can_be_used(&self, shell: &Shell) {
-        shell.settle_leaders().await;
+        preferred_replicas_lead(&Client::new(&shell.servers).unwrap(), None).await;
         for step in self.steps("uses") {
             shell.check(step).unwrap_or_else(|error| panic!("{}: {error}", self.name));
         }
@@ -64,14 +67,6 @@ impl Recording {
         assert!(!steps.is_empty(), "{} has no {list}", self.name);
         steps
     }
-}
-
-/// Brokers dial the addresses of `--peers`, and not those that their folders store.
-fn start(down: Down) -> Cluster {
-    let kafka = format!("--kafka={}", down.port + 3);
-    down.start(|serve| {
-        serve.arg(kafka).arg(format!("--settings={FOLDER}/settings.yaml"));
-    })
 }
 
 /// Runs lines of bash with one version of the program `weir` against a cluster.
@@ -85,9 +80,9 @@ impl Shell {
     /// Returns a shell with the program of this build.
     pub(crate) fn of(cluster: &Cluster) -> Self {
         Self {
-            programs: Path::new(program()).parent().unwrap().to_owned(),
+            programs: programs(),
             servers: cluster.servers.clone(),
-            kafka: cluster.printed["brokers"][0]["kafka"].as_str().unwrap().to_owned(),
+            kafka: cluster.addresses("kafka").remove(0),
         }
     }
 
@@ -112,17 +107,7 @@ impl Shell {
         let line = "weir cluster status -o json | \
             jq -c '[.leaderless + .underReplicated + .moving, [.brokers[].answers]]'";
         let healthy = json!({"run": line, "prints": [[0, [true, true, true]]]});
-        until("the cluster is healthy", async || self.check(&healthy)).await;
-    }
-
-    /// Waits until the preferred replicas lead. A change of leader delivers messages again whose
-    /// acknowledgements were on their way.
-    async fn settle_leaders(&self) {
-        let line = "weir topic list --all -o json | jq -r '.[].name' | \
-            xargs -d '\\n' -n 1 weir topic describe -o json | \
-            jq -s '[.[].assignment[] | .leader == .replicas[0]] | length > 0 and all'";
-        let led = json!({"run": line, "prints": [true]});
-        until("the preferred replicas lead", async || self.check(&led)).await;
+        eventually("the cluster is healthy", async || self.check(&healthy)).await;
     }
 
     fn check(&self, step: &Value) -> Result<(), String> {
@@ -157,9 +142,9 @@ async fn opens_whole_and_is_finalized(name: &str) {
     let level = LEVEL_MAX.number();
     let finalized = json!({"run": "weir cluster finalize-upgrade -o json",
         "prints": [{"featureLevel": level}]});
-    until("the upgrade is finalized", async || shell.check(&finalized)).await;
+    eventually("the upgrade is finalized", async || shell.check(&finalized)).await;
 
-    let cluster = start(cluster.kill_all());
+    let cluster = cluster.kill_all().start();
     recording.is_served(&shell).await;
     recording.can_be_used(&shell).await;
     for broker in ["weir-0", "weir-1", "weir-2"] {
@@ -204,7 +189,7 @@ async fn a_broker_with_an_empty_disk_joins_the_data_of_c185fc4() {
     let cluster = Recording::named("c185fc4").open();
     let shell = Shell::of(&cluster);
     shell.settle().await;
-    let before = cluster.pid("weir-2");
+    let before = cluster.process("weir-2");
     let folder = cluster.data.path().join("weir-2");
     cluster.kill_and("weir-2", || std::fs::remove_dir_all(folder).unwrap());
     cluster.started_again("weir-2", before).await;

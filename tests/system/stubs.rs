@@ -1,13 +1,14 @@
 //! Generated stubs that know one broker each, and repeat a call only after UNAVAILABLE.
 
-use crate::cluster::{self, Cluster, make_topic, read_all, refreshed, until};
+use crate::cluster::{self, read_all, refreshed, start_with_partitions};
 use futures::future::join_all;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
-use weir_client::{Client, proto as v1};
+use weir_client::proto as v1;
+use weir_harness::{eventually, eventually_is};
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_proto::v1::subscriber_client::SubscriberClient;
 
@@ -108,7 +109,7 @@ impl Seen {
 
     async fn progress(&self) {
         let before = self.counts.clone();
-        until("every broker takes publishes", async || {
+        eventually("every broker takes publishes", async || {
             let has_grown = self.counts.iter().zip(&before).all(|(a, b)| a.get() > b.get() + 12);
             has_grown.then_some(()).ok_or(&self.counts)
         })
@@ -122,9 +123,7 @@ fn has_id(key: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stubs_at_each_broker_publish_receive_and_acknowledge_while_leaders_are_killed() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", PARTITIONS, 3).await;
+    let (cluster, client) = start_with_partitions(3, PARTITIONS).await;
     let spec = v1::SubscriptionSpec {
         ack_deadline_ms: Some(2_000),
         ..cluster::spec("t", v1::SubscriptionMode::Shared)
@@ -146,7 +145,7 @@ async fn stubs_at_each_broker_publish_receive_and_acknowledge_while_leaders_are_
     };
     let work = async {
         tokio::join!(faults, join_all((0..3).map(|at| seen.publish(at, &channels[at]))));
-        cluster::until_is("all is acknowledged", 0, async || {
+        eventually_is("all is acknowledged", 0, async || {
             cluster::backlog(&client, "s", &["t"]).await
         })
         .await;

@@ -2,7 +2,7 @@
 //! and messages are pulled by stream or by single calls.
 
 use crate::cluster::{
-    Cluster, PATIENCE, backlog, make_subscription, make_topic, program, start, subscribe, weir,
+    backlog, empty, make_subscription, make_topic, start, start_with_partitions, subscribe, weir,
 };
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use weir_client::consumer::{Message, Pull};
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Record};
+use weir_harness::{PATIENCE, Spawned};
 use weir_proto::v1;
 use weir_proto::v1::SubscriptionMode;
 
@@ -123,9 +124,7 @@ async fn consumer(
 
 /// Publishes and processes messages while consumers join and leave and leaders are killed.
 async fn work_off(mode: SubscriptionMode, kills: usize) -> Seen {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 2, 3).await;
+    let (cluster, client) = start_with_partitions(3, 2).await;
     make_subscription(&client, "s", "t", mode).await;
     let count = 20_000;
     let publishing = tokio::spawn({
@@ -216,8 +215,7 @@ async fn a_standby_takes_over_in_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscription_receives_everything_that_is_published_after_it_was_created() {
-    let cluster = Cluster::start(3);
-    let client = Client::new(&cluster.servers).unwrap();
+    let (_cluster, client) = empty(3);
     make_topic(&client, "t", 6, 1).await;
     let producer = Producer::open(&client, "t", Options::default()).await.unwrap();
     for round in 0..5 {
@@ -234,9 +232,7 @@ async fn a_subscription_receives_everything_that_is_published_after_it_was_creat
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_are_taken_refused_extended_and_acknowledged_one_call_at_a_time() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (cluster, client) = start(1).await;
     make_subscription(&client, "s", "t", SubscriptionMode::Shared).await;
     publish(&client, "t", 1, 5).await;
     let mut subscriber =
@@ -287,9 +283,7 @@ async fn messages_are_taken_refused_extended_and_acknowledged_one_call_at_a_time
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_messages_get_through_to_a_consumer_with_much_credit() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (cluster, client) = start(1).await;
     make_subscription(&client, "s", "t", SubscriptionMode::Shared).await;
     let producer = Producer::open(&client, "t", Options::default()).await.unwrap();
     const COUNT: u64 = 400;
@@ -327,9 +321,7 @@ async fn large_messages_get_through_to_a_consumer_with_much_credit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_seek_to_the_start_redelivers_all_messages_while_a_consumer_acknowledges() {
-    let cluster = Cluster::start(1);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, 1).await;
+    let (cluster, client) = start(1).await;
     make_subscription(&client, "s", "t", SubscriptionMode::Exclusive).await;
     const COUNT: u64 = 20_000;
     publish(&client, "t", 5, COUNT).await;
@@ -410,15 +402,13 @@ async fn a_seek_without_a_place_is_refused_and_the_first_moment_of_all_is_a_plac
     weir(&cluster, &["subscription", "seek", "s", "--to", FIRST]);
     assert_eq!(position().await, 0);
     // if it started at the end, it would print a message that is published while it runs
-    let mut consume = std::process::Command::new(program());
+    let mut consume = cluster.weir();
     consume.args(["consume", "--topic", "t", "--from", FIRST, "--max", "1", "-o", "json"]);
-    let consume = consume.env("WEIR_SERVER", &cluster.servers).stdout(std::process::Stdio::piped());
-    let mut consume = consume.spawn().unwrap();
-    while consume.try_wait().unwrap().is_none() {
+    let mut consume = Spawned::new(consume.stdout(std::process::Stdio::piped()));
+    while consume.runs() {
         publish(&client, "t", 1, 1).await;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let printed: serde_json::Value =
-        serde_json::from_slice(&consume.wait_with_output().unwrap().stdout).unwrap();
+    let printed: serde_json::Value = serde_json::from_slice(&consume.output().stdout).unwrap();
     assert_eq!(printed["offset"], 0, "{printed}");
 }

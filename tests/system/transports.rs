@@ -1,14 +1,15 @@
 //! Transports between client and broker: a Unix socket, the same process, and TLS.
 
-use crate::cluster::{PATIENCE, make_topic, program, spec, subscribe};
+use crate::cluster::{make_topic, spec, subscribe};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 use weir_broker::config::Config;
 use weir_client::producer::{Options, Producer};
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Error, Record};
+use weir_harness::{Cluster, PATIENCE, Process, broker_config, program};
 use weir_proto::v1;
 
 /// Publishes ten records and reads them through a subscription.
@@ -30,7 +31,8 @@ async fn publish_and_read(client: &Client) {
 /// Counts the established connections to a port of the loopback interface.
 fn connections(to: SocketAddr) -> usize {
     let wanted = format!("0100007F:{:04X} 01", to.port());
-    let list = std::fs::read_to_string("/proc/self/net/tcp").unwrap();
+    let list = Process::this().read("net/tcp");
+    assert!(!list.is_empty());
     list.lines()
         .filter(|line| {
             line.split_whitespace().skip(2).take(2).collect::<Vec<_>>().join(" ") == wanted
@@ -39,28 +41,7 @@ fn connections(to: SocketAddr) -> usize {
 }
 
 fn config(data: &Path) -> Config {
-    let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    Config {
-        name: "here".into(),
-        data: data.to_owned(),
-        client_listen: any,
-        client_socket: None,
-        inproc: true,
-        deadlines: Default::default(),
-        settings: None,
-        reload_every: weir_broker::config::RELOAD_EVERY,
-        key_fetch_interval: weir_broker::config::KEY_FETCH_INTERVAL,
-        peer_listen: any,
-        admin_listen: any,
-        metrics_listen: any,
-        advertise_host: None,
-        peers: Vec::new(),
-        cluster_id: String::new(),
-        connections_max: 100,
-        accept_loss: None,
-        feature_level_max: weir_broker::config::FEATURE_LEVEL_MAX,
-        rack: String::new(),
-    }
+    Config { inproc: true, ..broker_config(data, &["--name=here", "--connections-max=100"]) }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,48 +67,14 @@ async fn a_broker_of_the_same_process_is_reached_without_a_socket() {
     assert!(matches!(gone, Err(Error::Deadline { .. })), "{gone:?}");
 }
 
-/// A `weir serve` that is killed at the end of a test.
-struct Served(Child);
-
-impl Drop for Served {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn serve(folder: &Path, name: &str, socket: &Path) -> Served {
-    let mut command = Command::new(program());
-    command.args([
-        "serve",
-        "-o",
-        "json",
-        "--listen",
-        "127.0.0.1:0",
-        "--metrics-listen",
-        "127.0.0.1:0",
-        "--data",
-    ]);
-    let child = command.arg(folder.join(name)).arg("--socket").arg(socket);
-    Served(child.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
-}
-
-fn said(mut served: Served) -> String {
-    let begun = Instant::now();
-    while served.0.try_wait().unwrap().is_none() {
-        assert!(begun.elapsed() < PATIENCE, "it runs on");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    std::io::read_to_string(served.0.stderr.take().unwrap()).unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_on_the_same_machine_is_reached_by_its_socket_also_after_it_was_killed() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("weir.sock");
     let server = format!("unix:{}", socket.display());
+    let serve = Cluster::builder().arg("--socket").arg(&socket);
     for round in 0..2 {
-        let served = serve(folder.path(), "one", &socket);
+        let served = serve.clone().start();
         let client = Client::new(&server).unwrap();
         let cluster = client.connect(PATIENCE).await.unwrap();
         if round == 0 {
@@ -140,7 +87,7 @@ async fn a_broker_on_the_same_machine_is_reached_by_its_socket_also_after_it_was
         let listed =
             Command::new(program()).args(["--server", &server, "topic", "list"]).output().unwrap();
         assert!(String::from_utf8_lossy(&listed.stdout).contains("default/t"), "{listed:?}");
-        let twin = said(serve(folder.path(), "two", &socket));
+        let (_, twin) = Cluster::builder().arg("--socket").arg(&socket).refused();
         assert!(twin.contains("cannot listen on") && twin.contains("weir.sock"), "{twin}");
         drop(served); // killed: the socket's file stays
         assert!(socket.exists());

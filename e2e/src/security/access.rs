@@ -75,7 +75,7 @@ pub async fn suggest(k: &Kubernetes) -> anyhow::Result<()> {
 
 /// Applies $WEIR_E2E_POLICIES policies (100) of ten rules, a hundred in each namespace.
 pub async fn many_policies(k: &Kubernetes) -> anyhow::Result<()> {
-    let count = crate::number("WEIR_E2E_POLICIES", 100);
+    let count = weir_harness::setting::<u64>("WEIR_E2E_POLICIES", 100);
     let namespace = |at: u64| format!("team-{}", at / 100);
     for at in (0..count).step_by(100) {
         k.namespace(&namespace(at)).await?;

@@ -15,7 +15,7 @@ use weir_proto::v1::session_client::SessionClient;
 /// Stops both for $WEIR_E2E_OUTAGE seconds (60), and kills a broker meanwhile. The tokens of the
 /// clients expire during an outage of more than 600 s.
 pub async fn run(k: &Kubernetes, home: &Path) -> anyhow::Result<()> {
-    let outage = Duration::from_secs(crate::number("WEIR_E2E_OUTAGE", 60));
+    let outage = Duration::from_secs(weir_harness::setting::<u64>("WEIR_E2E_OUTAGE", 60));
     k.apply(&invalid::subscription("outage", "topic: load, mode: shared")).await?;
     k.ready::<Subscription>("outage").await?;
     let (load, ()) = tokio::try_join!(

@@ -24,7 +24,7 @@ const END: u64 = 25;
 /// Publishes above a quota of $WEIR_E2E_QUOTA MiB/s (1), before and after a broker is killed.
 /// Another principal publishes ten records a second meanwhile.
 pub async fn run(k: &Kubernetes) -> anyhow::Result<()> {
-    let quota = crate::number("WEIR_E2E_QUOTA", 1);
+    let quota = weir_harness::setting::<u64>("WEIR_E2E_QUOTA", 1);
     let limit = json!({"for": {"serviceAccount": "weir/greedy"},
         "publishBytesPerSecond": format!("{quota}Mi")});
     k.change_cluster(json!({"quotas": {"overrides": [limit]}})).await?;

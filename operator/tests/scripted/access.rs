@@ -304,7 +304,7 @@ async fn subscriptions_are_reconciled_after_a_policy_is_applied_or_deleted() {
 
 /// While a watch begins again, the cache holds each resource twice.
 #[test]
-#[ignore = "measures the memory of the process, so it must run alone"]
+#[ignore = "measures the memory of the process, so it must run alone: make security"]
 fn ten_thousand_policies_fit_twice_into_the_memory_limit_of_the_chart() {
     let fields = |names: &str| Value::from_iter(names.split(' ').map(|f| (f, json!({}))));
     let ready = fields(". f:lastTransitionTime f:message f:observedGeneration f:reason f:status");
@@ -320,12 +320,9 @@ fn ten_thousand_policies_fit_twice_into_the_memory_limit_of_the_chart() {
     let text = text.to_string();
     let parse = |_| serde_json::from_str::<AccessPolicy>(&text).unwrap();
     let _cache = std::hint::black_box(Vec::from_iter((0..20_000).map(parse)));
-    let number_after = |label: &str, path: &str| -> u64 {
-        let text = std::fs::read_to_string(path).unwrap();
-        let rest = text.split_once(label).unwrap().1.trim_start();
-        rest.split([' ', 'M']).next().unwrap().parse().unwrap()
-    };
-    let used_mib = number_after("VmRSS:", "/proc/self/status") >> 10;
-    println!("figure: 10,000 policies of ten rules, cached twice: {used_mib} MiB");
-    assert!(used_mib + 128 <= number_after("limits: {memory:", "../charts/weir/values.yaml"));
+    let used_mib = weir_harness::Process::this().resident_mib();
+    println!("figure: 10,000 policies of ten rules, cached twice: {used_mib:.0} MiB");
+    let values = std::fs::read_to_string("../charts/weir/values.yaml").unwrap();
+    let limit = values.split_once("limits: {memory:").unwrap().1.split_once('M').unwrap().0;
+    assert!(used_mib + 128.0 <= limit.trim().parse().unwrap());
 }

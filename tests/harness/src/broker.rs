@@ -8,6 +8,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
+/// Bytes by which brokers size their pools, so that tests meet the same bounds on every machine.
+pub const MEMORY_LIMIT: u64 = 2 << 30;
+
 /// The addresses at which a broker listens.
 #[derive(Clone, Copy, Debug)]
 pub struct Addresses {
@@ -40,7 +43,9 @@ impl Addresses {
     /// Parses these and further arguments into `weir_broker::config::Config`.
     pub fn config<Config: clap::Parser>(self, data: &Path, more: &[&str]) -> Config {
         let own = self.arguments(data);
-        Config::parse_from([&["weir-broker"], &own.each_ref().map(String::as_str)[..], more].concat())
+        Config::parse_from(
+            [&["weir-broker"], &own.each_ref().map(String::as_str)[..], more].concat(),
+        )
     }
 }
 
@@ -64,7 +69,8 @@ pub struct Broker {
 impl Broker {
     /// Starts the program with its data in a folder.
     pub fn spawn(program: &mut Command, data: &Path, at: Addresses) -> Self {
-        Self { child: Spawned::new(program.args(at.arguments(data)).env("WEIR_LOG", "error")), at }
+        program.env("WEIR_LOG", "error").env("WEIR_MEMORY_LIMIT", MEMORY_LIMIT.to_string());
+        Self { child: Spawned::new(program.args(at.arguments(data))), at }
     }
 
     /// Starts the program on free ports, and waits until it is ready.

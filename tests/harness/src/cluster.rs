@@ -1,8 +1,8 @@
 //! `weir serve` as a child process.
 
-use crate::broker::is_ready;
+use crate::broker::{MEMORY_LIMIT, is_ready};
 use crate::environment::program;
-use crate::ports::{free_ports, http_get};
+use crate::ports::{free_ports, http_get, metric};
 use crate::process::{Process, Spawned};
 use crate::wait::{PATIENCE, eventually, eventually_blocking};
 use rustix::process::Signal;
@@ -88,6 +88,11 @@ impl Builder {
 
     pub fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
         self.variables.push((name.into(), value.as_ref().into()));
+        self
+    }
+
+    pub fn env_remove(mut self, name: &str) -> Self {
+        self.variables.retain(|(other, _)| other != name);
         self
     }
 
@@ -177,7 +182,7 @@ impl Cluster {
             wrapper: Vec::new(),
             program: None,
             arguments: Vec::new(),
-            variables: Vec::new(),
+            variables: vec![("WEIR_MEMORY_LIMIT".into(), MEMORY_LIMIT.to_string().into())],
             current_dir: ".".into(),
             log: None,
         }
@@ -197,10 +202,14 @@ impl Cluster {
         self.printed[name].as_str().unwrap_or_else(|| panic!("no {name} is printed")).into()
     }
 
-    /// Returns the command line as a client of this cluster.
+    /// Returns the command line as a client of this cluster; of a secure one, as its administrator.
     pub fn weir(&self) -> Command {
         let mut weir = Command::new(self.builder.weir());
         weir.env("WEIR_SERVER", &self.servers);
+        if self.printed["ca_file"].is_string() {
+            weir.env("WEIR_CA_FILE", self.file("ca_file"));
+            weir.env("WEIR_TOKEN_FILE", self.file("admin_token_file"));
+        }
         weir
     }
 
@@ -212,6 +221,11 @@ impl Cluster {
     /// Returns the metrics of a broker in the format of Prometheus.
     pub async fn metrics(&self, at: usize) -> String {
         self.get(at, "/metrics").await.unwrap()
+    }
+
+    /// Returns a [`metric`] of a broker.
+    pub async fn metric(&self, at: usize, prefix: &str) -> f64 {
+        metric(&self.metrics(at).await, prefix)
     }
 
     /// Waits until a broker reports that it is ready.

@@ -5,15 +5,17 @@ mod broker;
 mod cluster;
 pub mod command_lines;
 mod environment;
+pub mod foreign;
 pub mod options;
 mod ports;
 mod process;
+pub mod stats;
 mod wait;
 
-pub use broker::{Addresses, Broker, broker_config, is_ready};
+pub use broker::{Addresses, Broker, MEMORY_LIMIT, broker_config, is_ready};
 pub use cluster::{Builder, Cluster, Folder, disk_bytes};
 pub use environment::{Need, program, programs, requires, setting, unmet};
-pub use ports::{free_address, free_ports, http_get, http_get_blocking};
+pub use ports::{free_address, free_ports, http_get, http_get_blocking, metric};
 pub use process::{Process, Spawned};
 pub use rustix::process::Signal;
 pub use wait::{

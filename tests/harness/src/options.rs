@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// Each refusal contains one of these texts, which introduce the valid values.
-const REMEDIES: [&str; 5] =
-    ["use ", "names are ", "possible values", "a value is required", "invalid UTF-8"];
+const REMEDIES: [&str; 6] =
+    ["use ", "such as ", "names are ", "possible values", "a value is required", "invalid UTF-8"];
 /// Texts of Rust's parsers, which users would not understand.
 const JARGON: [&str; 4] = ["digit found", "parse", "too large to fit", "invalid socket address"];
 

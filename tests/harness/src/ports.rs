@@ -61,3 +61,9 @@ pub fn http_get_blocking(at: impl std::net::ToSocketAddrs, path: &str) -> std::i
     let mut text = String::new();
     stream.read_to_string(&mut text).map(|_| text)
 }
+
+/// Returns the sum of the series that begin with a text, on a page of metrics.
+pub fn metric(page: &str, prefix: &str) -> f64 {
+    let lines = page.lines().filter(|line| line.starts_with(prefix));
+    lines.fold(0.0, |sum, line| sum + line.rsplit(' ').next().unwrap().parse::<f64>().unwrap())
+}

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The result of an attempt: `bool`, `Option` or `Result`.
-pub trait Outcome {
+pub trait Polled {
     type Value;
 
     /// Returns the value, or what was seen instead.
     fn into_result(self) -> Result<Self::Value, String>;
 }
 
-impl Outcome for bool {
+impl Polled for bool {
     type Value = ();
 
     fn into_result(self) -> Result<(), String> {
@@ -22,7 +22,7 @@ impl Outcome for bool {
     }
 }
 
-impl<T> Outcome for Option<T> {
+impl<T> Polled for Option<T> {
     type Value = T;
 
     fn into_result(self) -> Result<T, String> {
@@ -30,7 +30,7 @@ impl<T> Outcome for Option<T> {
     }
 }
 
-impl<T, E: Debug> Outcome for Result<T, E> {
+impl<T, E: Debug> Polled for Result<T, E> {
     type Value = T;
 
     fn into_result(self) -> Result<T, String> {
@@ -73,13 +73,13 @@ pub fn try_eventually_blocking<T, E>(
 }
 
 /// Repeats an attempt until it succeeds, and returns its value. Panics after [`PATIENCE`].
-pub async fn eventually<O: Outcome>(what: &str, mut attempt: impl AsyncFnMut() -> O) -> O::Value {
+pub async fn eventually<O: Polled>(what: &str, mut attempt: impl AsyncFnMut() -> O) -> O::Value {
     let result = try_eventually(PATIENCE, async || attempt().await.into_result()).await;
     result.unwrap_or_else(|seen| panic!("{what}: {seen}"))
 }
 
 /// [`eventually`] for code without a runtime.
-pub fn eventually_blocking<O: Outcome>(what: &str, mut attempt: impl FnMut() -> O) -> O::Value {
+pub fn eventually_blocking<O: Polled>(what: &str, mut attempt: impl FnMut() -> O) -> O::Value {
     let result = try_eventually_blocking(PATIENCE, || attempt().into_result());
     result.unwrap_or_else(|seen| panic!("{what}: {seen}"))
 }

@@ -497,7 +497,7 @@ fn a_subscription_misses_nothing_of_a_partition_that_is_added_later() {
 }
 
 #[test]
-fn fault_04_a_leader_cut_from_its_followers_steps_down_and_acknowledges_nothing() {
+fn a_leader_cut_from_its_followers_steps_down_and_acknowledges_nothing() {
     for seed in 0..20 {
         let mut world = World::new(seed, 3, 3);
         world.run(3_000, Faults::None);
@@ -520,7 +520,7 @@ fn fault_04_a_leader_cut_from_its_followers_steps_down_and_acknowledges_nothing(
 }
 
 #[test]
-fn fault_05_a_one_way_cut_does_not_let_terms_run_away() {
+fn a_one_way_cut_does_not_let_terms_run_away() {
     for seed in 0..20 {
         let mut world = World::new(seed, 3, 3);
         world.run(3_000, Faults::None);
@@ -541,7 +541,7 @@ fn fault_05_a_one_way_cut_does_not_let_terms_run_away() {
 }
 
 #[test]
-fn fault_06_over_a_bridge_one_leads_in_a_term_and_one_side_commits() {
+fn over_a_bridge_one_leads_in_a_term_and_one_side_commits() {
     for seed in 0..20 {
         let mut world = World::new(seed, 5, 5);
         world.run(3_000, Faults::None);

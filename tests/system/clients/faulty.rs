@@ -91,7 +91,7 @@ async fn each_defect_of_an_adapter_fails_a_scenario() {
         let hello = adapter.call(json!({"do": "hello"})).await.unwrap();
         let scenario = SCENARIOS.iter().find(|s| s.name == scenario).unwrap();
         let outcome =
-            play(scenario, |n| Run::new(&cluster, &adapter, &hello, format!("{defect}-{n}"))).await;
+            play(scenario, &Run::new(&cluster, &adapter, &hello, defect.to_owned())).await;
         let is_found = matches!(&outcome, Outcome::Failed(why) if why.contains(report));
         assert!(is_found, "{defect}: {outcome:?}");
     });

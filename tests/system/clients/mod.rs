@@ -14,7 +14,7 @@ mod stubs;
 use self::adapter::{Adapter, text};
 use self::run::{Run, can};
 use self::scenarios::{SCENARIOS, Scenario};
-use crate::cluster::{Cluster, Down, PATIENCE};
+use crate::cluster::launch;
 use futures::FutureExt as _;
 use serde_json::{Value, json};
 use std::panic::AssertUnwindSafe;
@@ -22,6 +22,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 use weir_client::Client;
+use weir_harness::{Builder, Cluster, PATIENCE, unmet};
 
 const ADAPTERS: [&str; 10] = [
     "rust",
@@ -35,9 +36,6 @@ const ADAPTERS: [&str; 10] = [
     "rocketmq-python",
     "rocketmq-node",
 ];
-/// Failures that an election does not explain.
-const NEVER_EXCUSED: [&str; 6] =
-    [" lost", " duplicated", " reordered", " undelivered", " undead", "does not end"];
 const TABLE: &str = "docs/reference/client-scenarios.txt";
 
 #[derive(Debug, PartialEq)]
@@ -57,56 +55,42 @@ pub(crate) fn is_selected(variable: &str, name: &str) -> bool {
     std::env::var(variable).unwrap_or_default().split(',').any(|part| name.contains(part))
 }
 
-/// Runs a script for `name`, and returns its output. Returns `None` if a toolchain is missing.
-pub(crate) fn script(path: &str, name: &str) -> Option<String> {
+/// Runs a script for `name`, and returns its output. Its exit code 3 means that a tool is missing.
+fn script(path: &str, name: &str) -> String {
     let mut command = Command::new(in_repository(path));
     let output = command.arg(name).stderr(Stdio::inherit()).output().unwrap();
     if output.status.code() == Some(3) {
-        println!("{name}: skipped, because its toolchain is missing");
-        return None;
+        unmet(&format!("the toolchain of {name}"));
     }
     assert!(output.status.success(), "{path} {name} failed");
-    Some(String::from_utf8(output.stdout).unwrap().trim().to_owned())
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-/// Builds an adapter, and returns the program that starts it. Returns `None` if its toolchain is
-/// missing, or `ADAPTERS` does not select it.
-pub(crate) fn built(adapter: &str) -> Option<PathBuf> {
-    is_selected("ADAPTERS", adapter).then_some(())?;
-    script("tests/clients/build.sh", adapter).map(PathBuf::from)
+/// Builds an adapter, and returns the program that starts it.
+pub(crate) fn built(adapter: &str) -> PathBuf {
+    script("tests/clients/build.sh", adapter).into()
 }
 
-fn start_with_all_apis(down: Down) -> Cluster {
-    let http_port = format!("--http-port={}", down.port + 3);
-    down.start(|serve| {
-        serve.args(["--apis=weir,pubsub,rocketmq", &http_port]);
-    })
-}
-
-/// Starts three brokers that serve all APIs.
-pub(crate) fn start() -> (Cluster, Client) {
-    let cluster = start_with_all_apis(Down::new());
-    let client = Client::new(&cluster.servers).unwrap();
-    (cluster, client)
-}
-
-/// Plays a scenario. An election on an overloaded machine redelivers messages, so a run that fails
-/// after one is repeated, at most twice. `new_run` gets a suffix for the name of the topic.
-async fn play<'a>(scenario: &Scenario, new_run: impl Fn(u32) -> Run<'a>) -> Outcome {
-    for number in 1..3 {
-        let run = new_run(number);
-        let excuses = |why: &str| NEVER_EXCUSED.iter().all(|verdict| !why.contains(verdict));
-        match play_once(scenario, &run).await {
-            Outcome::Failed(why) if excuses(&why) && run.had_unplanned_election().await => {
-                println!("{} is repeated, because a leader has changed", run.name);
-            }
-            outcome => return outcome,
-        }
+/// Returns those of the adapters that `ADAPTERS` selects. A test needs at least one.
+pub(crate) fn selected<'a>(adapters: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+    let (selected, others): (Vec<_>, Vec<_>) =
+        adapters.into_iter().partition(|name| is_selected("ADAPTERS", name));
+    if selected.is_empty() {
+        unmet(&format!("one of {others:?} in ADAPTERS"));
     }
-    play_once(scenario, &new_run(3)).await
+    selected
 }
 
-async fn play_once(scenario: &Scenario, run: &Run<'_>) -> Outcome {
+/// Describes three brokers that serve all APIs.
+fn with_all_apis() -> Builder {
+    Cluster::builder().brokers(3).http().arg("--apis=weir,pubsub,rocketmq")
+}
+
+pub(crate) fn start() -> (Cluster, Client) {
+    launch(with_all_apis())
+}
+
+async fn play(scenario: &Scenario, run: &Run<'_>) -> Outcome {
     if scenario.needs.is_some_and(|capability| !can(run.hello, capability)) {
         return Outcome::NotOffered;
     }
@@ -125,16 +109,16 @@ async fn play_once(scenario: &Scenario, run: &Run<'_>) -> Outcome {
 async fn play_all(name: &str, adapter: Adapter) -> (Value, Vec<Outcome>) {
     let selected: Vec<_> = SCENARIOS.iter().filter(|s| is_selected("SCENARIOS", s.name)).collect();
     assert!(!selected.is_empty(), "SCENARIOS selects no scenario");
-    let launch = |down| std::thread::spawn(|| start_with_all_apis(down));
-    let own: Vec<_> = selected.iter().map(|s| s.has_fault.then(Down::new).map(launch)).collect();
+    let begin = |serve: Builder| std::thread::spawn(|| serve.start());
+    let own: Vec<_> = selected.iter().map(|s| s.has_fault.then(with_all_apis).map(begin)).collect();
     let (shared, _) = start();
     let own: Vec<_> = own.into_iter().map(|thread| thread.map(|t| t.join().unwrap())).collect();
     let hello = tokio::time::timeout(PATIENCE, adapter.call(json!({"do": "hello"})));
     let (hello, begun) = (hello.await.unwrap().unwrap(), Instant::now());
     let plays = selected.iter().zip(&own).map(async |(scenario, own)| {
-        let topic = |number| format!("{}-{number}", scenario.name.replace('_', "-"));
-        let run = |n| Run::new(own.as_ref().unwrap_or(&shared), &adapter, &hello, topic(n));
-        let outcome = play(scenario, run).await;
+        let topic = scenario.name.replace('_', "-");
+        let run = Run::new(own.as_ref().unwrap_or(&shared), &adapter, &hello, topic);
+        let outcome = play(scenario, &run).await;
         println!("{name}, {}, {:.1?}: {outcome:?}", scenario.name, begun.elapsed());
         outcome
     });
@@ -142,18 +126,18 @@ async fn play_all(name: &str, adapter: Adapter) -> (Value, Vec<Outcome>) {
     (hello, outcomes)
 }
 
-fn adapter(name: &str) -> Option<Adapter> {
+fn adapter(name: &str) -> Adapter {
     match name {
-        "rust" => Some(Adapter::embedded(rust::Rust::default())),
-        "http" => Some(Adapter::embedded(http::Http::new())),
-        _ => built(name).map(|program| Adapter::process(&program)),
+        "rust" => Adapter::embedded(rust::Rust::default()),
+        "http" => Adapter::embedded(http::Http::new()),
+        _ => Adapter::process(&built(name)),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_rust_client_and_the_http_api_pass_all_scenarios() {
     for name in ["rust", "http"] {
-        let (_, outcomes) = play_all(name, adapter(name).unwrap()).await;
+        let (_, outcomes) = play_all(name, adapter(name)).await;
         assert!(outcomes.iter().all(|outcome| *outcome == Outcome::Passed), "{name}: {outcomes:?}");
     }
 }
@@ -165,13 +149,9 @@ async fn table_of_all_adapters_has_no_failed_scenario() {
     let names = SCENARIOS.iter().map(|s| s.name).filter(|name| is_selected("SCENARIOS", name));
     let mut rows: Vec<_> = names.map(|name| format!("| {} |", name.replace('_', " "))).collect();
     let (mut head, mut libraries, mut failures) = ("| scenario |".to_owned(), vec![], vec![]);
-    for name in ADAPTERS.into_iter().filter(|name| is_selected("ADAPTERS", name)) {
+    for name in selected(ADAPTERS) {
         head += &format!(" {name} |");
-        let Some(adapter) = adapter(name) else {
-            rows.iter_mut().for_each(|row| *row += " skipped |");
-            continue;
-        };
-        let (hello, outcomes) = play_all(name, adapter).await;
+        let (hello, outcomes) = play_all(name, adapter(name)).await;
         libraries.push(format!("- {name}: {}\n", text(&hello, "library")));
         for (row, outcome) in rows.iter_mut().zip(outcomes) {
             *row += match outcome {

@@ -2,7 +2,7 @@
 
 use super::adapter::{Adapter, Answer, text};
 use super::{built, in_repository, start};
-use crate::cluster::{self, Cluster, PATIENCE};
+use crate::cluster;
 use futures::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -10,15 +10,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::{sleep, timeout};
 use weir_client::Client;
+use weir_harness::{Cluster, PATIENCE, eventually, eventually_is, setting};
 
 const ADAPTERS: [&str; 4] = ["pubsub-python", "pubsub-go", "pubsub-node", "pubsub-java"];
 /// Message `n` has the key `n % KEYS`.
 const KEYS: usize = 250;
 const IDLE: Duration = Duration::from_millis(300);
-
-fn setting(variable: &str, default: usize) -> usize {
-    std::env::var(variable).map_or(default, |value| value.parse().expect(variable))
-}
 
 /// A client library with a topic and a subscription of its name.
 struct Library<'a> {
@@ -31,17 +28,17 @@ struct Library<'a> {
 }
 
 impl<'a> Library<'a> {
-    async fn start(name: &'static str, cluster: &Cluster, client: &'a Client) -> Option<Self> {
-        let (adapter, dead) = (Adapter::process(&built(name)?), format!("{name}-dead"));
+    async fn start(name: &'static str, cluster: &Cluster, client: &'a Client) -> Self {
+        let (adapter, dead) = (Adapter::process(&built(name)), format!("{name}-dead"));
         cluster::make_topic(client, name, 3, 3).await;
         cluster::make_topic(client, &dead, 1, 3).await;
         cluster::in_sync(client, name, 3).await;
-        let id = cluster::refreshed(client).await.topic(name).unwrap().partitions[0].leader;
-        let leader = id.saturating_sub(1) as usize;
+        cluster::preferred_replicas_lead(client, Some(name)).await;
+        let leader = cluster::leader(client, name).await.0 as usize - 1;
         let address = cluster.printed["brokers"][(leader + 1) % 3]["client"].clone();
         let this = Self { name, adapter, client, leader, address };
         this.call(json!({"do": "subscribe", "dead": dead})).await.unwrap();
-        Some(this)
+        this
     }
 
     fn call(&self, mut request: Value) -> BoxFuture<'static, Answer> {
@@ -55,7 +52,7 @@ impl<'a> Library<'a> {
     async fn publish(&self, key: impl ToString, value: impl ToString) {
         let request = json!({"do": "publish", "key": key.to_string(), "value": value.to_string()});
         let once = async || timeout(PATIENCE, self.call(request.clone())).await.unwrap().map(drop);
-        cluster::until("the message is published", once).await;
+        eventually("the message is published", once).await;
     }
 
     async fn receive(&self) -> UnboundedReceiver<Value> {
@@ -103,10 +100,10 @@ impl<'a> Library<'a> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Python, Go, Node and Java: make clients"]
 async fn messages_stay_complete_and_in_order_through_nacks_a_killed_leader_and_a_seek() {
-    let count = setting("PUBSUB_MESSAGES", 100_000);
-    for name in ADAPTERS {
+    let count: usize = setting("PUBSUB_MESSAGES", 100_000);
+    for name in super::selected(ADAPTERS) {
         let (cluster, client) = start();
-        let Some(library) = Library::start(name, &cluster, &client).await else { continue };
+        let library = Library::start(name, &cluster, &client).await;
         let (mut lines, begun) = (library.receive().await, Instant::now());
         library.publish("poison", "poison").await;
         let publishers = (0..KEYS).map(async |key| {
@@ -130,10 +127,10 @@ async fn messages_stay_complete_and_in_order_through_nacks_a_killed_leader_and_a
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Python, Go, Node and Java: make clients"]
 async fn a_message_is_delivered_once_while_its_handler_runs_far_beyond_the_deadline() {
-    let handling = Duration::from_secs(setting("PUBSUB_HANDLER_SECONDS", 300) as u64);
+    let handling = Duration::from_secs(setting("PUBSUB_HANDLER_SECONDS", 300));
     let ((cluster, client), mut libraries) = (start(), Vec::new());
-    for name in ADAPTERS {
-        libraries.extend(Library::start(name, &cluster, &client).await);
+    for name in super::selected(ADAPTERS) {
+        libraries.push(Library::start(name, &cluster, &client).await);
     }
     join_all(libraries.iter().map(async |library| {
         let mut lines = library.receive().await;
@@ -142,7 +139,7 @@ async fn a_message_is_delivered_once_while_its_handler_runs_far_beyond_the_deadl
         sleep(handling).await;
         // Only the first lease accepts this id, even if the library hides a second delivery.
         library.settle(&line, "ack");
-        cluster::until_is(library.name, 0, async || library.backlog().await).await;
+        eventually_is(library.name, 0, async || library.backlog().await).await;
         let dead = cluster::read_all(&client, &format!("{}-dead", library.name), 1).await;
         assert_eq!((lines.try_recv().ok(), dead.len()), (None, 0), "{}", library.name);
         println!("{}: delivered once in {handling:?}", library.name);
@@ -153,7 +150,7 @@ async fn a_message_is_delivered_once_while_its_handler_runs_far_beyond_the_deadl
 #[test]
 #[ignore = "needs Python: make clients"]
 fn the_declared_protocol_equals_that_of_the_official_client() {
-    let Some(program) = built("pubsub-python") else { return };
+    let program = built("pubsub-python");
     let ours = in_repository("broker/listeners/pubsub/src/gen/descriptor.bin");
     assert!(std::process::Command::new(program).arg(ours).status().unwrap().success());
 }

@@ -3,11 +3,12 @@
 //! `weir-bench-peers --beside-rocketmq` starts one with the topics and the group that they need.
 
 use super::adapter::{Adapter, Answer, text};
-use crate::cluster::{Cluster, PATIENCE, make_topic, refreshed, spec, subscribe, until};
+use crate::cluster::{make_topic, refreshed, spec, subscribe};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use weir_harness::{Cluster, PATIENCE, eventually};
 use weir_proto::{now_ms, v1};
 
 const TOPICS: [&str; 5] = ["filtered", "delayed", "urgent", "pushed", "ordered"];
@@ -141,7 +142,7 @@ async fn order_survives_the_leader(mut consumer: Consumer<'_>, cluster: &Cluster
         }
         let message = json!({"value": n.to_string(), "key": "k"});
         let send = async || topic.call("publish", topic.name, message.clone()).await.map(drop);
-        until("the message is stored", send).await;
+        eventually("the message is stored", send).await;
     }
     let mut next = 10;
     while next < 30 {
@@ -163,8 +164,7 @@ async fn play_common<'a>(adapter: &'a Adapter, address: &'a str) -> Consumer<'a>
 }
 
 async fn play(library: &str) {
-    let Some(program) = super::built(library) else { return };
-    let adapter = &Adapter::process(&program);
+    let adapter = &Adapter::process(&super::built(library));
     if let Ok(proxy) = std::env::var("ROCKETMQ_PROXY") {
         play_common(adapter, &proxy).await;
         return;
@@ -210,7 +210,7 @@ async fn the_node_client_behaves_as_with_rocketmq() {
 #[test]
 #[ignore = "needs Python: make clients"]
 fn the_declared_wire_format_is_that_of_the_official_client() {
-    let Some(start) = super::built("rocketmq-python") else { return };
+    let start = super::built("rocketmq-python");
     let mut python = std::process::Command::new(start.with_file_name("venv/bin/python"));
     python.arg(start.with_file_name("descriptors.py"));
     python.arg(super::in_repository("broker/listeners/rocketmq/src/gen/descriptor.bin"));

@@ -1,10 +1,9 @@
 //! One run of a scenario: its topic, subscription and clients, and the history for the checker.
 
 use super::adapter::{Adapter, Answer, Lines, text};
-use crate::cluster::{self, Cluster};
+use crate::cluster;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
-use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use weir_checker::{Event, History, Log, RecordPosition};
 use weir_client::{Client, proto as v1};
+use weir_harness::{Cluster, Signal};
 
 /// Number of keys, which are published concurrently.
 pub(super) const KEYS: usize = 8;
@@ -40,9 +40,8 @@ struct State {
     spec: v1::SubscriptionSpec,
     history: History<String>,
     last_number: u64,
-    /// Terms of the partitions at their creation, and right before a broker was stopped.
-    first_terms: Vec<u64>,
-    terms_before_fault: Option<Vec<u64>>,
+    /// The scenario causes elections.
+    has_fault: bool,
     /// Number of publishes of each key with an unknown outcome.
     unknown: [usize; KEYS],
     /// The key and the whole value of each message, by its name.
@@ -94,50 +93,29 @@ impl<'a> Run<'a> {
         let spec =
             v1::TopicSpec { partitions, replicas: 3, message_bytes_max, ..Default::default() };
         cluster::make_topic_of(&self.client, &self.name, spec).await;
-        let terms = self.terms().await;
-        let first = &mut self.state.borrow_mut().first_terms;
-        first.extend(terms.iter().skip(first.len()));
-    }
-
-    async fn terms(&self) -> Vec<u64> {
-        let cluster = cluster::refreshed(&self.client).await;
-        let partitions = cluster.topic(&self.name).into_iter().flat_map(|topic| &topic.partitions);
-        partitions.map(|partition| partition.leader_epoch).collect()
-    }
-
-    /// Returns true if a leader has changed, and the scenario was not the cause.
-    pub(super) async fn had_unplanned_election(&self) -> bool {
-        let (now, state) = (self.terms().await, self.state.borrow());
-        *state.terms_before_fault.as_ref().unwrap_or(&now) != state.first_terms
+        cluster::preferred_replicas_lead(&self.client, Some(&self.name)).await;
     }
 
     /// Declares that the scenario causes all further elections.
-    pub(super) async fn prepare_fault(&self) {
-        let terms = self.terms().await;
-        self.state.borrow_mut().terms_before_fault = Some(terms);
+    pub(super) fn prepare_fault(&self) {
+        self.state.borrow_mut().has_fault = true;
         self.record(Event::BrokerFailed);
     }
 
     /// Returns the index of the broker that leads partition 0.
     pub(super) async fn leader(&self) -> usize {
-        loop {
-            let cluster = cluster::refreshed(&self.client).await;
-            match cluster.topic(&self.name).map_or(0, |topic| topic.partitions[0].leader) {
-                0 => tokio::time::sleep(IDLE).await,
-                id => return id as usize - 1,
-            }
-        }
+        cluster::leader(&self.client, &self.name).await.0 as usize - 1
     }
 
     /// Sends a signal to a broker right after a publish has begun, and waits for its restart.
     pub(super) async fn fail(&self, broker: usize, signal: Signal) {
         let name = format!("weir-{broker}");
-        let before = self.cluster.pid(&name);
+        let before = self.cluster.process(&name);
         let offered = self.state.borrow().offered.len();
         while self.state.borrow().offered.len() < offered + KEYS {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        rustix::process::kill_process(Pid::from_raw(before.unwrap()).unwrap(), signal).unwrap();
+        before.unwrap().signal(signal);
         self.cluster.started_again(&name, before).await;
         self.cluster.ready(broker).await;
     }
@@ -175,7 +153,7 @@ impl<'a> Run<'a> {
 
     /// Returns true if a library's retries may have stored a message twice.
     fn allows_copies(&self) -> bool {
-        self.state.borrow().terms_before_fault.is_some() && !can(self.hello, "once")
+        self.state.borrow().has_fault && !can(self.hello, "once")
     }
 
     pub(super) async fn publish_one(&self, key: usize, padding: usize) -> Answer {
@@ -202,10 +180,7 @@ impl<'a> Run<'a> {
         let of_key = async |key| {
             for _ in (key..count).step_by(KEYS) {
                 while let Err(error) = self.publish_one(key, 20).await {
-                    assert!(
-                        self.state.borrow().terms_before_fault.is_some(),
-                        "a publish failed: {error}"
-                    );
+                    assert!(self.state.borrow().has_fault, "a publish failed: {error}");
                     tokio::time::sleep(IDLE).await;
                 }
             }

@@ -4,12 +4,12 @@
 use super::run::{BATCH_BYTES_MAX, IDLE, KEYS, Run, can};
 use crate::cluster;
 use futures::future::LocalBoxFuture;
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 use weir_client::producer::Producer;
 use weir_client::{Record, proto as v1};
+use weir_harness::{Signal, eventually};
 use weir_proto::v1::SubscriptionMode::{self, Exclusive, KeyShared, Shared};
 
 pub(super) struct Scenario {
@@ -99,7 +99,7 @@ async fn dead_letter(run: &Run<'_>) -> Record {
 
 /// Signals a broker while publishes are in flight, and publishes until after it is back.
 async fn fail_under_load(run: &Run<'_>, broker: usize, signal: Signal, consumers: &[&String]) {
-    run.prepare_fault().await;
+    run.prepare_fault();
     let (is_back, is_done) = (Cell::new(false), Cell::new(false));
     let publish = async {
         while !is_back.get() {
@@ -242,7 +242,7 @@ async fn exclusive_takeover(run: &Run<'_>) {
         run.close(&second).await;
     }
     run.close(&first).await;
-    cluster::until("another consumer takes over", async || run.open(30).await.map(drop)).await;
+    eventually("another consumer takes over", async || run.open(30).await.map(drop)).await;
 }
 
 /// Each of three consumers gets at least a quarter of an equal share.

@@ -1,202 +1,21 @@
-//! `weir serve` with one or three brokers as child processes of the test, and functions that
-//! declare topics and subscriptions.
+//! What the tests do with a cluster through the client: declare, read, and wait.
 
 pub(crate) mod endpoint;
 pub(crate) mod net;
 pub(crate) mod power;
 pub(crate) mod writer;
 
-use std::cell::RefCell;
-use std::io::{BufRead as _, BufReader};
-use std::net::TcpListener;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, LazyLock, Mutex};
-use std::time::{Duration, Instant};
+use std::process::{Child, Stdio};
+use std::sync::Arc;
+use std::time::Instant;
 use weir_client::consumer::{From, Message, read_partition};
 use weir_client::transport::Transport;
 use weir_client::{Client, Error};
+use weir_harness::{Builder, Cluster, PATIENCE, Spawned, eventually, eventually_blocking};
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
-
-/// Bound for waiting for conditions that usually hold within moments, also on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
-
-/// Path of the program `weir`: in `WEIR_BIN_DIR`, or where cargo has built it with this test.
-pub(crate) fn program() -> &'static str {
-    static PATH: LazyLock<PathBuf> = LazyLock::new(|| {
-        let beside = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();
-        std::env::var_os("WEIR_BIN_DIR").map_or_else(beside, PathBuf::from).join("weir")
-    });
-    assert!(PATH.exists(), "{} is missing: run `make build` first", PATH.display());
-    PATH.to_str().unwrap()
-}
-
-pub(crate) struct Cluster {
-    serve: Child,
-    pub(crate) servers: String,
-    /// Output of `weir serve`.
-    pub(crate) printed: serde_json::Value,
-    metrics: Vec<String>,
-    brokers: u32,
-    pub(crate) data: tempfile::TempDir,
-}
-
-impl Cluster {
-    pub(crate) fn start(brokers: u32) -> Self {
-        Self::start_in(tempfile::tempdir().unwrap(), brokers)
-    }
-
-    pub(crate) fn start_in(data: tempfile::TempDir, brokers: u32) -> Self {
-        Down { data, port: free_port(), brokers }.start(|_| {})
-    }
-
-    /// Starts a cluster with additional arguments and variables for `weir serve`.
-    pub(crate) fn start_with(
-        data: tempfile::TempDir,
-        brokers: u32,
-        more: impl FnOnce(&mut Command),
-    ) -> Self {
-        let mut serve = serve(data.path(), brokers);
-        more(&mut serve);
-        let mut serve = serve.spawn().unwrap();
-        let mut line = String::new();
-        BufReader::new(serve.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let said: serde_json::Value =
-            serde_json::from_str(&line).unwrap_or_else(|e| panic!("{e}: {line:?}"));
-        let list = said["brokers"].as_array().unwrap().clone();
-        let servers: Vec<&str> = list.iter().map(|b| b["client"].as_str().unwrap()).collect();
-        let metrics = list.iter().map(|b| b["metrics"].as_str().unwrap().to_owned()).collect();
-        Self { serve, servers: servers.join(","), printed: said, metrics, brokers, data }
-    }
-
-    /// Returns the metrics of a broker in the format of Prometheus.
-    pub(crate) async fn metrics(&self, at: usize) -> String {
-        self.get(at, "/metrics").await
-    }
-
-    /// Returns the response of a broker's HTTP server, including the status line.
-    pub(crate) async fn get(&self, at: usize, path: &str) -> String {
-        self.try_get(at, path).await.unwrap()
-    }
-
-    /// Does the same as [`Self::get`] for a broker that may not be running.
-    pub(crate) async fn try_get(&self, at: usize, path: &str) -> std::io::Result<String> {
-        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-        let mut stream = tokio::net::TcpStream::connect(&self.metrics[at]).await?;
-        stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text).await?;
-        Ok(text)
-    }
-
-    /// Returns the process id of a broker.
-    pub(crate) fn pid(&self, name: &str) -> Option<i32> {
-        pid_of(&self.data.path().join(name))
-    }
-
-    /// Kills a broker. If it was killed before, this waits until it has been started again.
-    pub(crate) fn kill(&self, name: &str) {
-        let end = Instant::now() + PATIENCE;
-        while self.pid(name).is_none() && Instant::now() < end {
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        self.signal(name, "-KILL");
-    }
-
-    /// Kills a broker, and runs `meanwhile` before it is started again.
-    pub(crate) fn kill_and<T>(&self, name: &str, meanwhile: impl FnOnce() -> T) -> T {
-        let pid = self.pid(name).expect("the broker runs").to_string();
-        let starter = self.serve.id().to_string();
-        send(&starter, "-STOP");
-        send(&pid, "-KILL");
-        while runs(&pid) {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        let done = meanwhile();
-        send(&starter, "-CONT");
-        done
-    }
-
-    /// Sends a signal to a broker.
-    pub(crate) fn signal(&self, name: &str, signal: &str) {
-        send(&self.pid(name).expect("the broker runs").to_string(), signal);
-    }
-
-    /// Waits until a broker runs as another process than before.
-    pub(crate) async fn started_again(&self, name: &str, before: Option<i32>) {
-        until("another process", async || match self.pid(name) {
-            now if now.is_some() && now != before => Ok(()),
-            now => Err(now),
-        })
-        .await;
-    }
-
-    /// Waits until a broker reports that it is ready.
-    pub(crate) async fn ready(&self, at: usize) {
-        until("the broker is ready", async || match self.try_get(at, "/readyz").await {
-            Ok(answer) if answer.contains("200 OK") => Ok(()),
-            other => Err(other),
-        })
-        .await;
-    }
-
-    /// Kills all processes, beginning with the one that would restart brokers.
-    pub(crate) fn kill_all(mut self) -> Down {
-        let pids: Vec<i32> =
-            ["weir-0", "weir-1", "weir-2"].iter().filter_map(|name| self.pid(name)).collect();
-        let _ = self.serve.kill();
-        let _ = self.serve.wait();
-        for name in ["weir-0", "weir-1", "weir-2"] {
-            // brokers end with their parent process, so this one may have ended already
-            if let Some(pid) = self.pid(name) {
-                let _ = Command::new("kill")
-                    .args(["-KILL", &pid.to_string()])
-                    .stderr(Stdio::null())
-                    .status();
-            }
-        }
-        let started = |name: &&str| self.pid(name).is_some();
-        while ["weir-0", "weir-1", "weir-2"].iter().any(started)
-            || pids.iter().any(|pid| runs(&pid.to_string()))
-        {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        let port = self.servers.split([':', ',']).nth(1).unwrap().parse().unwrap();
-        let data = std::mem::replace(&mut self.data, tempfile::tempdir().unwrap());
-        Down { data, port, brokers: self.brokers }
-    }
-
-    pub(crate) fn stop(mut self) -> tempfile::TempDir {
-        send(&self.serve.id().to_string(), "-TERM");
-        self.serve.wait().unwrap();
-        std::mem::replace(&mut self.data, tempfile::tempdir().unwrap())
-    }
-}
-
-fn send(pid: &str, signal: &str) {
-    assert!(Command::new("kill").args([signal, pid]).status().unwrap().success());
-}
-
-/// Returns the command `weir serve` for a folder.
-fn serve(data: &Path, brokers: u32) -> Command {
-    let mut serve = Command::new(program());
-    serve.args(["serve", "-o", "json", "--brokers", &brokers.to_string()]);
-    serve.arg("--data").arg(data).env("WEIR_LOG", "warn").stdout(Stdio::piped());
-    serve
-}
-
-/// Returns the process id of the broker of a folder from the process list, because the id changes
-/// when the broker is restarted.
-pub(crate) fn pid_of(folder: &Path) -> Option<i32> {
-    let wanted = folder.to_str().unwrap();
-    std::fs::read_dir("/proc").unwrap().find_map(|entry| {
-        let entry = entry.ok()?;
-        let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
-        let line = std::fs::read(entry.path().join("cmdline")).ok()?;
-        line.split(|b| *b == 0).any(|arg| arg == wanted.as_bytes()).then_some(pid)
-    })
-}
 
 /// Returns the stores in a broker's folder that were renamed, because an empty one replaced them.
 pub(crate) fn replaced_stores(folder: &Path) -> Vec<PathBuf> {
@@ -204,120 +23,33 @@ pub(crate) fn replaced_stores(folder: &Path) -> Vec<PathBuf> {
     paths.filter(|path| path.file_name().unwrap().to_str().unwrap().starts_with("db.")).collect()
 }
 
-/// Returns the size of all files in a folder and its subfolders, in bytes.
-pub(crate) fn disk_bytes(folder: &Path) -> u64 {
-    let Ok(list) = std::fs::read_dir(folder) else { return 0 };
-    let size = |entry: std::fs::DirEntry| match entry.metadata() {
-        Ok(data) if data.is_dir() => disk_bytes(&entry.path()),
-        Ok(data) => data.len(),
-        Err(_) => 0, // it was deleted meanwhile
-    };
-    list.flatten().map(size).sum()
+/// Starts a cluster. Returns a client, too.
+pub(crate) fn launch(builder: Builder) -> (Cluster, Client) {
+    let cluster = builder.start();
+    let client = Client::new(&cluster.servers).unwrap();
+    (cluster, client)
 }
 
-/// Returns true if a process runs. A process has ended once all its threads have released their
-/// files, even if its parent has not waited for it.
-pub(crate) fn runs(pid: &str) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    let has_ended =
-        stat.rsplit_once(')').is_none_or(|(_, rest)| rest.trim_start().starts_with('Z'));
-    let threads = || std::fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
-    !has_ended || threads() > 1
-}
-
-/// Returns a port for clients of the first broker, from which three brokers can listen; the metrics
-/// ports begin 40 ports above. No other test gets these ports until the calling test has ended.
-/// They are below those of outgoing connections and those that `weir serve` chooses, so no other
-/// process takes one while a broker is down.
-pub(crate) fn free_port() -> u16 {
-    thread_local! {
-        /// The last port of each block of this test. It is bound, which reserves the block.
-        static RESERVED: RefCell<Vec<TcpListener>> = const { RefCell::new(Vec::new()) };
-    }
-    let bind = |port: u16| TcpListener::bind(("127.0.0.1", port));
-    loop {
-        let port = 2_000 + 50 * fastrand::u16(..100);
-        if let Ok(last) = bind(port + 49)
-            && (port..port + 49).all(|port| bind(port).is_ok())
-        {
-            RESERVED.with_borrow_mut(|reserved| reserved.push(last));
-            return port;
-        }
-    }
-}
-
-/// A stopped cluster, with its data and ports.
-pub(crate) struct Down {
-    pub(crate) data: tempfile::TempDir,
-    pub(crate) port: u16,
-    brokers: u32,
-}
-
-impl Down {
-    /// Returns a cluster of three brokers that was never started.
-    pub(crate) fn new() -> Self {
-        Self::of(3)
-    }
-
-    /// Returns a cluster of `brokers`, at most three, that was never started.
-    pub(crate) fn of(brokers: u32) -> Self {
-        Self { data: tempfile::tempdir().unwrap(), port: free_port(), brokers }
-    }
-
-    /// Starts the cluster, each time on the same ports.
-    pub(crate) fn start(self, more: impl FnOnce(&mut Command)) -> Cluster {
-        let addresses = self.addresses();
-        Cluster::start_with(self.data, self.brokers, |serve| {
-            serve.args(addresses);
-            more(serve);
-        })
-    }
-
-    /// Starts a cluster that must fail to start. Returns its standard error.
-    pub(crate) fn refused(&self) -> String {
-        let mut serve = serve(self.data.path(), self.brokers);
-        let serve = serve.args(self.addresses()).stderr(Stdio::piped()).spawn().unwrap();
-        // if it starts nevertheless, it is stopped with its brokers
-        let (pid, (ended, waiting)) = (serve.id().to_string(), std::sync::mpsc::channel::<()>());
-        std::thread::spawn(move || {
-            if waiting.recv_timeout(2 * PATIENCE) == Err(std::sync::mpsc::RecvTimeoutError::Timeout)
-            {
-                let _ = Command::new("kill").args(["-KILL", &pid]).status();
-            }
-        });
-        let output = serve.wait_with_output().unwrap();
-        drop(ended);
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(!output.status.success(), "{said}");
-        said
-    }
-
-    fn addresses(&self) -> [String; 2] {
-        [
-            format!("--listen=127.0.0.1:{}", self.port),
-            format!("--metrics-listen=127.0.0.1:{}", self.port + 40),
-        ]
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for name in ["weir-0", "weir-1", "weir-2"] {
-            if let Some(pid) = self.pid(name) {
-                let _ = Command::new("kill").args(["-KILL", &pid.to_string()]).status();
-            }
-        }
-        let _ = self.serve.kill();
-        let _ = self.serve.wait();
-    }
+/// Starts a cluster without topics.
+pub(crate) fn empty(brokers: u32) -> (Cluster, Client) {
+    launch(Cluster::builder().brokers(brokers))
 }
 
 /// Starts a cluster with a topic `t` of one partition, which has a replica on each broker.
 pub(crate) async fn start(brokers: u32) -> (Cluster, Client) {
-    let cluster = Cluster::start(brokers);
-    let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "t", 1, brokers).await;
+    start_with_partitions(brokers, 1).await
+}
+
+pub(crate) async fn start_with_partitions(brokers: u32, partitions: u32) -> (Cluster, Client) {
+    let (cluster, client) = empty(brokers);
+    make_topic(&client, "t", partitions, brokers).await;
     (cluster, client)
+}
+
+/// Returns the administrator's client of a secure cluster.
+pub(crate) fn administrator(cluster: &Cluster) -> Client {
+    let client = Client::builder().ca_file(cluster.file("ca_file"));
+    client.token_file(cluster.file("admin_token_file")).build(&cluster.servers).unwrap()
 }
 
 pub(crate) async fn make_topic(client: &Client, name: &str, partitions: u32, replicas: u32) {
@@ -329,14 +61,43 @@ pub(crate) async fn make_topic_of(client: &Client, name: &str, spec: v1::TopicSp
     let request =
         v1::ApplyTopicRequest { name: name.to_owned(), spec: Some(spec), ..Default::default() };
     change(client, async |mut admin| admin.apply_topic(request.clone()).await).await.unwrap();
-    until("the topic has leaders", async || {
-        let cluster = client.refresh().await.map_err(|e| e.to_string())?;
-        let topic = cluster.topic(name);
-        if topic.is_some_and(|t| t.partitions.iter().all(|p| p.leader != 0)) {
-            Ok(())
-        } else {
-            Err(format!("{topic:?}"))
-        }
+    metadata_shows(client, "the topic has leaders", |known| {
+        known.topic(name).is_some_and(|t| t.partitions.iter().all(|p| p.leader != 0))
+    })
+    .await;
+}
+
+/// Waits until the metadata meets a condition, and returns it.
+pub(crate) async fn metadata_shows(
+    client: &Client,
+    what: &str,
+    holds: impl Fn(&weir_client::Cluster) -> bool,
+) -> Arc<weir_client::Cluster> {
+    eventually(what, async || match client.refresh().await {
+        Ok(known) if holds(&known) => Ok(known),
+        other => Err(other.map(|known| known.metadata.clone())),
+    })
+    .await
+}
+
+/// Returns id and name of the broker that leads a topic's first partition, once there is one.
+pub(crate) async fn leader(client: &Client, topic: &str) -> (u64, String) {
+    eventually("the topic has a leader", async || {
+        let known = refreshed(client).await;
+        let id = known.topic(topic)?.partitions[0].leader;
+        known.metadata.brokers.iter().find(|b| b.id == id).map(|b| (id, b.name.clone()))
+    })
+    .await
+}
+
+/// Waits until the preferred replicas lead a topic, or all topics. Leadership returns to them some
+/// seconds after a start, and messages are delivered again whose acknowledgements were on their way.
+pub(crate) async fn preferred_replicas_lead(client: &Client, topic: Option<&str>) {
+    metadata_shows(client, "the preferred replicas lead", |known| {
+        let is_meant = |t: &&v1::Topic| topic.is_none_or(|name| t.name == client.full_name(name));
+        let topics = known.metadata.topics.iter().filter(is_meant);
+        let mut partitions = topics.flat_map(|t| &t.partitions).peekable();
+        partitions.peek().is_some() && partitions.all(|p| p.replicas.first() == Some(&p.leader))
     })
     .await;
 }
@@ -349,19 +110,12 @@ pub(crate) async fn change(
         AdminClient<Transport>,
     ) -> Result<tonic::Response<v1::ApplyResponse>, tonic::Status>,
 ) -> Result<(), Error> {
-    let end = Instant::now() + PATIENCE;
-    let version = loop {
-        match client.admin().await {
-            Ok(admin) => match call(admin).await {
-                Ok(applied) => break applied.into_inner().version,
-                Err(status)
-                    if status.code() == tonic::Code::Unavailable && Instant::now() < end => {}
-                Err(status) => return Err(status.into()),
-            },
-            Err(error) => assert!(Instant::now() < end, "{error}"),
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    };
+    let applied =
+        eventually("the call is available", async || match call(client.admin().await?).await {
+            Err(status) if status.code() == tonic::Code::Unavailable => Err(Error::from(status)),
+            result => Ok(result),
+        });
+    let version = applied.await?.into_inner().version;
     client.refresh_to(version, PATIENCE).await.map(drop)
 }
 
@@ -421,8 +175,7 @@ pub(crate) async fn delete_subscription(client: &Client, name: &str) {
 /// from the result.
 pub(crate) async fn backlog(client: &Client, subscription: &str, topics: &[&str]) -> u64 {
     let full = client.full_name(subscription);
-    let left = Mutex::new(0);
-    until("all leaders report their backlog", async || {
+    eventually("all leaders report their backlog", async || {
         let cluster = refreshed(client).await;
         let partitions = topics
             .iter()
@@ -433,36 +186,54 @@ pub(crate) async fn backlog(client: &Client, subscription: &str, topics: &[&str]
         let of_each =
             statuses.iter().filter_map(|p| p.subscriptions.iter().find(|s| s.subscription == full));
         let of_each: Vec<u64> = of_each.map(|s| s.backlog).collect();
-        *left.lock().unwrap() = of_each.iter().sum();
         if of_each.len() == partitions {
-            Ok(())
+            Ok(of_each.iter().sum::<u64>())
         } else {
             Err(format!("{} of {partitions}", of_each.len()))
         }
     })
-    .await;
-    left.into_inner().unwrap()
+    .await
 }
 
 /// Returns the output of the command line, which must succeed.
 pub(crate) fn weir(cluster: &Cluster, args: &[&str]) -> String {
-    let run = || {
-        Command::new(program()).args(args).env("WEIR_SERVER", &cluster.servers).output().unwrap()
-    };
-    let mut output = run();
-    // the killed broker may have been the metadata leader, so the command is repeated
-    let end = Instant::now() + PATIENCE;
-    while Instant::now() < end {
-        if output.status.success()
-            || !String::from_utf8_lossy(&output.stderr).contains("metadata leader")
-        {
-            break;
-        }
-        std::thread::sleep(Duration::from_millis(200));
-        output = run();
-    }
+    // a killed broker may have been the metadata leader
+    let output = eventually_blocking("the metadata has a leader", || {
+        let output = cluster.weir().args(args).output().unwrap();
+        let lacks_leader = String::from_utf8_lossy(&output.stderr).contains("metadata leader");
+        if lacks_leader && !output.status.success() { Err(output) } else { Ok(output) }
+    });
     assert!(output.status.success(), "weir {args:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
+}
+
+/// Runs the command line with this input. Returns exit code, standard output and standard error.
+pub(crate) fn run(
+    cluster: &Cluster,
+    args: &[&str],
+    input: impl AsRef<[u8]>,
+) -> (i32, String, String) {
+    let mut weir = cluster.weir();
+    weir.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut weir = Spawned::new(&mut weir);
+    give_input(&mut weir, input.as_ref());
+    let output = weir.output();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+/// Writes the standard input of a command and closes it. One that needs none may have ended.
+pub(crate) fn give_input(child: &mut Child, input: &[u8]) {
+    if let Err(error) = child.stdin.take().unwrap().write_all(input) {
+        assert_eq!(error.kind(), std::io::ErrorKind::BrokenPipe);
+    }
+}
+
+/// Returns the standard output of a [`run`] that must succeed.
+pub(crate) fn good(cluster: &Cluster, args: &[&str], input: impl AsRef<[u8]>) -> String {
+    let (code, out, err) = run(cluster, args, input);
+    assert_eq!(code, 0, "weir {args:?}: {err}");
+    out
 }
 
 /// Returns all messages of a topic by partition, from the beginning to the current end.
@@ -506,35 +277,9 @@ async fn read(client: &Client, topic: &str, partition: u32, mut take: impl FnMut
     }
 }
 
-/// Waits until `ask` succeeds. Panics with its last error if it never does.
-pub(crate) async fn until<T: std::fmt::Debug>(what: &str, ask: impl AsyncFn() -> Result<(), T>) {
-    let (end, mut pause) = (Instant::now() + PATIENCE, Duration::from_millis(10));
-    loop {
-        match ask().await {
-            Ok(()) => return,
-            Err(seen) => assert!(Instant::now() < end, "{what}: {seen:?}"),
-        }
-        tokio::time::sleep(pause).await;
-        pause = (2 * pause).min(Duration::from_millis(200));
-    }
-}
-
-/// Waits until the answer has the wanted value.
-pub(crate) async fn until_is<T: std::fmt::Debug + PartialEq>(
-    what: &str,
-    wanted: T,
-    ask: impl AsyncFn() -> T,
-) {
-    until(what, async || match ask().await {
-        seen if seen == wanted => Ok(()),
-        seen => Err(seen),
-    })
-    .await;
-}
-
 /// Waits until all partitions of a topic have this number of replicas, and all of them are in sync.
 pub(crate) async fn in_sync(client: &Client, topic: &str, replicas: usize) {
-    until("all replicas in sync", async || {
+    eventually("all replicas in sync", async || {
         let seen = client.describe(&[topic.to_owned()]).await.map_err(|e| e.to_string())?;
         let whole = |p: &v1::PartitionStatus| {
             p.replicas.iter().filter(|r| r.in_sync && r.voter).count() == replicas

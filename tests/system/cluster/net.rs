@@ -2,8 +2,8 @@
 //! router, and can cut the links between brokers, slow them down or lose packets. It needs root,
 //! and removes the namespaces at its end.
 
-use super::program;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use weir_harness::{Addresses, Broker, Need, program, requires};
 
 /// Variable that is set when the test already runs in the namespace of the router.
 const INSIDE: &str = "WEIR_TEST_NAMESPACE";
@@ -12,21 +12,14 @@ const INSIDE: &str = "WEIR_TEST_NAMESPACE";
 const SETTINGS: &str = "listeners: [{name: grpc, tls: Off, authentication: [anonymous]}]
 authorization: {mode: Off, administrators: [anonymous]}";
 
-fn run(args: &[&str]) -> bool {
-    Command::new(args[0])
-        .args(&args[1..])
-        .stdin(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_ok_and(|s| s.success())
+/// Runs a command whose words are separated by spaces, and which may fail.
+fn attempt(line: &str) {
+    let _ = Command::new("env").args(line.split(' ')).stderr(Stdio::null()).status();
 }
 
-fn must(args: &[&str]) {
-    let output = Command::new(args[0])
-        .args(&args[1..])
-        .output()
-        .unwrap_or_else(|e| panic!("{}: {e}", args[0]));
-    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+fn must(line: &str) {
+    let output = Command::new("env").args(line.split(' ')).output().unwrap();
+    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Runs the calling test again in a new namespace. Returns true in that second run, which
@@ -38,17 +31,12 @@ pub(crate) fn inside() -> bool {
     let thread = std::thread::current();
     let test = thread.name().expect("the thread of a test has its name");
     let namespace = format!("weir-{:x}", fastrand::u64(..));
-    if !run(&["iptables", "--version"]) || !run(&["ip", "netns", "add", &namespace]) {
-        println!(
-            "network namespaces cannot be made here (root with iproute2 and iptables can): \
-             not tested"
-        );
-        return false;
-    }
+    [Need::Root, Need::Program("ip"), Need::Program("iptables")].into_iter().for_each(requires);
+    must(&format!("ip netns add {namespace}"));
     let mut again = Command::new("ip");
     again.args(["netns", "exec", &namespace]).arg(std::env::current_exe().unwrap());
     let output = again.args(["--exact", test, "--nocapture"]).env(INSIDE, &namespace).output();
-    run(&["ip", "netns", "del", &namespace]);
+    attempt(&format!("ip netns del {namespace}"));
     let output = output.unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     println!("{printed}{}", String::from_utf8_lossy(&output.stderr));
@@ -60,7 +48,7 @@ pub(crate) fn inside() -> bool {
 pub(crate) struct Net {
     router: String,
     count: usize,
-    brokers: Vec<Child>,
+    brokers: Vec<Broker>,
     data: tempfile::TempDir,
 }
 
@@ -69,59 +57,38 @@ impl Net {
     /// created.
     pub(crate) fn start(count: usize) -> Self {
         let router = std::env::var(INSIDE).expect("inside");
-        must(&["ip", "link", "set", "lo", "up"]);
+        must("ip link set lo up");
         std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
         let mut net =
             Self { router, count, brokers: Vec::new(), data: tempfile::tempdir().unwrap() };
         for at in 0..count {
             let (namespace, link, gate) =
                 (net.namespace(at), format!("b{at}"), format!("10.77.{at}.1"));
-            must(&["ip", "netns", "add", &namespace]);
-            must(&[
-                "ip", "link", "add", &link, "type", "veth", "peer", "name", "eth0", "netns",
-                &namespace,
-            ]);
-            must(&["ip", "addr", "add", &format!("{gate}/24"), "dev", &link]);
-            must(&["ip", "link", "set", &link, "up"]);
-            let within = ["ip", "-n", &namespace];
-            must(
-                &[&within[..], &["addr", "add", &format!("{}/24", Self::host(at)), "dev", "eth0"]]
-                    .concat(),
-            );
-            must(&[&within[..], &["link", "set", "eth0", "up"]].concat());
-            must(&[&within[..], &["link", "set", "lo", "up"]].concat());
-            must(&[&within[..], &["route", "add", "default", "via", &gate]].concat());
+            must(&format!("ip netns add {namespace}"));
+            must(&format!("ip link add {link} type veth peer name eth0 netns {namespace}"));
+            must(&format!("ip addr add {gate}/24 dev {link}"));
+            must(&format!("ip link set {link} up"));
+            must(&format!("ip -n {namespace} addr add {}/24 dev eth0", Self::host(at)));
+            must(&format!("ip -n {namespace} link set eth0 up"));
+            must(&format!("ip -n {namespace} link set lo up"));
+            must(&format!("ip -n {namespace} route add default via {gate}"));
         }
         std::fs::write(net.data.path().join("broker.yaml"), SETTINGS).unwrap();
         let peers: Vec<String> =
             (0..count).map(|at| format!("weir-{at}={}:7421", Self::host(at))).collect();
-        for at in 0..count {
-            let broker = net.broker(at, &peers.join(",")).spawn().unwrap();
-            net.brokers.push(broker);
-        }
+        net.brokers = (0..count).map(|at| net.broker(at, &peers.join(","))).collect();
         net
     }
 
-    fn broker(&self, at: usize, peers: &str) -> Command {
+    fn broker(&self, at: usize, peers: &str) -> Broker {
+        let name = format!("weir-{at}");
         let mut broker = Command::new("ip");
-        broker.args([
-            "netns",
-            "exec",
-            &self.namespace(at),
-            program(),
-            "__broker",
-            "--name",
-            &format!("weir-{at}"),
-        ]);
-        broker.arg("--data").arg(self.data.path().join(format!("weir-{at}")));
+        broker.args(["netns", "exec", &self.namespace(at), program(), "__broker"]);
+        broker.args(["--name", &name, "--peers", peers]);
         broker.arg("--settings").arg(self.data.path().join("broker.yaml"));
-        for (listener, port) in
-            [("client", 7420), ("peer", 7421), ("admin", 7422), ("metrics", 9464)]
-        {
-            broker.args([format!("--{listener}-listen"), format!("{}:{port}", Self::host(at))]);
-        }
-        broker.args(["--peers", peers]).env("WEIR_LOG", "error");
-        broker
+        let mut addresses = (7420..).map(|port| format!("{}:{port}", Self::host(at)));
+        let addresses = Addresses::from_fn(|| addresses.next().unwrap().parse().unwrap());
+        Broker::spawn(&mut broker, &self.data.path().join(name), addresses)
     }
 
     fn namespace(&self, at: usize) -> String {
@@ -144,17 +111,7 @@ impl Net {
 
     /// Drops all packets of one direction between two brokers.
     pub(crate) fn cut_one_way(&self, from: usize, to: usize) {
-        must(&[
-            "iptables",
-            "-A",
-            "FORWARD",
-            "-s",
-            &Self::host(from),
-            "-d",
-            &Self::host(to),
-            "-j",
-            "DROP",
-        ]);
+        must(&format!("iptables -A FORWARD -s {} -d {} -j DROP", Self::host(from), Self::host(to)));
     }
 
     pub(crate) fn cut(&self, one: usize, other: usize) {
@@ -164,51 +121,34 @@ impl Net {
 
     /// Loses this part of all packets between brokers.
     pub(crate) fn lose(&self, part: f64) {
-        must(&[
-            "iptables",
-            "-A",
-            "FORWARD",
-            "-m",
-            "statistic",
-            "--mode",
-            "random",
-            "--probability",
-            &part.to_string(),
-            "-j",
-            "DROP",
-        ]);
+        must(&format!(
+            "iptables -A FORWARD -m statistic --mode random --probability {part} -j DROP"
+        ));
     }
 
     /// Limits the rate of all links. Packets beyond it are delayed by up to `queue_ms`, and then
     /// dropped.
     pub(crate) fn slow(&self, mbit: u32, queue_ms: u32) {
         for at in 0..self.brokers.len() {
-            let (rate, latency) = (format!("{mbit}mbit"), format!("{queue_ms}ms"));
-            let link = format!("b{at}");
-            must(&[
-                "tc", "qdisc", "add", "dev", &link, "root", "tbf", "rate", &rate, "burst", "64kb",
-                "latency", &latency,
-            ]);
+            let limit = format!("rate {mbit}mbit burst 64kb latency {queue_ms}ms");
+            must(&format!("tc qdisc add dev b{at} root tbf {limit}"));
         }
     }
 
     /// Restores all links.
     pub(crate) fn heal(&self) {
-        must(&["iptables", "-F", "FORWARD"]);
+        must("iptables -F FORWARD");
         for at in 0..self.brokers.len() {
-            run(&["tc", "qdisc", "del", "dev", &format!("b{at}"), "root"]);
+            attempt(&format!("tc qdisc del dev b{at} root"));
         }
     }
 }
 
 impl Drop for Net {
     fn drop(&mut self) {
-        for broker in &mut self.brokers {
-            let _ = broker.kill();
-            let _ = broker.wait();
-        }
+        self.brokers.clear();
         for at in 0..self.count {
-            run(&["ip", "netns", "del", &self.namespace(at)]);
+            attempt(&format!("ip netns del {}", self.namespace(at)));
         }
     }
 }

@@ -1,13 +1,14 @@
 //! Brokers on a disk that can lose power. A small preloaded library records how far each file was
 //! synced. A power cut then removes the unsynced data, or leaves a torn part of it.
 
-use super::{Cluster, Down};
+use super::launch;
 use std::collections::HashMap;
 use std::fs::{self, OpenOptions};
 use std::io::{Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use weir_client::Client;
+use weir_harness::{Builder, Cluster, Need, requires};
 
 /// The simulated power supply of a test, with its files in a separate folder.
 pub(crate) struct Power {
@@ -25,6 +26,7 @@ pub(crate) struct Cut {
 
 impl Power {
     pub(crate) fn new() -> Self {
+        requires(Need::Program("cc"));
         let folder = tempfile::tempdir().unwrap();
         let (source, library) = (folder.path().join("power.c"), folder.path().join("power.so"));
         fs::write(&source, include_str!("power.c")).unwrap();
@@ -32,16 +34,14 @@ impl Power {
             .args(["-shared", "-fPIC", "-O1", "-o"])
             .args([&library, &source])
             .status();
-        assert!(built.expect("a C compiler").success());
+        assert!(built.unwrap().success());
         Self { folder }
     }
 
     /// Starts three brokers on this disk. Returns their folder, too.
     pub(crate) fn start(&self) -> (Cluster, Client, PathBuf) {
-        let down = Down::new();
-        let folder = down.data.path().to_owned();
-        let cluster = down.start(|serve| self.preload(serve, &folder));
-        let client = Client::new(&cluster.servers).unwrap();
+        let (cluster, client) = launch(self.preload(Cluster::builder().brokers(3)));
+        let folder = cluster.data.path().to_owned();
         (cluster, client, folder)
     }
 
@@ -49,13 +49,15 @@ impl Power {
         self.folder.path().join(name)
     }
 
-    /// Preloads the library into `weir serve`, whose data is in this folder.
-    pub(crate) fn preload(&self, serve: &mut Command, data: &Path) {
-        serve.env("LD_PRELOAD", self.file("power.so")).env("WEIR_POWER_DIR", data);
-        serve
+    /// Preloads the library into a cluster.
+    pub(crate) fn preload(&self, cluster: Builder) -> Builder {
+        let data = cluster.data.path().to_owned();
+        cluster
+            .env("LD_PRELOAD", self.file("power.so"))
+            .env("WEIR_POWER_DIR", data)
             .env("WEIR_POWER_JOURNAL", self.file("journal"))
-            .env("WEIR_POWER_FAIL", self.file("fail"));
-        serve.env("WEIR_POWER_CLOCK", self.file("clock"));
+            .env("WEIR_POWER_FAIL", self.file("fail"))
+            .env("WEIR_POWER_CLOCK", self.file("clock"))
     }
 
     /// Makes syncs of files below this folder fail.

@@ -1,6 +1,6 @@
 //! Load with a recorded history, which is compared with the stored records at the end.
 
-use super::{PATIENCE, make_topic, read, until};
+use super::{make_topic, read};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use weir_checker::{Event, History, Log, RecordPosition, Report};
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Record};
+use weir_harness::{PATIENCE, eventually};
 
 /// Offered and acknowledged records, each identified by key and number.
 pub(crate) type Seen = History<(u32, u64)>;
@@ -131,7 +132,7 @@ impl Writer {
     /// Waits until `more` records are acknowledged.
     pub(crate) async fn wait_for_acks(&self, more: usize) {
         let before = self.acknowledged();
-        until("more records are acknowledged", async || match self.acknowledged() - before {
+        eventually("more records are acknowledged", async || match self.acknowledged() - before {
             count if count < more => Err(count),
             _ => Ok(()),
         })

@@ -3,11 +3,12 @@
 
 use super::Skill::{Idempotence, NewProtocol};
 use super::system::System;
-use super::{ADAPTERS, PARTITIONS, Program, Topic, assert_complete, have_read, size};
-use crate::clients::{built, script};
+use super::{ADAPTERS, PARTITIONS, Program, Topic, assert_complete, have_read};
+use crate::clients::{built, selected};
 use crate::cluster;
 use futures::future::join_all;
 use std::time::Duration;
+use weir_harness::{eventually_is, setting};
 use weir_proto::v1;
 
 /// Each producer gets its input in this many steps for each kill, which happens after half of them.
@@ -47,11 +48,12 @@ impl Stream {
 /// Starts the selected clients, and waits until their groups read.
 async fn start(system: &System, kills: u64) -> Vec<Stream> {
     let mut streams = Vec::new();
-    for (adapter, skills) in ADAPTERS {
-        let Some(reader) = built(adapter) else { continue };
+    let selected = selected(ADAPTERS.map(|(name, _)| name));
+    for (adapter, skills) in ADAPTERS.into_iter().filter(|(name, _)| selected.contains(name)) {
+        let reader = built(adapter);
         let writer = match skills.contains(&Idempotence) {
             true => reader.clone(),
-            false => script("tests/clients/build.sh", "kafka-kcat").unwrap().into(),
+            false => built("kafka-kcat"),
         };
         let topic = system.new_topic(PARTITIONS).await;
         if let Some(weir) = &system.weir {
@@ -64,13 +66,13 @@ async fn start(system: &System, kills: u64) -> Vec<Stream> {
             members: [(); 2].map(|()| topic.run(&reader, "consume", &[&topic.name, "range"])),
             producer: topic.run(&writer, "produce", &["gzip"]),
             topic,
-            step_records: size("RECORDS", records).div_ceil(STEPS * kills),
+            step_records: setting::<u64>("RECORDS", records).div_ceil(STEPS * kills),
             sent: 0,
             lost_leaders: 0,
         };
         stream.send(3_000).await;
         let has_read = |member: &Program| !member.printed.lock().unwrap().is_empty();
-        cluster::until_is(adapter, true, async || stream.members.iter().any(has_read)).await;
+        eventually_is(adapter, true, async || stream.members.iter().any(has_read)).await;
         streams.push(stream);
     }
     streams
@@ -90,7 +92,7 @@ async fn feed(streams: &mut [Stream]) {
 async fn killed_leaders_neither_lose_nor_repeat_records_for_a_group_and_a_subscription() {
     let system = System::start().await;
     // Kafka needs about 10 s to replace each killed leader
-    let kills = size("KILLS", if system.weir.is_some() { 20 } else { 3 });
+    let kills = setting("KILLS", if system.weir.is_some() { 20 } else { 3 });
     let mut streams = start(&system, kills).await;
     let fewest = |streams: &[Stream]| {
         let stream = streams.iter().min_by_key(|stream| stream.lost_leaders)?;

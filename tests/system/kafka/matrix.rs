@@ -3,14 +3,15 @@
 use super::Skill::{AllCodecs, Membership, NewProtocol, Recreation};
 use super::system::System;
 use super::{KEYS, Log, PARTITIONS, Program, Topic};
-use super::{adapters, assert_complete, have_read, probe, size};
+use super::{adapters, assert_complete, have_read, probe};
 use crate::clients::is_selected;
-use crate::cluster::{self, PATIENCE, until_is};
+use crate::cluster;
 use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 use std::time::Duration;
 use tempfile::NamedTempFile;
 use tokio::time::{Instant, sleep_until, timeout};
+use weir_harness::{PATIENCE, eventually_is, setting};
 use weir_proto::v1;
 
 /// The codecs, in the order of their numbers.
@@ -119,9 +120,9 @@ async fn a_running_producer_and_consumer_continue_in_a_topic_that_is_created_aga
             }
             producer.send(values.clone()).await;
             let has_read = async || consumer.printed.lock().unwrap().values().max().copied();
-            until_is("the consumer has the last record", Some(values.end - 1), has_read).await;
+            eventually_is("the consumer has the last record", Some(values.end - 1), has_read).await;
             let stored = async || topic.stored().await.0.len();
-            until_is("the records are stored", values.count(), stored).await;
+            eventually_is("the records are stored", values.count(), stored).await;
         }
         producer.finish().await;
         consumer.finish().await;
@@ -138,12 +139,12 @@ async fn a_static_member_is_replaced_without_a_rebalance_and_its_predecessor_is_
             topic.variables.insert("KAFKA_INSTANCE", instance.to_owned());
             let owners = Owners::new();
             let member = topic.join(&adapter, "range", &owners);
-            until_is("it has partitions", partitions, async || owners.owned().len()).await;
+            eventually_is("it has partitions", partitions, async || owners.owned().len()).await;
             (member, owners)
         };
         let (_witness, witnessed) = join("witness", 2).await;
         let (mut first, own) = join("replaced", 1).await;
-        until_is("the witness has the other", 1, async || witnessed.owned().len()).await;
+        eventually_is("the witness has the other", 1, async || witnessed.owned().len()).await;
         let before = witnessed.text();
         first.child.kill().await.unwrap();
         let (mut second, restarted) = join("replaced", 1).await;
@@ -158,12 +159,12 @@ async fn a_static_member_is_replaced_without_a_rebalance_and_its_predecessor_is_
 /// In a group of `MEMBERS`, `CHANGES` members join or leave, at most one each second. Returns the
 /// longest time from a change until a partition was assigned and all had owners.
 async fn change_members(system: &System, adapter: &Path, assignor: &str) -> Duration {
-    let count = size("MEMBERS", 2) as usize;
+    let count = setting("MEMBERS", 2) as usize;
     let (mut topic, owners) = (system.new_topic(3 * count as u32).await, Owners::new());
     let mut members: VecDeque<_> =
         (0..count).map(|_| topic.join(adapter, assignor, &owners)).collect();
     let owned = async || owners.owned().len();
-    until_is("all partitions have owners", 3 * count, owned).await;
+    eventually_is("all partitions have owners", 3 * count, owned).await;
     let mut longest = Duration::ZERO;
     for change in 0..size("CHANGES", 4) {
         let (begun, before) = (Instant::now(), owners.text().len());
@@ -172,14 +173,14 @@ async fn change_members(system: &System, adapter: &Path, assignor: &str) -> Dura
             _ => members.pop_front().unwrap().finish().await,
         }
         let has_moved = async || owners.text()[before..].contains('+');
-        until_is("a partition is assigned", true, has_moved).await;
-        until_is("all partitions have owners", 3 * count, owned).await;
+        eventually_is("a partition is assigned", true, has_moved).await;
+        eventually_is("all partitions have owners", 3 * count, owned).await;
         longest = longest.max(begun.elapsed());
         sleep_until(begun + Duration::from_secs(1)).await;
     }
     topic.write(adapter, "none", 0..300).await;
     have_read(members.make_contiguous(), &topic.stored().await.0).await;
-    until_is("all partitions have owners", 3 * count, owned).await;
+    eventually_is("all partitions have owners", 3 * count, owned).await;
     longest
 }
 

@@ -2,9 +2,10 @@
 
 use super::system::{System, kafka_file};
 use super::{Brokers, PARTITIONS, Topic, adapters, assert_complete};
-use crate::cluster::{self, Down};
+use crate::cluster;
 use std::path::{Path, PathBuf};
 use weir_client::Client;
+use weir_harness::{Cluster, eventually, eventually_is};
 
 const MECHANISMS: [&str; 2] = ["SCRAM-SHA-256", "SCRAM-SHA-512"];
 const MANIFESTS: &str = "{apiVersion: weir.dev/v1alpha1, kind: StreamUser, metadata: {name: erp},
@@ -32,18 +33,15 @@ fn signed_in(bootstrap: String, name: String, ca: String, password: &str) -> Top
 
 /// Starts a broker that requires TLS, with a user who may use the topic `t`.
 async fn start_weir() -> (Brokers, Topic) {
-    let (down, manifests) = (Down::of(1), tempfile::tempdir().unwrap());
+    let manifests = tempfile::tempdir().unwrap();
     std::fs::write(manifests.path().join("erp.yaml"), MANIFESTS).unwrap();
-    let kafka = format!("--kafka={}", down.port + 4);
-    let cluster = down
-        .start(|serve| _ = serve.args(["--secure", &kafka, "--manifests"]).arg(manifests.path()));
-    let printed = |field: &str| cluster.printed[field].as_str().unwrap().to_owned();
-    let (ca, token) = (printed("ca_file"), printed("admin_token_file"));
-    let client = Client::builder().ca_file(&ca).token_file(token).build(&cluster.servers).unwrap();
+    let cluster = Cluster::builder().secure().kafka().manifests(&manifests).start();
+    let ca = cluster.file("ca_file").display().to_string();
+    let client = cluster::administrator(&cluster);
     cluster::make_topic(&client, "t", PARTITIONS, 1).await;
     let own = |name| Path::new(&ca).with_file_name(name);
     let password = own("users/default/erp.password");
-    cluster::until("the user can publish", async || {
+    eventually("the user can publish", async || {
         let user = Client::builder().ca_file(&ca).user("default/erp", &password);
         let user = user.build(&cluster.servers).map_err(|error| error.to_string())?;
         let known = user.refresh().await.map_err(|error| error.to_string())?;
@@ -51,7 +49,7 @@ async fn start_weir() -> (Brokers, Topic) {
     })
     .await;
     let password = std::fs::read_to_string(password).unwrap();
-    let bootstrap = cluster.printed["brokers"][0]["kafka"].as_str().unwrap().to_owned();
+    let bootstrap = cluster.addresses("kafka").remove(0);
     let topic = signed_in(bootstrap.clone(), "t".into(), ca, &password);
     (Brokers { cluster, client, bootstrap }, topic)
 }
@@ -63,7 +61,7 @@ async fn guess(weir: &Brokers, mut topic: Topic, adapter: &Path) {
     let before = refusals(weir).await;
     let mut guesser = topic.run(adapter, "produce", &["none"]);
     guesser.send(0..1).await;
-    cluster::until_is("it is refused", true, async || refusals(weir).await > before).await;
+    eventually_is("it is refused", true, async || refusals(weir).await > before).await;
     guesser.child.kill().await.unwrap();
 }
 

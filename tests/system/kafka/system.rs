@@ -2,10 +2,10 @@
 //! Both are administered and read through Kafka's protocol, by `tests/clients/kafka-probe-go`.
 
 use super::{Brokers, Topic, probe};
-use crate::cluster::{self, until};
+use crate::cluster;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use weir_harness::{Cluster, Process, Signal, eventually};
 
 /// Three brokers, which are started again after they are killed.
 pub(super) struct System {
@@ -50,7 +50,7 @@ impl System {
     /// Starts Weir, unless `KAFKA_SERVERS` names a Kafka.
     pub(super) async fn start() -> Self {
         let Ok(bootstrap) = std::env::var("KAFKA_SERVERS") else {
-            return Self::of(Brokers::start().await);
+            return Self::of(Brokers::start(Cluster::builder().brokers(3).kafka()));
         };
         Self { weir: None, bootstrap, folder: tempfile::tempdir().unwrap() }
     }
@@ -90,20 +90,21 @@ impl System {
     }
 
     /// Returns the process of a broker.
-    fn pid(&self, broker: u32) -> Option<i32> {
+    fn process(&self, broker: u32) -> Option<Process> {
         match &self.weir {
-            Some(weir) => weir.cluster.pid(&format!("weir-{}", broker - 1)),
-            None => cluster::pid_of(&kafka_file(&format!("server-{}.properties", broker - 1))),
+            Some(weir) => weir.cluster.process(&format!("weir-{}", broker - 1)),
+            None => {
+                Process::with_argument(&kafka_file(&format!("server-{}.properties", broker - 1)))
+            }
         }
     }
 
     /// Kills a broker at the first poll, and waits until it has a new process.
     pub(super) async fn kill(&self, broker: u32) {
-        let before = self.pid(broker).expect("the broker runs");
-        let killed = Command::new("kill").args(["-KILL", &before.to_string()]).status();
-        assert!(killed.unwrap().success());
-        let is_new = async || self.pid(broker).is_some_and(|now| now != before);
-        cluster::until_is("the broker has a new process", true, is_new).await;
+        let before = self.process(broker).expect("the broker runs");
+        before.signal(Signal::KILL);
+        let is_new = async || self.process(broker).is_some_and(|now| now != before);
+        eventually("the broker has a new process", is_new).await;
     }
 
     /// Kills the leader of a partition, and waits until it is in sync again.
@@ -115,7 +116,7 @@ impl System {
     /// Kills all brokers at once, and waits until they are in sync again.
     pub(super) async fn kill_all(mut self) -> Self {
         match self.weir.take() {
-            Some(weir) => self.weir = Some(Brokers::start_on(weir.cluster.kill_all()).await),
+            Some(weir) => self.weir = Some(Brokers::start(weir.cluster.kill_all())),
             None => _ = futures::future::join_all([1, 2, 3].map(|broker| self.kill(broker))).await,
         }
         self.leaders().await;
@@ -124,7 +125,7 @@ impl System {
 
     /// Waits until compaction has left a gap in the offsets of a topic.
     pub(super) async fn await_compaction(&self, topic: &str) {
-        until(&format!("{topic} is compacted"), async || {
+        eventually(&format!("{topic} is compacted"), async || {
             let records = self.read(topic).await;
             let mut partitions = records.chunk_by(|a, b| a.partition == b.partition);
             let has_gap = partitions.any(|all| all[all.len() - 1].offset >= all.len() as u64);

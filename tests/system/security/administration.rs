@@ -10,15 +10,15 @@ async fn a_user_publishes_with_curl_unless_the_settings_name_other_mechanisms() 
     let status = |password: &str| {
         let mut curl = Command::new("curl");
         curl.args(["-sS", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}", "-d", "x"]);
-        curl.arg("--cacert").arg(secure.printed("ca_file"));
+        curl.arg("--cacert").arg(secure.cluster.file("ca_file"));
         curl.args(["-u", &format!("default/erp:{password}")]);
         let output = curl.arg(format!("https://{http}/v1/topics/t/messages")).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
-    cluster::until_is("the password is accepted", "200".into(), async || status(&password)).await;
-    cluster::until_is("another one is refused", "401".into(), async || status("wrong")).await;
+    eventually_is("the password is accepted", "200".into(), async || status(&password)).await;
+    eventually_is("another one is refused", "401".into(), async || status("wrong")).await;
     secure.write("settings", "listeners: [{name: grpc, authentication: [scram]}]");
-    cluster::until_is("only SCRAM is accepted", "401".into(), async || status(&password)).await;
+    eventually_is("only SCRAM is accepted", "401".into(), async || status(&password)).await;
 }
 
 #[tokio::test]
@@ -33,12 +33,12 @@ async fn a_policy_grants_nothing_while_its_manifest_is_invalid() {
     let costly =
         POLICY.replace("rules: [", &format!("rules: [{}", String::from_iter((0..30).map(rule))));
     for invalid in [POLICY.replace("[Publish]", "[Raed]"), POLICY.replace("}}", "}"), costly] {
-        secure.until(question, "yes: ").await;
+        secure.says(question, "yes: ").await;
         secure.write("erp.yaml", &invalid);
-        secure.until(question, "no: ").await;
+        secure.says(question, "no: ").await;
         secure.write("erp.yaml", POLICY);
     }
-    secure.until(question, "yes: ").await;
+    secure.says(question, "yes: ").await;
 }
 
 #[tokio::test]
@@ -48,10 +48,10 @@ async fn an_administrator_revokes_itself_only_by_force_and_another_one_can_cance
     secure.expect(&format!("{revoke} AS_ADMIN"), 1, "you could not cancel this revocation");
     secure.expect(&format!("{revoke} AS_ADMIN --cancel"), 0, "is not revoked");
     secure.expect(&format!("{revoke} AS_ADMIN --force"), 0, "is revoked until");
-    secure.until("whoami AS_ADMIN", "check that the token").await;
+    secure.says("whoami AS_ADMIN", "check that the token").await;
     secure.write("settings", "authorization: {administrators: [{serviceAccount: application}]}");
-    secure.until(&format!("{revoke} --cancel --token-file own/token"), "is not revoked").await;
-    secure.until("whoami AS_ADMIN", "default:admin").await;
+    secure.says(&format!("{revoke} --cancel --token-file own/token"), "is not revoked").await;
+    secure.says("whoami AS_ADMIN", "default:admin").await;
 }
 
 #[test]
@@ -64,14 +64,12 @@ fn serve_creates_a_private_folder_and_names_the_flags_and_fields_that_have_no_ef
         "\u{feff}push: {allowed: ['a.org:1']}\nrevision: a",
     )
     .unwrap();
-    let line = r#""$WEIR" serve --listen 127.0.0.1:0 --token-lifetime 2h \
-        --manifests . --settings settings >/dev/null 2>log &
-        for _ in $(seq 1200); do grep -q spec.password log && break; sleep 0.1; done
-        kill $!; wait $!"#;
-    let mut shell = Command::new("sh");
-    shell.current_dir(&folder).env("WEIR", program()).env("WEIR_LOG", "warn");
-    shell.args(["-c", line]).status().unwrap();
-    let log = std::fs::read_to_string(folder.path().join("log")).unwrap();
+    let flags = "--data weir-data --token-lifetime 2h --manifests . --settings settings";
+    let log = folder.path().join("log");
+    let _serve = Cluster::builder().current_dir(&folder).args(flags.split(' ')).log(&log).start();
+    let log = eventually_blocking("the manifests are read", || {
+        std::fs::read_to_string(&log).ok().filter(|log| log.contains("spec.password"))
+    });
     for unused in ["--token-lifetime", "push.allowed", "spec.password"] {
         assert!(log.lines().any(|l| l.contains(unused) && l.contains("no effect")), "{log}");
     }

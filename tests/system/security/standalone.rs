@@ -1,8 +1,6 @@
 //! The page "Security without Kubernetes": its commands and settings, with brokers in this process.
 
 use super::*;
-use clap::Parser as _;
-use weir_broker::config::Config;
 
 const PAGE: &str = include_str!("../../../docs/security/standalone.md");
 
@@ -39,8 +37,8 @@ impl Shell {
         assert!(succeeded == succeeds && text.contains(part), "{commands}: {text}");
     }
 
-    async fn until(&self, commands: &str, part: &str) {
-        until(commands, async || match self.run(commands) {
+    async fn says(&self, commands: &str, part: &str) {
+        eventually(commands, async || match self.run(commands) {
             (_, text) if text.contains(part) => Ok(()),
             other => Err(other),
         })
@@ -48,51 +46,44 @@ impl Shell {
     }
 }
 
-fn config(shell: &Shell, name: &str, port: u16, peers: &str) -> Config {
-    let mut arguments = vec![format!("--name={name}"), format!("--peers={peers}")];
-    arguments.push(format!("--data={}", shell.path(name).display()));
-    arguments.push(format!("--settings={}", shell.path("pki/broker.yaml").display()));
-    for (listener, port) in ["client", "peer", "admin", "metrics"].into_iter().zip(port..) {
-        arguments.push(format!("--{listener}-listen=127.0.0.1:{port}"));
-    }
-    Config::parse_from(std::iter::once("weir-broker".to_owned()).chain(arguments))
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn brokers_without_an_operator_get_certificates_users_policies_and_issuers() {
-    let port = cluster::free_port();
-    let shell = Shell { folder: tempfile::tempdir().unwrap(), server: format!("127.0.0.1:{port}") };
+    let [one, two] = [Addresses::free(), Addresses::free()];
+    let shell = Shell { folder: tempfile::tempdir().unwrap(), server: one.client.to_string() };
     let issue = block("weir certificates").replace("--host ", "--host 127.0.0.1,");
     shell.expect(&issue, true, "pki/admin.crt issued by client-ca");
     std::fs::write(shell.path("pki/broker.yaml"), block("trustDomain")).unwrap();
-    let peers = format!("b1=127.0.0.1:{},b2=127.0.0.1:{}", port + 1, port + 11);
-    let start = |name, port| weir_broker::start(config(&shell, name, port, &peers));
-    let (first, second) = tokio::try_join!(start("b1", port), start("b2", port + 10)).unwrap();
+    let peers = format!("--peers=b1={},b2={}", one.peer, two.peer);
+    let settings = format!("--settings={}", shell.path("pki/broker.yaml").display());
+    let start = |name: &str, at: Addresses| {
+        weir_broker::start(at.config(&shell.path(name), &["--name", name, &peers, &settings]))
+    };
+    let (first, second) = tokio::try_join!(start("b1", one), start("b2", two)).unwrap();
     tokio::join!(first.ready(), second.ready());
-    shell.until("weir policy list", "DECLARED").await;
+    shell.says("weir policy list", "DECLARED").await;
 
     let as_user = "unset WEIR_CERT_FILE WEIR_KEY_FILE
         export WEIR_USER=shop/erp WEIR_PASSWORD_FILE=erp.password";
     shell.expect(block("weir user apply"), true, "user shop/erp created");
-    shell.until(&format!("{as_user}; weir whoami"), "user:shop/erp").await;
-    shell.until(block("weir user apply"), "user shop/erp unchanged").await;
+    shell.says(&format!("{as_user}; weir whoami"), "user:shop/erp").await;
+    shell.says(block("weir user apply"), "user shop/erp unchanged").await;
     let password = shell.path("erp.password");
     assert_eq!(password.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     std::fs::write(password, "another password\n").unwrap();
     shell.expect(block("weir user apply"), true, "user shop/erp changed");
-    shell.until(&format!("{as_user}; weir user list"), "may not Administer").await;
+    shell.says(&format!("{as_user}; weir user list"), "may not Administer").await;
 
     let question = format!("{as_user}; weir access can i Publish orders");
     std::fs::write(shell.path("erp.yaml"), block("kind: AccessPolicy")).unwrap();
     shell.expect(block("weir policy apply"), true, "policy shop/erp created");
-    shell.until(&question, "yes: ").await;
-    shell.until(block("weir policy apply"), "policy shop/erp unchanged").await;
+    shell.says(&question, "yes: ").await;
+    shell.says(block("weir policy apply"), "policy shop/erp unchanged").await;
     shell.expect("sed s/Publish/Pub/ erp.yaml | weir policy apply -f -", false, "input:");
-    shell.until("weir policy list -o json", r#""name":"shop/erp""#).await;
+    shell.says("weir policy list -o json", r#""name":"shop/erp""#).await;
     shell.expect("weir policy delete shop/erp", true, "policy shop/erp deleted");
-    shell.until(&question, "no: ").await;
+    shell.says(&question, "no: ").await;
     shell.expect("weir user delete shop/erp", true, "user shop/erp deleted");
-    shell.until(&format!("{as_user}; weir whoami"), "check WEIR_USER").await;
+    shell.says(&format!("{as_user}; weir whoami"), "check WEIR_USER").await;
 
     let signer = Signer::generate();
     std::fs::write(shell.path("keys.json"), format!(r#"{{"keys": [{}]}}"#, signer.key().jwk))
@@ -104,9 +95,9 @@ async fn brokers_without_an_operator_get_certificates_users_policies_and_issuers
     std::fs::write(shell.path("token"), signer.sign(&claims.service_account("a", "b", "c")))
         .unwrap();
     shell.expect(block("weir issuer apply"), true, "issuer corp created");
-    shell.until("weir whoami --token-file token", "oidc:corp:").await;
-    shell.until(block("weir issuer apply"), "issuer corp unchanged").await;
-    shell.until("weir issuer list", issuer).await;
+    shell.says("weir whoami --token-file token", "oidc:corp:").await;
+    shell.says(block("weir issuer apply"), "issuer corp unchanged").await;
+    shell.says("weir issuer list", issuer).await;
     shell.expect("weir issuer delete corp", true, "issuer corp deleted");
 
     // a renewal keeps the CAs, and no name replaces the files of another holder
@@ -114,9 +105,9 @@ async fn brokers_without_an_operator_get_certificates_users_policies_and_issuers
     let serving = || first.report().listeners[0].certificate.clone().unwrap().fingerprint;
     let before = serving();
     shell.expect(&issue, true, "pki/b1.crt issued by internal-ca");
-    cluster::until_is("the new certificate is in use", true, async || serving() != before).await;
+    eventually_is("the new certificate is in use", true, async || serving() != before).await;
     assert_eq!(std::fs::read(shell.path("pki/ca.crt")).unwrap(), ca);
-    shell.until("weir whoami", "cert:CN=admin").await;
+    shell.says("weir whoami", "cert:CN=admin").await;
     shell.expect("weir certificates --folder pki --client ca", false, "are reserved");
     shell.expect("weir certificates --folder pki --client b1", false, "not a certificate of");
     tokio::join!(first.stop(), second.stop());

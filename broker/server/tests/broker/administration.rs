@@ -1,12 +1,12 @@
 //! The service Security, and the audit log of administrative acts.
 
-use crate::process::PATIENCE;
 use crate::secured::{self, Secured, now_ms};
 use futures::FutureExt as _;
 use tonic::Code;
 use tonic_types::StatusExt as _;
 use weir_core::machine::metadata::security::Rule;
 use weir_engine::model::{METADATA_GROUP, Policy};
+use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1::{self, admin_client::AdminClient, security_client::SecurityClient};
 use weir_security::Session;
 use weir_security::settings::{Mechanism, Settings};
@@ -135,7 +135,7 @@ async fn the_expiry_of_a_subscription_is_audited() {
         v1::ApplySubscriptionRequest { name: "s".into(), spec: Some(spec), ..Default::default() };
     admin.apply_subscription(request).await.unwrap();
     let line = "ExpireSubscription default/s".to_owned();
-    secured::until("it has expired", async || acts(&broker).contains(&line)).await;
+    eventually("it has expired", async || acts(&broker).contains(&line)).await;
     broker.running.stop().await;
 }
 
@@ -160,14 +160,14 @@ async fn a_broker_that_joins_receives_the_largest_set_of_policies_before_it_is_r
         let policy = Policy::new(format!("n{}/p", n % 132), vec![rule.clone()]);
         api.apply_policy(&session, policy).await.unwrap();
     }
-    secured::until("the log is truncated", async || {
+    eventually("the log is truncated", async || {
         let led = api.cluster(&session).unwrap().describe(METADATA_GROUP).await;
         led[0].group.log_bytes < 40 << 20
     })
     .await;
     api.add_broker(&session, "weir-1".into()).await.unwrap();
     let peers = format!("--peers=weir-0={}", first.running.peer);
-    let second = weir_broker::start(first.files.config("weir-1", &[&peers])).await.unwrap();
+    let second = crate::node::begin(first.files.config("weir-1", &[&peers])).await.unwrap();
     tokio::time::timeout(PATIENCE, second.ready()).await.unwrap();
     let security = second.view.metadata().security.clone();
     assert!(security.owned_bytes > 31 << 20);

@@ -1,6 +1,7 @@
 //! Invalid arguments of `weir-broker`.
 
-use crate::options::{BINARY, LONG, Program};
+use weir_harness::Addresses;
+use weir_harness::options::{BINARY, LONG, Program};
 
 const PATH: &str = env!("CARGO_BIN_EXE_weir-broker");
 /// Numbers that are also valid names.
@@ -65,9 +66,8 @@ fn the_data_of_a_newer_version_is_refused_and_not_changed() {
     let data = folder.path().join("data");
     std::fs::create_dir_all(data.join("db")).unwrap();
     let broker = Program { path: PATH, folder: folder.path(), variables: &[] };
-    let free = ["client", "peer", "admin", "metrics"].map(|l| format!("--{l}-listen=127.0.0.1:0"));
-    let start: Vec<&str> =
-        ["--data", "data"].into_iter().chain(free.iter().map(String::as_str)).collect();
+    let start = Addresses::free().arguments("data".as_ref());
+    let start = start.each_ref().map(String::as_str);
     for (format, code, says) in [
         ("2", 76, "has format 2, this version reads formats up to 1; upgrade this broker"),
         ("two", 1, "data/format does not contain a number"),

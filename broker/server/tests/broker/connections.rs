@@ -1,14 +1,15 @@
 //! Connections that are silent, too slow or too many are closed, and other clients are served.
 
 use crate::node;
-use crate::process::{Broker, PATIENCE};
-use crate::secured::until;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use weir_broker::Running;
 use weir_broker::config::Config;
+use weir_harness::{
+    Addresses, Broker, PATIENCE, broker_config, eventually, eventually_is, http_get, is_ready,
+};
 use weir_net::Deadlines;
 use weir_proto::v1;
 
@@ -26,17 +27,14 @@ async fn is_closed(stream: &mut TcpStream) -> bool {
 
 /// Waits until at most `most` of these connections are open.
 async fn still_open(streams: &mut [TcpStream], most: usize) {
-    let end = Instant::now() + PATIENCE;
-    loop {
+    eventually("the others are closed", async || {
         let mut open = 0;
         for stream in &mut *streams {
             open += usize::from(!is_closed(stream).await);
         }
-        if open <= most {
-            return;
-        }
-        assert!(Instant::now() < end, "{open} are open, not {most}");
-    }
+        if open <= most { Ok(()) } else { Err(open) }
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -44,17 +42,15 @@ async fn surplus_connections_from_one_address_are_closed_and_others_are_served()
     let data = tempfile::tempdir().unwrap();
     // none is closed because it is silent
     let deadlines = Deadlines { beginning: 10 * PATIENCE, ..Deadlines::default() };
-    let config = Config { deadlines, ..node::config(data.path(), &["--connections-max=40"]) };
-    let running = weir_broker::start(config).await.unwrap();
+    let config = Config { deadlines, ..broker_config(data.path(), &["--connections-max=40"]) };
+    let running = node::begin(config).await.unwrap();
     let mut silent = Vec::new();
     for _ in 0..100 {
         silent.push(connect(running.client, 2).await);
     }
     still_open(&mut silent, 10).await; // a quarter of 40 from one address at most
     // another address is served
-    let channel =
-        tonic::transport::Endpoint::from_shared(format!("http://{}", running.client)).unwrap();
-    let mut client = v1::metadata_client::MetadataClient::connect(channel).await.unwrap();
+    let mut client = v1::metadata_client::MetadataClient::new(node::connect(running.client).await);
     assert!(client.get(v1::GetMetadataRequest::default()).await.is_ok());
     running.stop().await;
 }
@@ -62,15 +58,12 @@ async fn surplus_connections_from_one_address_are_closed_and_others_are_served()
 #[tokio::test]
 async fn silent_connections_are_closed_and_others_are_served() {
     let data = tempfile::tempdir().unwrap();
-    let running =
-        weir_broker::start(node::config(data.path(), &["--connections-max=40"])).await.unwrap();
+    let running = node::begin(broker_config(data.path(), &["--connections-max=40"])).await.unwrap();
     let mut silent = Vec::new();
     for _ in 0..10 {
         silent.push(connect(running.client, 2).await);
     }
-    let channel =
-        tonic::transport::Endpoint::from_shared(format!("http://{}", running.client)).unwrap();
-    let mut client = v1::metadata_client::MetadataClient::connect(channel).await.unwrap();
+    let mut client = v1::metadata_client::MetadataClient::new(node::connect(running.client).await);
     assert!(client.get(v1::GetMetadataRequest::default()).await.is_ok());
     still_open(&mut silent, 0).await;
     assert!(client.get(v1::GetMetadataRequest::default()).await.is_ok());
@@ -88,13 +81,9 @@ async fn idle(to: SocketAddr, count: usize, word: &[u8]) -> Vec<TcpStream> {
     open
 }
 
+/// Returns a response of the metrics port, or nothing if the connection is closed before.
 pub(crate) async fn get(from: SocketAddr, path: &str) -> String {
-    let mut stream = connect(from, 1).await;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.unwrap();
-    let mut text = String::new();
-    let _ = stream.read_to_string(&mut text).await;
-    text
+    http_get(from, path).await.unwrap_or_default()
 }
 
 /// Opens more connections than the broker has file descriptors. The broker is a process of its own
@@ -110,7 +99,7 @@ async fn idle_connections_do_not_exhaust_the_files_or_the_processor_time_of_a_br
         env!("CARGO_BIN_EXE_weir-broker"),
     ]);
     let mut broker = Broker::start(program, data.path()).await;
-    let Broker { client, peer, admin, metrics, .. } = broker;
+    let Addresses { client, peer, admin, metrics } = broker.at;
     // several connections at a time, from several addresses, to each port
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     let mut open = Vec::new();
@@ -119,20 +108,20 @@ async fn idle_connections_do_not_exhaust_the_files_or_the_processor_time_of_a_br
     {
         open.extend(idle(to, 400, word).await);
     }
-    let id = broker.id();
+    let process = broker.child.process();
     let files = || {
-        let count = std::fs::read_dir(format!("/proc/{id}/fd")).unwrap().count();
+        let count = process.open_files();
         assert!(count < 900, "the connections are not bounded: {count} files are open");
         count
     };
-    until("the soft limit is raised", async || files() >= 300).await;
-    assert!(broker.runs(), "the broker has ended");
+    eventually("the soft limit is raised", async || files() >= 300).await;
+    assert!(broker.child.runs(), "the broker has ended");
     // silent connections to the metrics port are closed, so that probes succeed
-    until("it is ready", async || files() > 0 && broker.is_ready().await).await;
+    eventually("it is ready", async || files() > 0 && is_ready(metrics).await).await;
     let counted = async || {
         get(metrics, "/metrics").await.contains("weir_rejected_total{reason=\"CONNECTIONS\"}")
     };
-    until("refusals are counted", counted).await;
+    eventually("refusals are counted", counted).await;
     drop(open);
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{client}")).unwrap();
     let is_served =
@@ -140,7 +129,7 @@ async fn idle_connections_do_not_exhaust_the_files_or_the_processor_time_of_a_br
             Ok(mut client) => client.get(v1::GetMetadataRequest::default()).await.is_ok(),
             Err(_) => false,
         };
-    until("clients are served again", is_served).await;
+    eventually("clients are served again", is_served).await;
 }
 
 /// Beginning of an HTTP/2 connection: the preface and an empty SETTINGS frame.
@@ -222,10 +211,7 @@ async fn start_with_short_deadlines(data: &std::path::Path) -> Running {
         metrics: ms(6_000),
         ..Default::default()
     };
-    let running =
-        weir_broker::start(Config { deadlines, ..node::config(data, &[]) }).await.unwrap();
-    running.ready().await;
-    running
+    node::start(Config { deadlines, ..broker_config(data, &[]) }).await
 }
 
 /// Sends `first` and then the pieces of `rest` again and again, with a pause of `apart` before
@@ -307,12 +293,10 @@ async fn slow_connections_are_closed_at_every_stage_of_a_request_and_others_are_
     });
     futures::future::join_all(closed).await;
     // a connection that answers pings is kept, however long it is idle
-    let channel =
-        tonic::transport::Endpoint::from_shared(format!("http://{}", running.client)).unwrap();
-    let mut client = v1::metadata_client::MetadataClient::connect(channel).await.unwrap();
+    let mut client = v1::metadata_client::MetadataClient::new(node::connect(running.client).await);
     assert!(client.get(v1::GetMetadataRequest::default()).await.is_ok());
     // the connection that reads the metric is counted, too
-    until("the others are gone", async || open_connections(running.metrics).await == 2).await;
+    eventually("the others are gone", async || open_connections(running.metrics).await == 2).await;
     tokio::time::sleep(Duration::from_secs(8)).await;
     assert_eq!(open_connections(running.metrics).await, 2, "its connection is kept");
     assert!(client.get(v1::GetMetadataRequest::default()).await.is_ok());
@@ -359,20 +343,8 @@ async fn a_connection_whose_client_neither_reads_nor_writes_is_closed() {
         all.extend(frame(5, DATA, END_STREAM, 2 * at + 1, &[0; 5]));
     }
     stream.write_all(&all).await.unwrap();
-    let mut seen = false;
-    let mut end = Instant::now() + PATIENCE;
-    loop {
-        let open = open_connections(running.metrics).await;
-        if open > 1 && !seen {
-            seen = true;
-            end = Instant::now() + PATIENCE;
-        }
-        if seen && open == 1 {
-            break;
-        }
-        assert!(Instant::now() < end, "{open} connections are open; seen before: {seen}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("it is counted", async || open_connections(running.metrics).await > 1).await;
+    eventually_is("it is closed", 1, async || open_connections(running.metrics).await).await;
     // the answers sent to it exceeded the buffers of the system
     let mut bytes = 0;
     while let Ok(Ok(more @ 1..)) =

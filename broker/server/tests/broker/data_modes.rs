@@ -1,17 +1,17 @@
 //! Which users of the machine can read a broker's data.
 
-use crate::node;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use weir_broker::data_dir::{database, is_public};
+use weir_harness::broker_config;
 
 fn mode(path: &Path) -> u32 {
     path.metadata().unwrap().permissions().mode() & 0o777
 }
 
 async fn run_in(data: &Path) {
-    let running = weir_broker::start(node::config(data, &[])).await.unwrap();
+    let running = crate::node::begin(broker_config(data, &[])).await.unwrap();
     running.stop().await;
 }
 

@@ -18,11 +18,10 @@ use v1::{
 };
 use weir_broker::Running;
 use weir_broker::config::Config;
+use weir_harness::{PATIENCE, broker_config, eventually, metric};
 use weir_net::Deadlines;
 use weir_proto::v1;
 
-/// Bound for waiting for conditions that usually hold within moments.
-const PATIENCE: Duration = Duration::from_secs(120);
 /// Default size limit of gRPC clients. The answers of brokers are smaller.
 const USUAL_BYTES_MAX: usize = 4 << 20;
 
@@ -47,16 +46,11 @@ async fn declare(
         admin.apply_subscription(request).await.unwrap();
     }
     let mut metadata = v1::metadata_client::MetadataClient::new(connect(running.client).await);
-    let begun = Instant::now();
-    loop {
-        let described =
-            metadata.describe(v1::DescribeRequest::default()).await.unwrap().into_inner();
-        if described.partitions.iter().any(|p| p.topic == "default/t") {
-            return;
-        }
-        assert!(begun.elapsed() < PATIENCE, "the partition has no leader");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the partition has a leader", async || {
+        let described = metadata.describe(v1::DescribeRequest::default()).await.unwrap();
+        described.get_ref().partitions.iter().any(|p| p.topic == "default/t")
+    })
+    .await;
 }
 
 fn message(value: impl Into<Bytes>, header_bytes: usize) -> v1::Message {
@@ -208,15 +202,10 @@ async fn only_a_lost_connection_counts_unanswered_messages_as_failed_deliveries(
         drop(wire.tasks);
         // An exclusive consumer that reopens its stream before the broker has noticed the loss
         // would replace the earlier stream.
-        let begun = Instant::now();
-        while http_get(running.metrics, "/metrics")
-            .await
-            .lines()
-            .all(|line| line != "weir_open_streams 0")
-        {
-            assert!(begun.elapsed() < PATIENCE, "{mode:?}: the connection is not lost");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        eventually("the connection is lost", async || {
+            node::metrics(&running).await.contains("\nweir_open_streams 0\n")
+        })
+        .await;
         let (_requests, mut responses) = open(connect(running.client).await, COUNT as u32).await;
         let again = take(&mut responses, COUNT as usize).await;
         let counted = again.iter().filter(|(_, delivery)| *delivery == 2).count() as u64;
@@ -406,9 +395,8 @@ async fn connections_that_read_nothing_are_closed_when_another_reader_needs_thei
     let data = tempfile::tempdir().unwrap();
     let ms = Duration::from_millis;
     let deadlines = Deadlines { ping_after: ms(100), unread: ms(500), ..Default::default() };
-    let config = Config { deadlines, ..node::config(data.path(), &[]) };
-    let running = weir_broker::start(config).await.unwrap();
-    running.ready().await;
+    let config = Config { deadlines, ..broker_config(data.path(), &[]) };
+    let running = node::start(config).await;
     let topic = v1::TopicSpec { message_bytes_max: Some(9 << 20), ..Default::default() };
     declare(&running, topic, &[]).await;
     publish(&running, vec![message(vec![1; 8 << 20], 0)]).await;
@@ -420,16 +408,10 @@ async fn connections_that_read_nothing_are_closed_when_another_reader_needs_thei
         paused.push(log.fetch_stream(fetch.clone()).await.unwrap());
     }
     let closed = "weir_rejected_total{reason=\"READS_NOTHING\"}";
-    let begun = Instant::now();
-    while !http_get(running.metrics, "/metrics").await.contains(closed) {
-        assert!(begun.elapsed() < PATIENCE, "they keep their memory");
-        tokio::time::sleep(ms(20)).await;
-    }
+    eventually("one is closed", async || node::metrics(&running).await.contains(closed)).await;
     let mut log = LogClient::new(connect(running.client).await).max_decoding_message_size(9 << 20);
     // on a slow machine, this connection may be closed as well
-    while log.fetch(fetch.clone()).await.is_err() {
-        assert!(begun.elapsed() < PATIENCE, "another reader is not served");
-    }
+    eventually("another reader is served", async || log.fetch(fetch.clone()).await).await;
     running.stop().await;
 }
 
@@ -506,17 +488,13 @@ async fn dead_letters_without_a_topic_are_all_counted_and_logged_once_a_minute()
     let failed = v1::Nacked { start: 0, end: COUNT, ..Default::default() };
     requests.send(v1::PullRequest { nacks: vec![failed], ..Default::default() }).await.unwrap();
     let begun = Instant::now();
-    loop {
-        let text = http_get(running.metrics, "/metrics").await;
+    eventually("every message is tried again", async || {
+        let text = node::metrics(&running).await;
         let line =
             text.lines().find(|l| l.starts_with("weir_dead_letters_total") && l.contains("failed"));
-        if line.is_some_and(|l| l.rsplit(' ').next().unwrap().parse::<u64>().unwrap() >= 2 * COUNT)
-        {
-            break;
-        }
-        assert!(begun.elapsed() < PATIENCE, "not every message is tried again: {line:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        line.is_some_and(|line| metric(line, "") >= 2.0 * COUNT as f64)
+    })
+    .await;
     let text = String::from_utf8(logs.lock().unwrap().clone()).unwrap();
     let said: Vec<&str> = text
         .lines()
@@ -640,11 +618,7 @@ async fn a_pull_of_one_topic_returns_no_messages_of_others() {
         let partition = Some(partition);
         let request =
             v1::PublishRequest { topic: topic.into(), partition, messages, ..Default::default() };
-        let begun = Instant::now();
-        while let Err(error) = publisher.publish(request.clone()).await {
-            assert!(begun.elapsed() < PATIENCE, "{error:?}"); // no leader yet
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        eventually("it has a leader", async || publisher.publish(request.clone()).await).await;
     }
     let mut subscriber = SubscriberClient::new(connect(running.client).await);
     let pull = |subscription: &str, topic: &str| v1::PullMessagesRequest {
@@ -663,13 +637,4 @@ async fn a_pull_of_one_topic_returns_no_messages_of_others() {
         let refused = subscriber.pull(pull(subscription, topic)).await.unwrap_err();
         assert!(refused.message().contains("log."), "{refused:?}");
     }
-}
-
-async fn http_get(from: SocketAddr, path: &str) -> String {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    let mut stream = TcpStream::connect(from).await.unwrap();
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).await.unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).await.unwrap();
-    text
 }

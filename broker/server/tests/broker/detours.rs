@@ -1,8 +1,7 @@
 //! The Rust client while the advertised address of a leader does not lead to it, as with an
 //! outdated answer of a resolver.
 
-use crate::process::{PATIENCE, free};
-use crate::secured::{self, until};
+use crate::secured;
 use crate::small_clients::{reason, shared};
 use crate::trio::{NAMES, Trio};
 use std::net::SocketAddr;
@@ -15,6 +14,7 @@ use weir_client::consumer::{self, From};
 use weir_client::producer::Producer;
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Record};
+use weir_harness::{PATIENCE, eventually, free_address};
 use weir_proto::v1;
 use weir_proto::v1::log_client::LogClient;
 use weir_security::settings::{Mechanism, Settings};
@@ -30,7 +30,7 @@ struct Hidden {
 
 impl Hidden {
     async fn start(mut settings: Settings) -> Self {
-        let addresses = NAMES.map(|_| free());
+        let addresses = NAMES.map(|_| free_address());
         let named =
             NAMES.iter().zip(addresses).map(|(name, at)| (name.to_string(), at.to_string()));
         settings.listeners[0].advertise = named.collect();
@@ -105,7 +105,7 @@ async fn a_client_uses_another_broker_while_the_leader_refuses_it_and_its_batche
     let leader = hidden.address(hidden.leader);
     let sent = forward(hidden.advertised, leader, leader).await;
     let mut next = 3;
-    until("batches go to the leader's own address", async || {
+    eventually("batches go to the leader's own address", async || {
         assert_eq!(publish(&producer).await, next, "each record is stored once");
         next += 1;
         sent.load(Ordering::Relaxed) > 32 << 10

@@ -1,6 +1,6 @@
 //! Identity, quotas and lifetime of the calls that one broker forwards to another.
 
-use crate::secured::{self, DAY, now_ms, until};
+use crate::secured::{self, DAY, now_ms};
 use crate::small_clients::{Stubs, reason, request, shared};
 use crate::trio::{NAMES, Trio, available};
 use prost::Message as _;
@@ -9,6 +9,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 use weir_broker::Running;
+use weir_harness::eventually;
 use weir_proto::v1::{self, security_client::SecurityClient};
 use weir_security::settings::{Mechanism, Quota};
 use weir_tls::Identity;
@@ -66,14 +67,17 @@ async fn the_leader_authorizes_a_forwarded_caller_and_refuses_forged_sessions() 
         trio.channel_of(&Role::Broker(NAMES[from].into()), trio.brokers[to].peer)
     };
     let mut way = (0, 0);
-    until("the leader takes a forwarded call, and no other broker passes one on", async || {
-        let leader = trio.leader("t", 0).await;
-        way = ((leader + 1) % 3, leader);
-        let back = forward(&trio, peer((way.1, way.0)), (way.1, way.0), X).await;
-        forward(&trio, peer(way), way, X).await.is_ok()
-            && back.is_err()
-            && reason(back) == "NOT_LEADER"
-    })
+    eventually(
+        "the leader takes a forwarded call, and no other broker passes one on",
+        async || {
+            let leader = trio.leader("t", 0).await;
+            way = ((leader + 1) % 3, leader);
+            let back = forward(&trio, peer((way.1, way.0)), (way.1, way.0), X).await;
+            forward(&trio, peer(way), way, X).await.is_ok()
+                && back.is_err()
+                && reason(back) == "NOT_LEADER"
+        },
+    )
     .await;
     let (from, to) = way;
     assert_eq!(reason(forward(&trio, peer(way), way, "cert:CN=z").await), "DENIED");
@@ -147,7 +151,7 @@ async fn all_connections_between_brokers_move_to_a_new_ca_while_forwarded_stream
     let fingerprint = next.certificate().unwrap().fingerprint;
     files.write("bundle.crt", &format!("{}{}", files.internal_ca.chain, next.chain));
     let trusts = |broker: &Running| broker.report().internal_bundle.contains(&fingerprint);
-    until("all trust the new CA", async || brokers.iter().all(trusts)).await;
+    eventually("all trust the new CA", async || brokers.iter().all(trusts)).await;
     files.internal_ca = next;
     for name in NAMES {
         files.install(name, &files.member(&Role::Broker(name.into())).identity);
@@ -157,9 +161,9 @@ async fn all_connections_between_brokers_move_to_a_new_ca_while_forwarded_stream
         let all: u32 = open.values().sum();
         all >= 2 && open.get(&fingerprint) == Some(&all)
     };
-    until("no connection has the old CA", async || brokers.iter().all(has_moved)).await;
+    eventually("no connection has the old CA", async || brokers.iter().all(has_moved)).await;
     let offset = x.publish(request(&["k"], "")).await.unwrap().base_offset;
-    until("the stream continues", async || {
+    eventually("the stream continues", async || {
         let messages = stream.take(1).await.unwrap();
         assert!(messages.iter().all(|message| message.delivery_attempt == 1));
         messages.iter().any(|message| message.offset == offset)

@@ -1,6 +1,6 @@
 //! Keys of token issuers that brokers fetch from an HTTPS server.
 
-use crate::secured::{self, DAY, Secured, leaf, now_ms, until};
+use crate::secured::{self, DAY, Secured, leaf, now_ms};
 use crate::trio::Trio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -11,6 +11,7 @@ use tonic::transport::Channel;
 use weir_broker::Running;
 use weir_broker::config::Config;
 use weir_core::machine::metadata::security::{Issuer, IssuerKind};
+use weir_harness::eventually;
 use weir_proto::v1::{self, session_client::SessionClient};
 use weir_security::Session;
 use weir_security::jwt::{Claims, Signer};
@@ -65,7 +66,7 @@ impl Provider {
 
 async fn declare(broker: &Running, issuer: &Issuer) {
     let (api, session) = (broker.api(), Session::default());
-    until("applied", async || api.apply_issuer(&session, issuer.clone()).await.is_ok()).await;
+    eventually("applied", async || api.apply_issuer(&session, issuer.clone()).await.is_ok()).await;
 }
 
 fn has_key(broker: &Running, signer: &Signer) -> bool {
@@ -100,7 +101,7 @@ async fn keys_are_fetched_periodically_and_a_bad_response_leaves_the_former_in_u
     let fails_twice = async || {
         let failures = async || broker.metric("weir_key_fetches_total{result=\"failed\"}").await;
         let before = failures().await;
-        until("fetches fail", async || failures().await >= before + 2.0).await;
+        eventually("fetches fail", async || failures().await >= before + 2.0).await;
     };
     let jwks_ca = other.issuer.jwks_ca.clone();
     declare(&broker.running, &Issuer { jwks_ca, ..provider.issuer.clone() }).await;
@@ -109,7 +110,7 @@ async fn keys_are_fetched_periodically_and_a_bad_response_leaves_the_former_in_u
 
     let jwks_ca = format!("{}{}", provider.issuer.jwks_ca, other.issuer.jwks_ca);
     declare(&broker.running, &Issuer { jwks_ca, ..provider.issuer.clone() }).await;
-    until("the first key is fetched", async || has_key(&broker.running, &old)).await;
+    eventually("the first key is fetched", async || has_key(&broker.running, &old)).await;
     let redirect = format!("302 Found\r\nlocation: {}", other.issuer.jwks_uri);
     for (status, padding) in [(&*redirect, 0), ("200 OK", 64 << 10), ("200 OK\r\n\r\n<html>", 0)] {
         provider.respond(status, &new, padding);
@@ -118,9 +119,9 @@ async fn keys_are_fetched_periodically_and_a_bad_response_leaves_the_former_in_u
     }
     assert_eq!(other.requests.load(Relaxed), 0);
     provider.respond("200 OK", &new, 60 << 10);
-    until("the key is replaced", async || has_key(&broker.running, &new)).await;
+    eventually("the key is replaced", async || has_key(&broker.running, &new)).await;
     let channel = broker.channel().await;
-    until("its tokens are accepted", async || accepts(&channel, &new).await).await;
+    eventually("its tokens are accepted", async || accepts(&channel, &new).await).await;
     assert!(!accepts(&channel, &old).await);
     broker.running.stop().await;
 }
@@ -136,15 +137,15 @@ async fn unknown_key_ids_at_any_broker_cause_one_fetch_per_interval_in_the_clust
     let (old, new) = (Signer::generate(), Signer::generate());
     let (provider, begun) = (Provider::start(&old).await, Instant::now());
     declare(&brokers[0], &provider.issuer).await;
-    until("the key is replicated", async || brokers.iter().all(|b| has_key(b, &old))).await;
+    eventually("the key is replicated", async || brokers.iter().all(|b| has_key(b, &old))).await;
 
     provider.respond("200 OK", &new, 0);
-    until("a follower accepts the new key", async || accepts(&channels[0], &new).await).await;
+    eventually("a follower accepts the new key", async || accepts(&channels[0], &new).await).await;
     let own = brokers[0].api().metrics().credentials.key_fetches.with_label_values(&["ok"]);
-    until("that follower has fetched", async || own.get() > 0).await;
+    eventually("that follower has fetched", async || own.get() > 0).await;
 
     let (before, mut forged) = (provider.requests.load(Relaxed), 0);
-    until("forged tokens cause fetches", async || {
+    eventually("forged tokens cause fetches", async || {
         for channel in channels.iter().cycle().take(12) {
             assert!(!accepts(channel, &Signer::generate()).await);
             forged += 1;
@@ -166,7 +167,7 @@ async fn valid_tokens_are_served_during_a_thousand_unknown_key_ids_a_second() {
     let (provider, begun) = (Provider::start(&signer).await, Instant::now());
     declare(&broker.running, &provider.issuer).await;
     let (good, flooded) = (broker.channel().await, broker.channel().await);
-    until("the key is in use", async || accepts(&good, &signer).await).await;
+    eventually("the key is in use", async || accepts(&good, &signer).await).await;
     let (valid, count) = (token(&signer), AtomicU32::new(0));
     let forge = async || {
         let header = format!(r#"{{"alg":"ES256","kid":"{}"}}"#, count.fetch_add(1, Relaxed));

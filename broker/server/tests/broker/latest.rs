@@ -1,10 +1,10 @@
 //! The latest value of a key, through any of three brokers.
 
-use crate::secured::until;
 use crate::small_clients::{Stubs, reason};
 use crate::trio::{Trio, available};
 use tonic::Status;
 use weir_client::{Client, consumer};
+use weir_harness::eventually;
 use weir_proto::v1::{self, log_client::LogClient};
 use weir_records::partition_of;
 
@@ -23,7 +23,7 @@ async fn compact(trio: &Trio, partitions: u32, is_eager: bool) {
     let knows_it = |broker: &weir_broker::Running| {
         broker.view.metadata().topics["default/t"].spec.compaction().is_some()
     };
-    until("all know the policy", async || trio.brokers.iter().all(knows_it)).await;
+    eventually("all know the policy", async || trio.brokers.iter().all(knows_it)).await;
 }
 
 /// Publishes a value, or a tombstone for an empty one.
@@ -49,7 +49,7 @@ fn request(key: &str) -> v1::GetLatestRequest {
 async fn check(trio: &Trio, key: &str, value: &str) {
     for broker in &trio.brokers {
         let (client, mut found) = (Client::new(&broker.client.to_string()).unwrap(), None);
-        until("the lookup succeeds", async || {
+        eventually("the lookup succeeds", async || {
             found = consumer::latest(&client, "t", None, key.to_owned()).await.ok();
             found.is_some()
         })
@@ -75,7 +75,8 @@ async fn the_latest_value_is_found_after_compaction_and_after_a_failover() {
     publish(&trio, None, "b", "").await;
     publish(&trio, None, "a", "5").await;
     for at in 0..3 {
-        until("the tombstone is removed", async || trio.metric(at, TOMBSTONES).await >= 1.0).await;
+        eventually("the tombstone is removed", async || trio.metric(at, TOMBSTONES).await >= 1.0)
+            .await;
     }
     check(&trio, "b", "").await;
     publish(&trio, None, "c", "6").await;
@@ -97,7 +98,7 @@ async fn a_key_is_found_in_the_partition_that_received_it_last() {
     for (partition, value) in [(None, "usual"), (Some(1), "another partitioner"), (None, "")] {
         let before = get(&trio, request(&key)).await.unwrap().append_time_ms;
         let is_later = |broker: &weir_broker::Running| broker.view.now().log_ms > before + 50;
-        until("the clocks advance", async || trio.brokers.iter().all(is_later)).await;
+        eventually("the clocks advance", async || trio.brokers.iter().all(is_later)).await;
         publish(&trio, partition, &key, value).await;
         check(&trio, &key, value).await;
     }

@@ -1,11 +1,12 @@
 //! Three brokers with mutual TLS.
 
-use crate::secured::{self, Files, until};
+use crate::secured::{self, Files};
 use crate::trio::Trio;
 use futures::future::join_all;
 use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
 use weir_broker::Running;
+use weir_harness::eventually;
 use weir_proto::v1;
 use weir_proto::v1::metadata_client::MetadataClient;
 use weir_security::settings::Mechanism;
@@ -26,7 +27,7 @@ fn channel_of_b(files: &Files, to: std::net::SocketAddr) -> Channel {
 /// Returns the term of the metadata group.
 async fn term(files: &Files, brokers: &[Running]) -> u64 {
     let mut term = 0;
-    until("the metadata group has a leader", async || {
+    eventually("the metadata group has a leader", async || {
         for broker in brokers {
             let mut client = MetadataClient::new(channel_of_b(files, broker.admin));
             let led = client.describe(v1::DescribeRequest::default()).await.unwrap().into_inner();

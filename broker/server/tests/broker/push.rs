@@ -1,10 +1,11 @@
 //! Push delivery under the rules for endpoints, and its secret headers.
 
-use crate::secured::{Secured, until};
+use crate::secured::Secured;
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tonic::transport::Channel;
+use weir_harness::eventually;
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::metadata_client::MetadataClient;
@@ -51,7 +52,7 @@ async fn publish(broker: &Secured) {
     let mut publisher = PublisherClient::new(broker.channel().await);
     let messages = vec![v1::Message::default()];
     let request = v1::PublishRequest { topic: "shop/t".into(), messages, ..Default::default() };
-    until("a message is published", async || publisher.publish(request.clone()).await.is_ok())
+    eventually("a message is published", async || publisher.publish(request.clone()).await.is_ok())
         .await;
 }
 
@@ -71,7 +72,7 @@ async fn subscribe(broker: &Secured, name: &str, endpoint: String) {
 
 async fn refused(broker: &Secured, name: &str, reason: &str) {
     let series = format!("weir_push_endpoint_refused{{reason={reason:?},subscription={name:?}}}");
-    until(&series, async || broker.metric(&series).await > 0.0).await;
+    eventually(&series, async || broker.metric(&series).await > 0.0).await;
 }
 
 async fn statuses(broker: &Secured) -> Vec<v1::SubscriptionStatus> {
@@ -109,7 +110,7 @@ async fn a_changed_rule_stops_an_open_connection_and_costs_no_delivery_attempt()
     let port = endpoint(received.clone()).await;
     subscribe(&broker, "shop/s", format!("http://localhost:{port}/")).await;
     let is_pushed = async || statuses(&broker).await[0].backlog == 0;
-    until("the first message is pushed", is_pushed).await;
+    eventually("the first message is pushed", is_pushed).await;
     broker.change(|settings| settings.push.unrestricted = false).await;
     refused(&broker, "shop/s", "host").await;
     publish(&broker).await;
@@ -117,7 +118,7 @@ async fn a_changed_rule_stops_an_open_connection_and_costs_no_delivery_attempt()
     refused(&broker, "shop/s", "address").await;
     assert_eq!(received.lock().unwrap().concat().len(), 1);
     broker.change(|settings| settings.push.unrestricted = true).await;
-    until("the second message is pushed", is_pushed).await;
+    eventually("the second message is pushed", is_pushed).await;
     let second = received.lock().unwrap().concat().remove(1);
     assert!(second.contains("x-weir-delivery-attempt: 1\r\n"), "{second}");
     assert!(second.contains("authorization: s3cret\r\n"), "{second}");

@@ -1,13 +1,13 @@
 //! Quotas on real connections. The engine's tests measure their rates on a paused clock.
 
-use crate::process::PATIENCE;
-use crate::secured::{self, Secured, until};
+use crate::secured::{self, Secured};
 use crate::trio::Trio;
 use futures::future::join_all;
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
+use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::metadata_client::MetadataClient;
@@ -28,7 +28,7 @@ async fn create_topic(admin: Channel, partitions: u32) {
         Some(v1::TopicSpec { partitions, replicas: 1, quorum_memory: true, ..Default::default() });
     let topic = v1::ApplyTopicRequest { name: "default/t".into(), spec, ..Default::default() };
     let mut admin = AdminClient::new(admin);
-    until("the topic exists", async || admin.apply_topic(topic.clone()).await.is_ok()).await;
+    eventually("the topic exists", async || admin.apply_topic(topic.clone()).await.is_ok()).await;
 }
 
 /// Publishes 10,000 bytes to a partition that the broker leads.
@@ -53,7 +53,7 @@ fn retry_delay(status: &Status) -> Duration {
 async fn an_exhausted_quota_refuses_publishes_but_neither_metadata_nor_another_principal() {
     let broker = start(Quota { publish_bytes_per_second: Some(1), ..Default::default() }).await;
     let channel = broker.channel_as(&broker.files.client("a")).await;
-    until("the first publish passes", async || publish(&channel).await.is_ok()).await;
+    eventually("the first publish passes", async || publish(&channel).await.is_ok()).await;
     assert!(retry_delay(&publish(&channel).await.unwrap_err()) > Duration::from_hours(1));
     metadata(&channel).await.unwrap();
     publish(&broker.channel_as(&broker.files.client("b")).await).await.unwrap();
@@ -78,7 +78,7 @@ async fn connections_and_streams_are_limited_for_each_principal_until_they_end()
     retry_delay(&metadata(&second).await.unwrap_err());
     open(&connect("b").await).await.unwrap();
     drop((stream, first));
-    until("both places are free", async || open(&second).await.is_ok()).await;
+    eventually("both places are free", async || open(&second).await.is_ok()).await;
     broker.running.stop().await;
 }
 
@@ -113,7 +113,7 @@ async fn three_brokers_divide_a_quota_and_one_gets_all_of_it_after_another_has_s
     create_topic(trio.operator(), 3).await;
     let channels = join_all((0..3).map(|at| trio.channel(at))).await;
     for channel in &channels {
-        until("the broker leads a partition", async || publish(channel).await.is_ok()).await;
+        eventually("the broker leads a partition", async || publish(channel).await.is_ok()).await;
     }
     settles_at_the_quota(&channels).await;
     trio.stop_broker(2).await;

@@ -1,12 +1,12 @@
 //! Generated stubs that know one address and repeat a call only after UNAVAILABLE.
 
-use crate::process::PATIENCE;
-use crate::secured::{Secured, now_ms, until};
+use crate::secured::{Secured, now_ms};
 use crate::trio::{Trio, available};
 use futures::future::join_all;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
+use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1;
 use weir_proto::v1::log_client::LogClient;
 use weir_proto::v1::publisher_client::PublisherClient;
@@ -66,7 +66,7 @@ impl Stubs {
 
     pub(crate) async fn pull(&self, count: usize) -> Vec<v1::ReceivedMessage> {
         let mut all = Vec::new();
-        until("messages arrive", async || {
+        eventually("messages arrive", async || {
             let pulled = call!(
                 self.subscriber(),
                 pull(PullMessagesRequest { subscription: "s", wait_ms: 1_000u32 })
@@ -152,7 +152,7 @@ async fn below_feature_level_4_calls_are_forwarded_and_message_ids_are_refused()
     trio.topic("t", 1).await;
     let stubs = Stubs(trio.channel(trio.follower("t", 0).await).await);
     assert_eq!(reason(stubs.publish(request(&["k"], "id")).await), "FEATURE_NOT_ENABLED");
-    until("the answer names the leader", async || {
+    eventually("the answer names the leader", async || {
         let stubs = Stubs(trio.channel(trio.follower("t", 0).await).await);
         let hint = stubs.publish(request(&["k"], "")).await.unwrap().leader_hint;
         hint == trio.brokers[trio.leader("t", 0).await].client.to_string()
@@ -204,7 +204,7 @@ async fn every_broker_schedules_cancels_seeks_and_settles_by_offset() {
             })
         )
         .unwrap();
-        until("a delivery is acknowledged", async || {
+        eventually("a delivery is acknowledged", async || {
             let range = v1::OffsetRange { start: 0, end: stubs.pull(1).await[0].offset + 1 };
             let answer = call!(
                 stubs.subscriber(),

@@ -8,10 +8,8 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use weir_broker::Running;
+use weir_harness::{PATIENCE, eventually, metric};
 use weir_proto::v1;
-
-/// Bound for waiting for conditions that usually hold within moments.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 async fn make_topic(running: &Running) {
     let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
@@ -39,16 +37,11 @@ async fn read(metadata: &mut Metadata) -> v1::GetMetadataResponse {
 
 /// Returns the partition's status once it has a leader.
 async fn status(metadata: &mut Metadata) -> v1::PartitionStatus {
-    let begun = Instant::now();
-    loop {
-        let described =
-            metadata.describe(v1::DescribeRequest::default()).await.unwrap().into_inner();
-        if let Some(status) = described.partitions.into_iter().find(|p| p.topic == "default/t") {
-            return status;
-        }
-        assert!(begun.elapsed() < PATIENCE, "the partition has no leader");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the partition has a leader", async || {
+        let described = metadata.describe(v1::DescribeRequest::default()).await.unwrap();
+        described.into_inner().partitions.into_iter().find(|p| p.topic == "default/t")
+    })
+    .await
 }
 
 #[tokio::test]
@@ -370,13 +363,7 @@ async fn refused(running: &Running, reason: &str) -> u64 {
 
 /// Returns the value of a metric.
 async fn count(running: &Running, name: &str) -> u64 {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    let mut stream = tokio::net::TcpStream::connect(running.metrics).await.unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).await.unwrap();
-    let line = text.lines().find(|line| line.starts_with(name));
-    line.map_or(0, |l| l.rsplit(' ').next().unwrap().parse().unwrap())
+    metric(&crate::node::metrics(running).await, name) as u64
 }
 
 fn publish(value: impl Into<Bytes>) -> v1::PublishRequest {

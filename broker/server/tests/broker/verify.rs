@@ -1,11 +1,9 @@
 //! `weir-broker verify`: its report on a data folder, and that it changes nothing there.
 
-use crate::process::{Broker, PATIENCE};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 use weir_broker::verify::{Remedy, Report};
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;
@@ -15,6 +13,7 @@ use weir_core::machine::metadata::state::{self, MetadataState, TopicSpec};
 use weir_core::node::incarnation::Incarnation;
 use weir_core::replica::tail::Tail;
 use weir_core::storage::{Checkpoint, Store as _, WriteOp};
+use weir_harness::{Broker, eventually};
 use weir_peer::formation::Identity;
 use weir_proto::v1;
 use weir_store::keys::incarnations::IDENTITY;
@@ -44,15 +43,15 @@ async fn the_folder_of_a_stopped_broker_is_not_changed_and_damage_is_reported_by
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path();
     assert!(!verify(data, &[]).status.success(), "the folder of no broker was accepted");
-    let running = Broker::start(program(), data).await;
-    let admin = format!("http://{}", running.admin);
+    let mut running = Broker::start(program(), data).await;
+    let admin = format!("http://{}", running.at.admin);
     let spec = v1::TopicSpec { partitions: 2, replicas: 1, ..Default::default() };
     let request =
         v1::ApplyTopicRequest { name: "orders".into(), spec: Some(spec), ..Default::default() };
     let mut admin = v1::admin_client::AdminClient::connect(admin).await.unwrap();
     admin.apply_topic(request).await.unwrap();
     let endpoint =
-        tonic::transport::Endpoint::from_shared(format!("http://{}", running.client)).unwrap();
+        tonic::transport::Endpoint::from_shared(format!("http://{}", running.at.client)).unwrap();
     let mut publisher = v1::publisher_client::PublisherClient::connect(endpoint).await.unwrap();
     for partition in [0, 1] {
         for _ in 0..20 {
@@ -63,11 +62,7 @@ async fn the_folder_of_a_stopped_broker_is_not_changed_and_damage_is_reported_by
                 messages: vec![message],
                 ..Default::default()
             };
-            let end = Instant::now() + PATIENCE;
-            while let Err(error) = publisher.publish(request.clone()).await {
-                assert!(Instant::now() < end, "{error}");
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
+            eventually("it has a leader", async || publisher.publish(request.clone()).await).await;
         }
     }
     let output = verify(data, &[]);

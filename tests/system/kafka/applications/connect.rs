@@ -1,13 +1,13 @@
 //! Kafka Connect in distributed mode copies a file to a topic, and that topic to another file.
 
 use super::{Application, System, accepted, java, rest};
-use crate::cluster::{self, until, until_is};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::ops::Range;
 use std::path::Path;
 use tokio::process::Command;
+use weir_harness::{eventually, eventually_is, free_ports};
 
 /// Apart from the names, these only shorten the waits for failures, commits and compaction.
 const WORKER: &str = "group.id=connect
@@ -38,7 +38,7 @@ async fn copy(system: &System, folder: &Path, port: u16, numbers: Range<usize>) 
     let lines: String = numbers.clone().map(|number| format!("{number}\n")).collect();
     let mut file = std::fs::File::options().append(true).open(folder.join("in")).unwrap();
     file.write_all(lines.as_bytes()).unwrap();
-    until_is("all lines are copied", numbers.end, async || {
+    eventually_is("all lines are copied", numbers.end, async || {
         let out = std::fs::read_to_string(folder.join("out")).unwrap_or_default();
         out.lines().collect::<BTreeSet<_>>().len()
     })
@@ -48,8 +48,9 @@ async fn copy(system: &System, folder: &Path, port: u16, numbers: Range<usize>) 
         accepted(port, &call, &Value::Null).await["offsets"][0]["offset"][field].as_u64()
     };
     let bytes = Some(file.metadata().unwrap().len());
-    until_is("the source commits", bytes, async || committed("source", "position").await).await;
-    until_is("the sink commits", true, async || {
+    eventually_is("the source commits", bytes, async || committed("source", "position").await)
+        .await;
+    eventually_is("the sink commits", true, async || {
         committed("sink", "kafka_offset").await == Some(system.read("copied").await.len() as u64)
     })
     .await;
@@ -65,9 +66,9 @@ async fn copies_of_first_line(system: &System, folder: &Path) -> (usize, usize) 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Java: make kafka-clients"]
 async fn connect_keeps_connectors_and_offsets_through_compaction_and_restarts() {
-    let Some(java) = java() else { return };
+    let java = java();
     let (system, folder) = (System::start().await, tempfile::tempdir().unwrap());
-    let (folder, port) = (folder.path(), cluster::free_port());
+    let (folder, port) = (folder.path(), free_ports());
     system.create("copied", 1).await;
     std::fs::write(folder.join("in"), "").unwrap();
     let mut workers = Vec::from([0, 1, 2].map(|at| worker(&java, &system, port + at)));
@@ -105,7 +106,7 @@ async fn connect_keeps_connectors_and_offsets_through_compaction_and_restarts() 
     copy(&system, folder, port, 3_000..4_000).await;
     assert_eq!(copies_of_first_line(&system, folder).await, before, "a connector began again");
     assert_eq!(accepted(port, "GET /connectors/source/config", &Value::Null).await, source("6000"));
-    until("only the deleted connector is missing", async || {
+    eventually("only the deleted connector is missing", async || {
         let names = rest(port, "GET /connectors", &Value::Null).await?;
         let is_right = names == json!(["sink", "source"]) || names == json!(["source", "sink"]);
         is_right.then_some(()).ok_or(names.to_string())

@@ -2,7 +2,6 @@
 //! configuration and the steps of the book.
 
 use super::{Application, System, java};
-use crate::cluster::{PATIENCE, until, until_is};
 use crate::kafka::Brokers;
 use std::ops::Range;
 use std::path::Path;
@@ -10,6 +9,7 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{ChildStdout, Command};
 use tokio::sync::Mutex;
+use weir_harness::{PATIENCE, eventually, eventually_is};
 
 const OF_THE_BOOK: &str =
     include_str!("../../../clients/kafka-applications-java/mirror-maker.properties");
@@ -57,7 +57,7 @@ impl Clients {
 
     /// Repeats a request until it is answered with `wanted`.
     async fn await_answer(&self, servers: &str, request: &str, wanted: Range<u64>) {
-        until(request, async || match self.call(servers, request).await? {
+        eventually(request, async || match self.call(servers, request).await? {
             numbers if numbers.iter().copied().eq(wanted.clone()) => Ok(()),
             numbers => Err(format!("{} from {:?}, not {wanted:?}", numbers.len(), numbers.first())),
         })
@@ -122,7 +122,7 @@ impl Move<'_> {
         self.send(self.source, 600..900).await;
         self.consume(self.source, 600..900).await;
         let (end, is_done) = (std::cell::Cell::new(900), std::cell::Cell::new(false));
-        let writes = until("the group has offsets in the copy", async || {
+        let writes = eventually("the group has offsets in the copy", async || {
             self.send(self.source, end.get()..end.get() + 30).await;
             end.set(end.get() + 30);
             if is_done.get() { self.pending().await.map(drop) } else { Err("disturbed".into()) }
@@ -137,7 +137,7 @@ impl Move<'_> {
         assert!(pending.ends_with(&Vec::from_iter(900..end)), "the group would skip records");
         println!("{}: a group that lags would repeat {} records", self.topic, 900 - pending[0]);
         self.consume(self.source, 900..end).await;
-        until_is("the group has no lag in the copy", Ok(0), async || {
+        eventually_is("the group has no lag in the copy", Ok(0), async || {
             self.pending().await.map(|values| values.len())
         })
         .await;
@@ -148,7 +148,7 @@ impl Move<'_> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Java and Kafka: make kafka-clients"]
 async fn mirror_maker_moves_topics_and_groups_from_kafka_and_back_while_both_are_written() {
-    let Some(java) = java() else { return };
+    let java = java();
     let kafka = std::env::var("KAFKA_SERVERS").expect("weir-bench-peers --beside-kafka sets it");
     let (weir, clients) = (System::of(Brokers::start().await), &Clients::start(&java));
     let (source, target) = (kafka.as_str(), weir.bootstrap.as_str());

@@ -7,16 +7,16 @@ mod registry;
 mod streams;
 
 use super::system::System;
-use crate::cluster::{PATIENCE, until};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
+use weir_harness::{PATIENCE, eventually};
 
-/// Returns the program that starts the applications of Apache Kafka, unless Java is missing.
-fn java() -> Option<PathBuf> {
+/// Returns the program that starts the applications of Apache Kafka.
+fn java() -> PathBuf {
     crate::clients::built("kafka-applications-java")
 }
 
@@ -72,7 +72,5 @@ async fn rest(port: u16, call: &str, body: &Value) -> Result<Value, String> {
 
 /// Repeats a call until it succeeds, because applications refuse calls while they elect a leader.
 async fn accepted(port: u16, call: &str, body: &Value) -> Value {
-    let answer = std::cell::Cell::new(Value::Null);
-    until(call, async || rest(port, call, body).await.map(|value| answer.set(value))).await;
-    answer.into_inner()
+    eventually(call, async || rest(port, call, body).await).await
 }

@@ -2,11 +2,11 @@
 //! instances elect their primary in a consumer group.
 
 use super::{Application, System, accepted};
-use crate::cluster::{self, until_is};
 use crate::kafka::probe;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tokio::process::Command;
+use weir_harness::{Need, eventually_is, free_ports, requires};
 
 fn instance(system: &System, port: u16) -> Application {
     let name = format!("registry-{}", port % 10);
@@ -33,10 +33,8 @@ async fn register(port: u16, number: usize) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Karapace 3: make kafka-clients"]
 async fn a_schema_registry_keeps_its_schemas_through_killed_leaders_and_compaction() {
-    if Command::new("karapace").arg("--version").output().await.is_err() {
-        return println!("karapace: skipped, because it is not installed");
-    }
-    let (system, port, none) = (System::start().await, cluster::free_port(), &Value::Null);
+    requires(Need::Program("karapace"));
+    let (system, port, none) = (System::start().await, free_ports(), &Value::Null);
     let [primary, second] = [0, 1].map(|at| instance(&system, port + at));
     let mut ids = Vec::new();
     for number in 0..30 {
@@ -65,7 +63,7 @@ async fn a_schema_registry_keeps_its_schemas_through_killed_leaders_and_compacti
 
     let (_new, port) = (instance(&system, port + 2), port + 2);
     let get = async |path: &str| accepted(port, &format!("GET {path}"), none).await;
-    until_is("the last record is read", json!("FULL"), async || {
+    eventually_is("the last record is read", json!("FULL"), async || {
         get("/config").await["compatibilityLevel"].take()
     })
     .await;

@@ -1,12 +1,12 @@
 //! Kafka Streams counts the words of `lines`, and joins `lines` with `notes` in a window.
 
 use super::{Application, System, java};
-use crate::cluster::{PATIENCE, until, until_is};
 use crate::kafka::probe;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use tokio::process::Command;
+use weir_harness::{PATIENCE, eventually, eventually_is};
 
 /// Lines of each of the two runs. Line `n` is `all w<n % LINES>`.
 const LINES: u64 = 4_000;
@@ -42,7 +42,7 @@ async fn table(system: &System, topic: &str) -> BTreeMap<String, String> {
 
 /// Waits until each word of the first `lines` is counted. A word may be counted too often.
 async fn await_counts(system: &System, lines: u64) {
-    until("every word is counted", async || {
+    eventually("every word is counted", async || {
         let counts = table(system, "counts").await;
         let words = (0..lines.min(LINES)).map(|n| (format!("w{n}"), lines.div_ceil(LINES)));
         let count = |word: &String| counts.get(word).map_or(0, |count| count.parse().unwrap());
@@ -55,7 +55,7 @@ async fn await_counts(system: &System, lines: u64) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Java: make kafka-clients"]
 async fn streams_loses_no_word_to_killed_brokers_and_restores_its_state_from_them() {
-    let Some(java) = java() else { return };
+    let java = java();
     let (system, step) = (start().await, LINES / 4);
     let first = run(&java, &system, "streams-first", "at_least_once");
     send(&system, "notes", 0..LINES / 2).await;
@@ -80,12 +80,12 @@ async fn streams_loses_no_word_to_killed_brokers_and_restores_its_state_from_the
     send(&system, "lines", LINES..2 * LINES).await;
     await_counts(&system, 2 * LINES).await;
     let joined = async || table(&system, "pairs").await;
-    until_is("every note is joined", LINES as usize, async || joined().await.len()).await;
+    eventually_is("every note is joined", LINES as usize, async || joined().await.len()).await;
     assert!(joined().await.iter().all(|(key, pair)| *pair == format!("all w{key}/{key}")));
 
     let topics = system.leaders().await;
     let repartition = topics.keys().find(|topic| topic.ends_with("-repartition")).unwrap();
-    until_is("Streams deletes processed records", true, async || {
+    eventually_is("Streams deletes processed records", true, async || {
         system.read(repartition).await.len() < LINES as usize
     })
     .await;
@@ -95,7 +95,7 @@ async fn streams_loses_no_word_to_killed_brokers_and_restores_its_state_from_the
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Java: make kafka-clients"]
 async fn streams_with_exactly_once_ends_without_a_timeout_and_names_the_cause() {
-    let Some(java) = java() else { return };
+    let java = java();
     let system = start().await;
     send(&system, "lines", 0..10).await;
     let mut streams = run(&java, &system, "streams-exactly-once", "exactly_once_v2");

@@ -64,9 +64,9 @@ async fn a_connection_resumes_its_last_session_and_keeps_no_other() {
         assert_eq!(login.unwrap().id(), resumed.id());
         logins.push(Arc::downgrade(&resumed));
     }
-    until("the first session is freed", async || logins[0].upgrade().is_none()).await;
+    eventually("the first session is freed", async || logins[0].upgrade().is_none()).await;
     drop(connection);
-    until("the last session is freed", async || logins[1].upgrade().is_none()).await;
+    eventually("the last session is freed", async || logins[1].upgrade().is_none()).await;
     broker.running.stop().await;
 }
 

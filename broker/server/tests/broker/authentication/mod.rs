@@ -5,11 +5,11 @@ pub(crate) mod passwords;
 mod sessions;
 mod tokens;
 
-use crate::process::PATIENCE;
 use crate::secured::tokens::{Caller, Tokens, bearer, caller};
-use crate::secured::{self, Secured, now_ms, until};
+use crate::secured::{self, Secured, now_ms};
 use tonic::{Code, Response, Status, Streaming};
 use tonic_types::StatusExt as _;
+use weir_harness::{PATIENCE, eventually, setting};
 use weir_proto::v1;
 use weir_proto::v1::security_client::SecurityClient;
 use weir_proto::v1::session_client::SessionClient;

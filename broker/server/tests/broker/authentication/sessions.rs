@@ -34,7 +34,7 @@ async fn attach(
         v1::PullOpen { subscription, consumer, partition, messages: true, ..Default::default() };
     let first = v1::PullRequest { open: Some(open), credit_messages: 100, ..Default::default() };
     let mut attached = None;
-    until("the consumer attaches", async || {
+    eventually("the consumer attaches", async || {
         let (requests, stream) = mpsc::unbounded();
         requests.unbounded_send(first.clone()).unwrap();
         let mut subscriber = v1::subscriber_client::SubscriberClient::new(caller());
@@ -68,7 +68,7 @@ async fn a_renewed_stream_outlives_its_tokens_and_ends_once_it_is_not_renewed() 
     let first = short(&channel);
     let (mut pull, requests) = attach(|| first.clone(), "first").await;
     assert_eq!(pull.renew(&other).await, Err("OTHER_PRINCIPAL".into()));
-    let seconds = std::env::var("WEIR_RENEW_SECONDS").map_or(0, |s| s.parse().unwrap());
+    let seconds = setting("WEIR_RENEW_SECONDS", 0);
     let (begun, mut renewed_after_expiry) = (Instant::now(), 0);
     while renewed_after_expiry < 8 || begun.elapsed().as_secs() < seconds {
         assert_eq!(pull.renew(&short(&renewals)).await, Ok(true));
@@ -130,7 +130,8 @@ async fn an_expired_token_lasts_while_its_issuer_has_an_outage() {
     assert_eq!(outcome(&expired).await, "system:serviceaccount:shop:a");
     let open = inbox(&expiring).await;
     let grace = r#"weir_authentication_total{method="serviceAccount",result="grace"}"#;
-    until("the open session needs the grace", async || broker.metric(grace).await == 2.0).await;
+    eventually("the open session needs the grace", async || broker.metric(grace).await == 2.0)
+        .await;
     assert!(is_audited(&broker, "grace"));
     assert_eq!(open.renew(&expiring).await, Ok(true));
     tokens.issuer.seen_ms = now_ms();

@@ -103,19 +103,17 @@ async fn policies_for_the_denials_of_mode_audit_allow_the_same_traffic() {
     tenants.broker.running.stop().await;
 }
 
-fn resident_mib() -> f64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let kib = status.split_whitespace().skip_while(|word| *word != "VmRSS:").nth(1);
-    kib.map_or(0.0, |kib| kib.parse::<f64>().unwrap() / 1024.0)
-}
-
 /// Prints the mean duration of a step.
 async fn measure(what: &str, times: u32, mut step: impl AsyncFnMut(u32)) {
     let begun = Instant::now();
     for number in 0..times {
         step(number).await;
     }
-    println!("{what}: {:?}, {:.0} MiB resident", begun.elapsed() / times, resident_mib());
+    println!(
+        "{what}: {:?}, {:.0} MiB resident",
+        begun.elapsed() / times,
+        Process::this().resident_mib()
+    );
 }
 
 /// Ten rules for two ServiceAccounts, in one of 100 namespaces.
@@ -133,7 +131,7 @@ fn numbered_policy(number: usize) -> v1::ApplyPolicyRequest {
 /// `WEIR_POLICIES=10000` gives the figures at the limit of policies, with a third as many topics.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_policies_are_enforced_also_by_a_broker_that_joins() {
-    let count: usize = std::env::var("WEIR_POLICIES").map_or(100, |text| text.parse().unwrap());
+    let count: usize = setting("WEIR_POLICIES", 100);
     let tenants = Tenants::start(&["a/t"]).await;
     let Tenants { broker, operator, x, .. } = &tenants;
     let topic = async |n| operator.apply_topic(&format!("n{}/t{n}", n % 100), "").await.unwrap();
@@ -160,10 +158,10 @@ async fn many_policies_are_enforced_also_by_a_broker_that_joins() {
 
     operator.admin().add_broker(v1::AddBrokerRequest { name: "weir-1".into() }).await.unwrap();
     let peers = format!("--peers=weir-0={}", broker.running.peer);
-    let joiner = weir_broker::start(broker.files.config("weir-1", &[&peers]));
+    let joiner = crate::node::begin(broker.files.config("weir-1", &[&peers]));
     let joiner = tokio::time::timeout(PATIENCE, joiner).await.unwrap().unwrap();
     let x = Caller(broker.files.channel(joiner.client, Some(&broker.files.client("x"))));
-    until("the new broker decides", async || {
+    eventually("the new broker decides", async || {
         let (withdrawn, granted) = (reason(x.publish("t").await), reason(x.publish("u").await));
         assert!(["NOT_READY", "DENIED"].contains(&&*withdrawn), "{withdrawn}");
         assert!(["NOT_READY", "NO_TOPIC"].contains(&&*granted), "{granted}");
@@ -208,7 +206,7 @@ async fn the_grant_of_a_namespace_counts_only_while_that_is_allowed_and_has_obje
     let Tenants { broker, operator, x, .. } = &tenants;
     let publish = weir_security::Action::Publish;
     broker.change(|settings| settings.authorization.same_namespace = vec![publish]).await;
-    until("it is granted", async || reason(x.publish("t").await) == "NO_TOPIC").await;
+    eventually("it is granted", async || reason(x.publish("t").await) == "NO_TOPIC").await;
     let allowed = async || {
         let mut requester = v1::requester_client::RequesterClient::new(x.0.clone());
         let ids = v1::AllocateProducerIdsRequest { count: 1 };
@@ -226,9 +224,9 @@ async fn the_grant_of_a_namespace_counts_only_while_that_is_allowed_and_has_obje
     assert!(refusal.contains("may not Publish to b/t: ask for an AccessPolicy"), "{refusal}");
 
     operator.apply_topic("a/t", "").await.unwrap();
-    until("the namespace has a topic", async || allowed().await == [true; 4]).await;
+    eventually("the namespace has a topic", async || allowed().await == [true; 4]).await;
     assert!(client.connect(PATIENCE).await.unwrap().leader("t", 0).is_some());
     broker.change(|settings| settings.authorization.namespaces = Some(["b".into()].into())).await;
-    until("the namespace is excluded", async || allowed().await == [false; 4]).await;
+    eventually("the namespace is excluded", async || allowed().await == [false; 4]).await;
     tenants.broker.running.stop().await;
 }

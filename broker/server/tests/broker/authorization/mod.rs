@@ -14,8 +14,7 @@ mod listings;
 mod streams;
 mod subscriptions;
 
-use crate::process::PATIENCE;
-use crate::secured::{self, Secured, until};
+use crate::secured::{self, Secured};
 use futures::StreamExt as _;
 use futures::stream::{iter, pending};
 use std::time::Instant;
@@ -30,6 +29,7 @@ use v1::metadata_client::MetadataClient;
 use v1::publisher_client::PublisherClient;
 use v1::security_client::SecurityClient;
 use v1::subscriber_client::SubscriberClient;
+use weir_harness::{PATIENCE, Process, eventually, setting};
 use weir_proto::v1;
 use weir_security::settings::{AuthorizationMode, CertificateMapping, Mechanism};
 
@@ -73,14 +73,16 @@ impl Tenants {
         let mut security = SecurityClient::new(self.operator.0.clone());
         let policy = message!(ApplyPolicyRequest { name: name, rules: rules });
         let version = security.apply_policy(policy).await.unwrap().into_inner().version;
-        until("the policy is in force", async || self.report().await.policy_version >= version)
-            .await;
+        eventually("the policy is in force", async || {
+            self.report().await.policy_version >= version
+        })
+        .await;
     }
 
     async fn set_mode(&self, mode: AuthorizationMode) {
         self.broker.change(|settings| settings.authorization.mode = mode).await;
         let mode = format!("{mode:?}");
-        until("the mode is in force", async || self.report().await.authorization_mode == mode)
+        eventually("the mode is in force", async || self.report().await.authorization_mode == mode)
             .await;
     }
 

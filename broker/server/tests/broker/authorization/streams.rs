@@ -171,7 +171,7 @@ async fn a_scheduled_message_is_cancelled_only_by_its_publisher_or_with_manage()
     for offset in 0..2 {
         assert_eq!(x.send("t", later(), None).await.unwrap(), offset);
     }
-    until("the scheduler runs", async || cancel(x, 0).await.is_ok()).await;
+    eventually("the scheduler runs", async || cancel(x, 0).await.is_ok()).await;
     assert!(denial(cancel(y, 1).await).starts_with("another principal has scheduled"));
     tenants.grant("a", &grants).await;
     cancel(y, 1).await.unwrap();

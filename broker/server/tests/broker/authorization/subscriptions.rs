@@ -120,7 +120,8 @@ async fn a_push_ends_when_its_subscription_loses_the_grant() {
     let (mut request, _) = tokio::time::timeout(PATIENCE, server.accept()).await.unwrap().unwrap();
     tenants.grant("b", &[(Y, Publish, "t")]).await;
     let _ = tokio::time::timeout(PATIENCE, request.read_to_end(&mut Vec::new())).await.unwrap();
-    until("no consumer is left", async || broker.metric("weir_open_streams").await == 0.0).await;
+    eventually("no consumer is left", async || broker.metric("weir_open_streams").await == 0.0)
+        .await;
     tenants.broker.running.stop().await;
 }
 

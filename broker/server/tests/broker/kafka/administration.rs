@@ -6,7 +6,8 @@ use super::topics::{creation, edit};
 use super::{Client, single, trio, with_kafka};
 use crate::authentication::passwords::apply_user;
 use crate::secured::tokens::Tokens;
-use crate::secured::{self, Secured, until};
+use crate::secured::{self, Secured};
+use weir_harness::eventually;
 use weir_kafka::codec::*;
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
@@ -132,11 +133,11 @@ async fn elections_and_reassignments_report_the_state_and_change_nothing() {
         let results = topics.iter().flat_map(|topic| &topic.partition_result);
         results.map(|result| result.error_code.0).collect::<Vec<_>>()
     };
-    until("the preferred one leads", async || {
+    eventually("the preferred one leads", async || {
         elect(&mut client, 0, Some(&[0, 1])).await == [84, 3]
     })
     .await;
-    until("none is needed", async || elect(&mut client, 0, None).await.is_empty()).await;
+    eventually("none is needed", async || elect(&mut client, 0, None).await.is_empty()).await;
     let mut described = client.call(0, &pages(&["t"], 1)).await.topics.remove(0).partitions;
     let replicas = described.remove(0).replica_nodes;
     let reversed = replicas.iter().rev().copied().collect();
@@ -152,7 +153,7 @@ async fn elections_and_reassignments_report_the_state_and_change_nothing() {
     let preferred = trio.brokers.iter().position(|b| b.broker.0 == replicas[0] as u64).unwrap();
     trio.stop_broker(preferred).await;
     let mut client = Client::of(&trio.brokers[0]).await;
-    until("another replica leads", async || {
+    eventually("another replica leads", async || {
         elect(&mut client, 0, None).await == [80] && elect(&mut client, 1, Some(&[0])).await == [84]
     })
     .await;
@@ -170,12 +171,13 @@ async fn a_replica_that_cannot_catch_up_is_listed_as_being_added_and_is_not_in_s
     let change =
         weir_engine::model::ApplyTopic { name: "default/t".into(), spec, ..Default::default() };
     let (api, session) = (broker.api(), Default::default());
-    until("it is changed", async || api.apply_topic(&session, change.clone()).await.is_ok()).await;
+    eventually("it is changed", async || api.apply_topic(&session, change.clone()).await.is_ok())
+        .await;
     let mut client = Client::of(broker).await;
     let request = ListPartitionReassignmentsRequest { topics: of_t(Some(&[0])), timeout_ms: 0 };
     let is_absent = |id: &i32| trio.brokers.iter().all(|b| b.broker.0 != *id as u64);
     let mut adding = Vec::new();
-    until("the stopped broker is being added", async || {
+    eventually("the stopped broker is being added", async || {
         let topics = client.call(0, &request).await.topics;
         adding = topics.iter().flat_map(|t| t.partitions[0].adding_replicas.clone()).collect();
         adding.iter().any(is_absent)
@@ -205,7 +207,7 @@ async fn only_administrators_see_quotas_users_and_the_volume_and_they_cannot_cha
     for (account, described, changed) in [("a", 31, 31), ("admin", 0, 44)] {
         let mut client = connect(&broker).await;
         assert_eq!(client.present(&tokens.account("shop", account)).await.error_code, Code::NONE);
-        until("the replica and the volume are known", async || {
+        eventually("the replica and the volume are known", async || {
             let dir = client.call(4, &DescribeLogDirsRequest::default()).await.results.remove(0);
             dir.topics.iter().map(|topic| &*topic.name).eq(["t"])
                 && (dir.total_bytes > 0) == (described == 0)

@@ -3,8 +3,9 @@
 
 use super::groups::{commit, form};
 use super::trio;
-use crate::secured::{metric, until};
+use crate::secured::metric;
 use crate::trio::{Trio, available};
+use weir_harness::eventually;
 use weir_kafka::codec::Code;
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
@@ -64,7 +65,7 @@ async fn lag_and_the_backlog_of_an_adopted_group_follow_its_commits_in_both_dire
     {
         set(offsets).await;
         let total: f64 = lags.iter().sum();
-        until(&format!("the lags are {lags:?}"), async || {
+        eventually(&format!("the lags are {lags:?}"), async || {
             of_subscription(&trio, "weir_subscription_backlog_messages").await == lags
                 && of_subscription(&trio, "weir_subscription_consumers").await == [1.0; 3]
                 && of_group(&trio, "weir_group_lag_records").await == total

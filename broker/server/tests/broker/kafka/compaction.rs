@@ -2,7 +2,6 @@
 
 use super::logs::{batches_of, fetching, group};
 use super::{Client, with_kafka};
-use crate::secured::until;
 use crate::trio::{Trio, available};
 use crate::web::{Web, with_http};
 use bytes::Bytes;
@@ -14,6 +13,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::fetch::Position;
 use weir_engine::publish::Batch;
 use weir_gateway::{PullSpec, Settlement};
+use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::log_client::LogClient;
 use weir_proto::v1::{self, SubscriptionMode};
@@ -21,7 +21,6 @@ use weir_records::{Compression, Record};
 use weir_security::Session;
 use weir_security::settings::Settings;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const SUPERSEDED: &str = "weir_compaction_removed_records_total{reason=\"superseded\"}";
 const TOMBSTONES: &str = "weir_compaction_removed_records_total{reason=\"tombstone\"}";
 
@@ -30,10 +29,10 @@ async fn start(settings: Settings, replicas: u32) -> Trio {
     let trio = Trio::start(settings).await;
     trio.topic_with("t", 1, replicas).await;
     let (api, session) = (trio.brokers[0].api(), Session::default());
-    until("an id is allocated", async || api.allocate_producer_ids(&session, 1).await.is_ok())
+    eventually("an id is allocated", async || api.allocate_producer_ids(&session, 1).await.is_ok())
         .await;
     let knows_it = |broker: &weir_broker::Running| broker.view.metadata().next_producer_id > 1;
-    until("all know the id", async || trio.brokers.iter().all(knows_it)).await;
+    eventually("all know the id", async || trio.brokers.iter().all(knows_it)).await;
     trio
 }
 
@@ -108,7 +107,8 @@ async fn all_replicas_are_compacted_and_every_reader_finds_the_last_records_at_t
     }
     compact(&trio, 3).await;
     for at in 0..3 {
-        until("the tombstone is removed", async || trio.metric(at, TOMBSTONES).await == 1.0).await;
+        eventually("the tombstone is removed", async || trio.metric(at, TOMBSTONES).await == 1.0)
+            .await;
         assert_eq!(trio.metric(at, SUPERSEDED).await, 10.0);
     }
     let keyless = publish(&trio, 17, "a.", Zstd).await.unwrap_err();
@@ -163,7 +163,7 @@ async fn read_with_kafka(trio: &Trio) {
         assert_eq!(client.delete_before(4).await.0, weir_kafka::codec::Code::POLICY_VIOLATION);
         true
     };
-    until("the partition is read", is_read).await;
+    eventually("the partition is read", is_read).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,13 +199,13 @@ async fn subscriptions_take_removed_messages_as_acknowledged_even_if_they_were_d
         held.push((name, items));
     }
     compact(&trio, 1).await;
-    until("the records are removed", async || trio.metric(at, SUPERSEDED).await == 41.0).await;
+    eventually("the records are removed", async || trio.metric(at, SUPERSEDED).await == 41.0).await;
     let tail = broker.view.partition(group(broker, 0)).unwrap().tail;
     assert!(tail.batches(44, 1).is_none(), "memory has no batch in its earlier form");
     for (name, items) in held {
         let name_in_full = format!("default/{name}");
         gateway.settle(&session, &name_in_full, &items).await.unwrap();
-        until("the backlog is empty", async || {
+        eventually("the backlog is empty", async || {
             let again = pull(name, Duration::from_millis(100)).await;
             for message in again {
                 let ack = [(message.ack_id, Settlement::Ack)];
@@ -230,7 +230,8 @@ async fn subscriptions_take_removed_messages_as_acknowledged_even_if_they_were_d
         assert_eq!(delivered.message.record.timestamp_ms, offset as i64);
         delivered.ack();
     }
-    until("the gaps are acknowledged", async || has_no_backlog(&client, "batches").await).await;
+    eventually("the gaps are acknowledged", async || has_no_backlog(&client, "batches").await)
+        .await;
     subscriber.close().await;
     trio.stop().await;
 }

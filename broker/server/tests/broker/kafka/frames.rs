@@ -94,8 +94,8 @@ async fn a_large_answer_is_not_kept_without_its_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "waits for deadlines of 10 s and 20 s"]
-async fn a_stranger_and_a_large_request_that_waits_are_disconnected_after_their_time() {
+#[ignore = "waits for deadlines of 10 s and 20 s: make security"]
+async fn an_anonymous_caller_and_a_large_request_that_waits_are_disconnected_after_their_time() {
     let broker = single().await;
     let (mut waiting, mut idle) =
         (Client::of(&broker.running).await, Client::of(&broker.running).await);

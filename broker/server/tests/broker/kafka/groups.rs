@@ -6,10 +6,11 @@ mod guards;
 mod hidden_topics;
 
 use super::{Client, address, single, trio, with_kafka};
-use crate::secured::{Secured, until};
+use crate::secured::Secured;
 use crate::trio::Trio;
 use crate::trio::available;
 use weir_broker::Running;
+use weir_harness::eventually;
 use weir_kafka::codec::*;
 use weir_proto::v1;
 use weir_security::settings::{AuthorizationMode, Settings};
@@ -43,7 +44,7 @@ async fn grant(broker: &Secured, action: v1::Action, group: &str) {
     ];
     let policy = v1::ApplyPolicyRequest { name: "default/p".into(), rules, ..Default::default() };
     let version = security.apply_policy(policy).await.unwrap().get_ref().version;
-    until("the policy is in force", async || {
+    eventually("the policy is in force", async || {
         let report = security.get_security(v1::GetSecurityRequest {}).await.unwrap().into_inner();
         report.policy_version >= version && report.authorization_mode == "Enforce"
     })
@@ -61,7 +62,7 @@ async fn call<R: Request>(
     code: impl Fn(&R::Response) -> Code,
 ) -> R::Response {
     let mut answer = None;
-    until("the coordinator answers", async || {
+    eventually("the coordinator answers", async || {
         let Some(at) = find(brokers).await else { return false };
         answer = Some(Client::of(&brokers[at]).await.call(version, request).await);
         answer.as_ref().is_some_and(|answer| !is_moving(code(answer)))
@@ -213,7 +214,7 @@ async fn members_rebalance_leave_and_are_shown_to_tools() {
     // The oldest version has no rebalance timeout, and joins without asking for an id.
     let mut second = Client::of(&broker.running).await;
     second.send(0, &join_request("")).await;
-    until("the rebalance begins", async || {
+    eventually("the rebalance begins", async || {
         heartbeat(all, (&first, 1)).await == Code::REBALANCE_IN_PROGRESS
     })
     .await;
@@ -281,7 +282,7 @@ async fn offsets_belong_to_existing_partitions_and_end_with_their_topic() {
 
 async fn stop_coordinator(trio: &mut Trio) {
     let mut at = None;
-    until("the group has a coordinator", async || {
+    eventually("the group has a coordinator", async || {
         at = find(&trio.brokers).await;
         at.is_some()
     })

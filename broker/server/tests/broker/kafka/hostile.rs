@@ -3,9 +3,10 @@
 use super::administration::election;
 use super::logs::{batch, producing, with_topic};
 use super::{Client, single};
-use crate::secured::{Secured, until};
+use crate::secured::Secured;
 use tokio::sync::OwnedSemaphorePermit;
 use weir_engine::memory::budget::{Held, PART_BYTES_MAX};
+use weir_harness::eventually;
 use weir_kafka::codec::*;
 
 /// Takes the memory of requests, until less than `left_bytes` are free.
@@ -25,7 +26,7 @@ pub(super) async fn take_all(broker: &Secured) -> (Held, Vec<OwnedSemaphorePermi
 
 async fn until_a_request_waits(broker: &Secured) {
     let is_wanted = async || broker.running.api().budget().requests.streams.is_wanted();
-    until("a request waits for memory", is_wanted).await;
+    eventually("a request waits for memory", is_wanted).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,11 +1,12 @@
 //! Requests about the partitions of topic `t`, and tests of the positions in their logs.
 
 use super::{Client, single};
-use crate::secured::{Secured, until};
+use crate::secured::Secured;
 use crate::trio::available;
 use bytes::Bytes;
 use weir_broker::Running;
 use weir_engine::model::RaftGroupId;
+use weir_harness::eventually;
 use weir_kafka::codec::*;
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
@@ -18,7 +19,7 @@ pub(super) async fn with_topic(broker: &Secured, partitions: u32) -> Client {
     let mut admin = AdminClient::new(broker.operator().await);
     available(async || admin.apply_topic(topic.clone()).await).await.unwrap();
     let serves = |partition| broker.running.view.serves(group(&broker.running, partition));
-    until("the partitions are served", async || (0..partitions).all(serves)).await;
+    eventually("the partitions are served", async || (0..partitions).all(serves)).await;
     Client::of(&broker.running).await
 }
 

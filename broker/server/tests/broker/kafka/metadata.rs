@@ -1,7 +1,7 @@
 //! Metadata and DescribeCluster.
 
 use super::{Client, address, single, trio};
-use crate::secured::until;
+use weir_harness::eventually;
 use weir_kafka::codec::*;
 
 pub(super) fn of_topics(names: &[&str]) -> MetadataRequest {
@@ -37,7 +37,7 @@ async fn every_broker_names_the_running_brokers_and_the_leaders_at_the_callers_l
     let (all, mut ids) = (MetadataRequest::default(), Vec::new());
     for broker in &trio.brokers {
         let mut client = Client::of(broker).await;
-        until("the answer is complete", async || {
+        eventually("the answer is complete", async || {
             let response = client.call(12, &all).await;
             assert_eq!(names(&response), ["t"]);
             ids.push(response.topics[0].topic_id);
@@ -49,7 +49,7 @@ async fn every_broker_names_the_running_brokers_and_the_leaders_at_the_callers_l
     assert!(ids.iter().all(|id| *id == ids[0] && *id != Uuid::default()));
     trio.stop_broker(0).await;
     let mut client = Client::of(&trio.brokers[0]).await;
-    until("the stopped broker is left out", async || {
+    eventually("the stopped broker is left out", async || {
         is_complete(&client.call(4, &all).await, &nodes(&trio.brokers))
     })
     .await;

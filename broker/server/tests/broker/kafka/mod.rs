@@ -15,7 +15,6 @@ mod produce;
 mod sasl;
 mod topics;
 
-use crate::process::PATIENCE;
 use crate::secured::{Files, Secured};
 use crate::trio::Trio;
 use bytes::Bytes;
@@ -23,6 +22,7 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use weir_broker::Running;
+use weir_harness::{PATIENCE, eventually};
 use weir_kafka::codec::*;
 use weir_security::settings::{Listener, Protocol, Settings};
 use weir_tls::dial::Stream;
@@ -50,8 +50,7 @@ pub(crate) async fn trio() -> Trio {
     let knows_all = |broker: &Running| {
         broker.view.metadata().brokers.values().all(|b| b.listeners.contains_key("kafka"))
     };
-    crate::secured::until("the addresses are known", async || trio.brokers.iter().all(knows_all))
-        .await;
+    eventually("the addresses are known", async || trio.brokers.iter().all(knows_all)).await;
     trio
 }
 

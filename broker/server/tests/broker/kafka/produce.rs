@@ -2,9 +2,10 @@
 
 use super::logs::{batch, batches_of, delete_topic, fetching, group, producing, timed, with_topic};
 use super::{Client, single, trio, with_kafka};
-use crate::secured::{Secured, until};
+use crate::secured::Secured;
 use crate::small_clients::Stubs;
 use bytes::Bytes;
+use weir_harness::eventually;
 use weir_kafka::codec::*;
 use weir_proto::v1;
 use weir_records::{Compression, Record, Stamp};
@@ -17,7 +18,7 @@ fn numbered(id: i64, epoch: i16, sequence: i32) -> Bytes {
 
 async fn producer_id(client: &mut Client) -> i64 {
     let mut id = -1;
-    until("the producer has an id", async || {
+    eventually("the producer has an id", async || {
         id = client.call(5, &InitProducerIdRequest::default()).await.producer_id;
         id > 0
     })
@@ -181,7 +182,7 @@ async fn an_idempotent_producer_keeps_its_order_and_continues_in_a_topic_that_is
 /// Sends a batch to one broker after the other until one stores it. Returns its offset.
 async fn deliver(clients: &mut [Client], batch: &Bytes) -> i64 {
     let mut offset = -1;
-    until("a leader stores the batch", async || {
+    eventually("a leader stores the batch", async || {
         for client in &mut *clients {
             offset = offset.max(client.append(0, batch.clone()).await.base_offset);
         }
@@ -203,7 +204,7 @@ async fn batches_that_are_repeated_after_a_failover_are_stored_once_and_reach_a_
     for sequence in 0..5 {
         assert_eq!(deliver(&mut clients, &numbered(id, 0, sequence)).await, i64::from(sequence));
     }
-    until("a follower names the leader", async || {
+    eventually("a follower names the leader", async || {
         let leader = trio.leader("t", 0).await;
         let (leader, follower) = (&trio.brokers[leader], &mut clients[(leader + 1) % 3]);
         let term = leader.view.leader_with_epoch(group(leader, 0)).map_or(0, |(_, term)| term);
@@ -229,7 +230,7 @@ async fn batches_that_are_repeated_after_a_failover_are_stored_once_and_reach_a_
     for sequence in 2..8 {
         assert_eq!(deliver(&mut clients, &numbered(id, 0, sequence)).await, i64::from(sequence));
     }
-    until("the epochs end where their batches do", async || {
+    eventually("the epochs end where their batches do", async || {
         let client = &mut clients[trio.leader("t", 0).await];
         let batches = batches_of(&client.fetch_one(&fetching(&[(0, 0)])).await);
         let Some((first, last)) = batches.first().zip(batches.last()) else { return false };
@@ -283,7 +284,8 @@ async fn no_request_about_a_partition_succeeds_once_the_grants_have_ended() {
     by_id.topic_data[0].topic_id = client.call(12, &all).await.topics[0].topic_id;
     broker.change(|settings| settings.authorization.mode = AuthorizationMode::Enforce).await;
     let denied = Code::TOPIC_AUTHORIZATION_FAILED;
-    until("it is denied", async || client.append(0, batch(1)).await.error_code == denied).await;
+    eventually("it is denied", async || client.append(0, batch(1)).await.error_code == denied)
+        .await;
     let codes = [
         client.fetch_one(&fetching(&[(0, 0)])).await.error_code,
         client.list_offset(-1).await.error_code,

@@ -6,7 +6,8 @@ use super::{Client, with_kafka};
 use crate::authentication::passwords::apply_user;
 use crate::authentication::revoke;
 use crate::secured::tokens::Tokens;
-use crate::secured::{self, Secured, until};
+use crate::secured::{self, Secured};
+use weir_harness::eventually;
 use weir_kafka::codec::*;
 use weir_proto::v1::revocation::Of;
 use weir_security::Subject;
@@ -126,10 +127,10 @@ async fn a_session_ends_with_its_credential_unless_the_client_authenticates_agai
         let response = client.present(&tokens.account_for("shop", "a", -5)).await;
         assert_eq!(response.error_code, Code::NONE);
     }
-    until("the session expires", async || !expired.is_served().await).await;
+    eventually("the session expires", async || !expired.is_served().await).await;
     assert_eq!(renewed.present(&tokens.account("shop", "a")).await.error_code, Code::NONE);
     assert!(renewed.is_served().await);
     revoke(&broker, Of::Principal(ACCOUNT.into())).await;
-    until("the session is revoked", async || !renewed.is_served().await).await;
+    eventually("the session is revoked", async || !renewed.is_served().await).await;
     broker.running.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use super::metadata::{names, of_topics};
 use super::{Client, single, trio};
-use crate::secured::until;
+use weir_harness::eventually;
 use weir_kafka::codec::*;
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
@@ -68,7 +68,7 @@ async fn own_configs(client: &mut Client) -> String {
 
 /// Repeats an edit while its outcome is open, as clients do.
 async fn apply(client: &mut Client, request: &IncrementalAlterConfigsRequest) {
-    until("the edit is applied", async || {
+    eventually("the edit is applied", async || {
         let code = client.call(1, request).await.responses[0].error_code;
         assert!([0, 7, 41].contains(&code.0), "{code:?}");
         code == Code::NONE
@@ -97,7 +97,7 @@ async fn a_topic_with_a_replication_factor_of_two_has_three_replicas() {
     let trio = trio().await;
     let (broker, request) = (&trio.brokers[0], creation("t", (1, 2), &[]));
     let mut client = Client::of(broker).await;
-    until("the topic is created", async || {
+    eventually("the topic is created", async || {
         let answer = client.call(7, &request).await.topics.remove(0);
         assert!(answer.error_code != Code::NONE || answer.replication_factor == 3);
         broker.view.metadata().topics.contains_key("default/t")
@@ -137,7 +137,7 @@ async fn configurations_pass_through_any_broker_and_change_the_spec() {
     let broker = trio.brokers.iter().find(follows).unwrap();
     let mut client = Client::of(broker).await;
     let request = creation("t", (2, -1), &[("cleanup.policy", "compact"), ("segment.bytes", "99")]);
-    until("the topic is created", async || {
+    eventually("the topic is created", async || {
         let code = client.call(7, &request).await.topics[0].error_code;
         assert!([0, 7, 36, 41].contains(&code.0), "{code:?}");
         broker.view.metadata().topics.contains_key("default/t")
@@ -145,13 +145,13 @@ async fn configurations_pass_through_any_broker_and_change_the_spec() {
     .await;
     apply(&mut client, &edit(0, "retention.ms", "60000")).await;
     let spec = || broker.view.metadata().topics["default/t"].spec.clone();
-    until("it is applied here", async || spec().retention_ms == 60_000).await;
+    eventually("it is applied here", async || spec().retention_ms == 60_000).await;
     assert!(spec().replicas == 3 && spec().compaction().is_some() && !spec().has_retention());
     apply(&mut client, &edit(2, "cleanup.policy", "delete")).await;
     for broker in &trio.brokers {
         let mut client = Client::of(broker).await;
         let expected = "cleanup.policy=compact,delete retention.ms=60000 segment.bytes=99";
-        until("all show them", async || own_configs(&mut client).await == expected).await;
+        eventually("all show them", async || own_configs(&mut client).await == expected).await;
     }
     trio.stop().await;
 }
@@ -161,7 +161,7 @@ async fn simultaneous_changes_at_different_brokers_do_not_undo_each_other() {
     let trio = trio().await;
     trio.topic("t", 1).await;
     let has_topic = |b: &weir_broker::Running| b.view.metadata().topics.contains_key("default/t");
-    until("all know the topic", async || trio.brokers.iter().all(has_topic)).await;
+    eventually("all know the topic", async || trio.brokers.iter().all(has_topic)).await;
     let mut clients = futures::future::join_all(trio.brokers.iter().map(Client::of)).await;
     let names = ["retention.bytes", "retention.ms", "segment.bytes"];
     for value in ["70000000", "80000000", "90000000"] {
@@ -169,7 +169,7 @@ async fn simultaneous_changes_at_different_brokers_do_not_undo_each_other() {
         let applied = clients.iter_mut().zip(&edits).map(|(client, edit)| apply(client, edit));
         futures::future::join_all(applied).await;
         let expected = names.map(|name| format!("{name}={value}"));
-        until("all changes are in force", async || {
+        eventually("all changes are in force", async || {
             let shown = own_configs(&mut clients[0]).await;
             expected.iter().all(|config| shown.contains(config))
         })

@@ -18,12 +18,12 @@ async fn renewed_certificates_are_shown_to_new_connections_and_open_ones_continu
     let admin = async || Raw::open(s.running.admin, internal(&operator)).await.unwrap();
     let (earlier, channel) = ([client(&s).await.unwrap(), admin().await], s.channel().await);
     create_topic(s.operator().await).await;
-    until("the topic is led", async || publish(&channel, 1).await.is_ok()).await;
+    eventually("the topic is led", async || publish(&channel, 1).await.is_ok()).await;
     let serving = ending(&s.files.serving_ca, &leaf("renewed"), now_ms() + 1_800_000);
     let own = s.files.internal_ca.issue(&own_leaf(), now_ms()).unwrap();
     s.files.install("serving", &serving);
     s.files.install("weir-0", &own);
-    until("both are shown", async || {
+    eventually("both are shown", async || {
         publish(&channel, 500_000).await.unwrap();
         [client(&s).await.unwrap().shown, admin().await.shown] == [&serving, &own].map(fingerprint)
     })
@@ -48,7 +48,7 @@ async fn invalid_files_are_reported_and_the_earlier_ones_stay_in_use() {
     let s = start(settings()).await;
     let Files { serving_ca, internal_ca, .. } = &s.files;
     let reports = async |text: &str| {
-        until(text, async || s.running.report().reload_error.contains(text)).await;
+        eventually(text, async || s.running.report().reload_error.contains(text)).await;
     };
     let good = serving_ca.issue(&leaf("good"), now_ms()).unwrap();
     let shown = client(&s).await.unwrap().shown;
@@ -83,17 +83,18 @@ async fn invalid_files_are_reported_and_the_earlier_ones_stay_in_use() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_with_expired_or_missing_certificates_names_them_and_waits_for_new_ones() {
-    let (files, probes) = (Files::new(&settings()), crate::process::free());
+    let (files, probes) = (Files::new(&settings()), free_address());
     let mut config = files.config("weir-0", &[]);
     config.metrics_listen = probes;
     files.install("weir-0", &ending(&files.internal_ca, &own_leaf(), now_ms() - 1_000));
     std::fs::remove_file(files.folder.path().join("serving.key")).unwrap();
-    let starting = tokio::spawn(weir_broker::start(config));
-    until("it listens", async || TcpStream::connect(probes).await.is_ok()).await;
-    let says = async |text| until(text, async || get(probes, "/readyz").await.contains(text)).await;
+    let starting = tokio::spawn(crate::node::begin(config));
+    eventually("it listens", async || TcpStream::connect(probes).await.is_ok()).await;
+    let says =
+        async |text| eventually(text, async || get(probes, "/readyz").await.contains(text)).await;
     says("internal.certificate: the certificate 'CN=broker/weir-0' has expired").await;
-    assert!(get(probes, "/readyz").await.starts_with("HTTP/1.1 503"));
-    assert!(get(probes, "/livez").await.starts_with("HTTP/1.1 200"));
+    assert!(get(probes, "/readyz").await.starts_with("HTTP/1.0 503"));
+    assert!(get(probes, "/livez").await.starts_with("HTTP/1.0 200"));
     files.install("weir-0", &files.internal_ca.issue(&own_leaf(), now_ms()).unwrap());
     says("listener grpc: certificate: cannot read").await;
     files.install("serving", &files.serving_ca.issue(&leaf("new"), now_ms()).unwrap());
@@ -114,7 +115,7 @@ async fn a_certificate_that_expires_in_use_blocks_no_change_and_closes_no_intern
         member.identity = ending(&s.files.internal_ca, &own_leaf(), end_ms);
         s.files.install("weir-0", &member.identity);
         let open = Raw::open(s.running.peer, internal(&member)).await;
-        until("it has expired", async || now_ms() / 1_000 > end_ms / 1_000).await;
+        eventually("it has expired", async || now_ms() / 1_000 > end_ms / 1_000).await;
         let in_use = s.running.report().internal_certificate.unwrap().fingerprint;
         if let (Ok(open), true) = (open, in_use == fingerprint(&member.identity)) {
             break open;
@@ -205,11 +206,11 @@ async fn a_revocation_list_is_used_although_other_files_are_invalid_and_a_new_ca
     {
         let stolen = connect_as(&s, serial).await.unwrap();
         s.files.write(file, "garbage");
-        until(cause, async || s.running.report().reload_error.contains(cause)).await;
+        eventually(cause, async || s.running.report().reload_error.contains(cause)).await;
         s.files.write("clients.crt", &(cas.clone() + &revoking(&s, serial)));
         stolen.assert_dismissed().await;
         assert!(connect_as(&s, serial).await.is_err());
-        until(cause, async || s.running.report().reload_error.contains(cause)).await;
+        eventually(cause, async || s.running.report().reload_error.contains(cause)).await;
     }
     other.assert_untouched().await;
     let stranger = new_ca.issue(&leaf("stranger"), now_ms()).unwrap();
@@ -222,5 +223,5 @@ async fn settings_that_begin_with_a_byte_order_mark_are_read() {
     let marked = Settings { revision: "marked".into(), ..settings() };
     let text = serde_yaml_ng::to_string(&marked).unwrap();
     s.files.write("broker.yaml", &format!("\u{feff}{text}"));
-    until("they are in use", async || s.running.report().revision == "marked").await;
+    eventually("they are in use", async || s.running.report().revision == "marked").await;
 }

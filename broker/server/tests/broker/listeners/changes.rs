@@ -22,7 +22,8 @@ async fn a_listener_is_added_changed_and_removed_while_the_others_continue() {
     let mut in_use = settings();
     in_use.listeners.push(Listener { port: Some(s.running.admin.port()), ..outer() });
     s.files.declare(&in_use);
-    until("it fails", async || s.running.report().reload_error.contains("is it in use?")).await;
+    eventually("it fails", async || s.running.report().reload_error.contains("is it in use?"))
+        .await;
     assert_eq!(s.settings(), settings());
     s.change(|settings| settings.listeners.push(outer())).await;
     let at = second_listener(&s.running);
@@ -38,7 +39,7 @@ async fn a_listener_is_added_changed_and_removed_while_the_others_continue() {
     encrypted.assert_untouched().await;
     s.change(|settings| settings.listeners.truncate(1)).await;
     encrypted.assert_dismissed().await;
-    until("its port is closed", async || TcpStream::connect(at).await.is_err()).await;
+    eventually("its port is closed", async || TcpStream::connect(at).await.is_err()).await;
     assert_eq!(s.metric("weir_tls_not_after_seconds{listener=\"outer\"}").await, 0.0);
     main.assert_untouched().await;
 }
@@ -60,16 +61,16 @@ async fn a_broker_at_level_2_reports_what_it_has_loaded_and_advertises_only_its_
     assert_eq!(main.certificate.unwrap().fingerprint, client(&s).await.unwrap().shown);
     let channel = node::connect(second_listener(&s.running)).await;
     let address = async || metadata(channel.clone()).await.brokers.remove(0).client_address;
-    until("the main address is updated", async || address().await == "localhost:9").await;
+    eventually("the main address is updated", async || address().await == "localhost:9").await;
 }
 
 async fn two_brokers(files: &Files) -> [Running; 2] {
-    let at = [crate::process::free(), crate::process::free()];
+    let at = [free_address(), free_address()];
     let peers = format!("--peers=weir-0={},weir-1={}", at[0], at[1]);
     let start = async |number: usize| {
         let mut config = files.config(&format!("weir-{number}"), &[&peers]);
         config.peer_listen = at[number];
-        let running = weir_broker::start(config).await.unwrap();
+        let running = crate::node::begin(config).await.unwrap();
         running.ready().await;
         running
     };
@@ -88,7 +89,7 @@ async fn running_brokers_change_to_mutual_tls_in_three_steps() {
         let is_done = |r: v1::SecurityReport| {
             r.internal_mode == mode && r.internal_connections.keys().eq([expected])
         };
-        until(&mode, async || brokers.iter().map(Running::report).all(is_done)).await;
+        eventually(&mode, async || brokers.iter().map(Running::report).all(is_done)).await;
     };
     step(InternalMode::Accepted, "").await;
     step(InternalMode::Preferred, &fingerprint(&files.internal_ca)).await;
@@ -113,7 +114,7 @@ async fn metadata_and_redirections_name_the_addresses_of_the_listener_that_was_c
         (other.client, brokers[leader].client.to_string()),
     ] {
         let channel = node::connect(at).await;
-        until(&expected, async || {
+        eventually(&expected, async || {
             let fetch =
                 v1::FetchRequest { topic: "t".into(), partition: Some(0), ..Default::default() };
             let status =
@@ -164,7 +165,8 @@ async fn with_a_listener_for_metrics_only_readers_get_them_and_probes_stay_open(
         String::from_utf8(page).unwrap()
     };
     let reader = tokens.account("monitoring", "prometheus");
-    until("a reader is served", async || scrape(&reader).await.contains("weir_connections")).await;
+    eventually("a reader is served", async || scrape(&reader).await.contains("weir_connections"))
+        .await;
     for (page, status) in [
         (scrape(&tokens.account("shop", "a")).await, "403"),
         (scrape("garbage").await, "401"),

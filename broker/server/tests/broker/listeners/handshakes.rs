@@ -1,7 +1,6 @@
 //! Who completes a handshake.
 
 use super::*;
-use crate::process::Broker;
 use std::os::unix::fs::PermissionsExt as _;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,24 +45,24 @@ async fn aborted_and_unfinished_handshakes_end_and_take_little_memory() {
     program.env("WEIR_SETTINGS", config.settings.unwrap());
     let broker = Broker::start(program, &config.data).await;
     let metric = async |name: &str| -> f64 {
-        let page = get(broker.metrics, "/metrics").await;
+        let page = get(broker.at.metrics, "/metrics").await;
         page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
     };
     let before = metric("process_resident_memory_bytes").await;
     let (hello, mut stalled) = (client_hello(&files), Vec::new());
     for _ in 0..500 {
-        stalled.push(send(broker.client, &hello[..1]).await);
-        drop([send(broker.client, &hello).await, send(broker.client, &hello).await]);
+        stalled.push(send(broker.at.client, &hello[..1]).await);
+        drop([send(broker.at.client, &hello).await, send(broker.at.client, &hello).await]);
     }
     let begun = Instant::now();
-    let connects = async || Raw::open(broker.client, Some(files.tls(None))).await.is_ok();
-    until("a client connects", connects).await;
+    let connects = async || Raw::open(broker.at.client, Some(files.tls(None))).await.is_ok();
+    eventually("a client connects", connects).await;
     println!("a client connected after {:?}", begun.elapsed());
     let grown_mib = (metric("process_resident_memory_bytes").await - before) / 1_048_576.0;
     for mut stream in stalled {
         assert!(tokio::time::timeout(PATIENCE, stream.read_u8()).await.unwrap().is_err());
     }
-    until("only the scrape is open", async || metric("weir_connections").await == 1.0).await;
+    eventually("only the scrape is open", async || metric("weir_connections").await == 1.0).await;
     println!("all ended after {:?}, and took {grown_mib:.1} MiB", begun.elapsed());
     assert!(grown_mib <= 32.0);
     assert!(metric(HANDSHAKE_FAILURES).await >= 1_500.0);
@@ -97,7 +96,7 @@ async fn the_peer_and_admin_ports_refuse_all_but_the_members_of_this_cluster_in_
         }
         assert!(Raw::open(port, None).await.is_err());
         let series = format!("weir_tls_handshake_failures_total{{listener=\"{name}\"}}");
-        until("each is counted", async || s.metric(&series).await == 6.0).await;
+        eventually("each is counted", async || s.metric(&series).await == 6.0).await;
         let mut lines = s.audit().into_iter().filter(|line| line["listener"] == name);
         assert!(lines.any(|line| line["kind"] == "peer" && line["decision"] == "deny"));
         admitted.push(Raw::open(port, internal(&broker)).await.unwrap());

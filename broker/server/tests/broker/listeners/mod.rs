@@ -6,8 +6,7 @@ mod handshakes;
 
 use crate::connections::{BEGINNING, get};
 use crate::node;
-use crate::process::PATIENCE;
-use crate::secured::{self, DAY, Files, Secured, TRUST_DOMAIN, leaf, now_ms, until};
+use crate::secured::{self, DAY, Files, Secured, TRUST_DOMAIN, leaf, now_ms};
 use rustls::ClientConfig;
 use std::io;
 use std::net::SocketAddr;
@@ -17,6 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::Channel;
+use weir_harness::{Broker, PATIENCE, eventually, free_address};
 use weir_proto::v1;
 use weir_security::settings::{
     AuthorizationMode, InternalMode, Listener, Mechanism, Settings, TlsMode,

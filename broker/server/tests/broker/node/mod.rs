@@ -1,27 +1,32 @@
 //! A single broker in the process of the test, on free ports.
 
-use clap::Parser as _;
 use std::net::SocketAddr;
 use std::path::Path;
 use tonic::transport::{Channel, Endpoint};
 use weir_broker::Running;
 use weir_broker::config::Config;
+use weir_harness::{broker_config, http_get};
 
-/// Returns its configuration, with additional arguments.
-pub(crate) fn config(data: &Path, more: &[&str]) -> Config {
-    let mut arguments = vec!["weir-broker".to_owned(), format!("--data={}", data.display())];
-    arguments.extend(
-        ["client", "peer", "admin", "metrics"].map(|l| format!("--{l}-listen=127.0.0.1:0")),
-    );
-    arguments.extend(more.iter().map(|&argument| argument.to_owned()));
-    Config::parse_from(arguments)
+/// Starts a broker whose pools have the same sizes on every machine.
+pub(crate) async fn begin(config: Config) -> anyhow::Result<Running> {
+    weir_broker::start_within(config, weir_harness::MEMORY_LIMIT).await
 }
 
 /// Starts a broker and waits until it is ready.
-pub(crate) async fn broker(data: &Path) -> Running {
-    let running = weir_broker::start(config(data, &[])).await.unwrap();
+pub(crate) async fn start(config: Config) -> Running {
+    let running = begin(config).await.unwrap();
     running.ready().await;
     running
+}
+
+/// Starts a broker with the default configuration.
+pub(crate) async fn broker(data: &Path) -> Running {
+    start(broker_config(data, &[])).await
+}
+
+/// Returns a broker's page of metrics.
+pub(crate) async fn metrics(running: &Running) -> String {
+    http_get(running.metrics, "/metrics").await.unwrap()
 }
 
 pub(crate) async fn connect(to: SocketAddr) -> Channel {

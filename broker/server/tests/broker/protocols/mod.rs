@@ -5,7 +5,7 @@ mod ways_in;
 mod ways_out;
 
 use crate::kafka::with_kafka;
-use crate::secured::{Secured, now_ms, until};
+use crate::secured::{Secured, now_ms};
 use crate::small_clients::Stubs;
 use crate::web::{Web, subscription, topic, with_http};
 use base64::prelude::*;
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use serde_json::json;
 use std::collections::BTreeMap;
 use tonic::transport::Channel;
+use weir_harness::eventually;
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_records::Record;
@@ -160,7 +161,7 @@ impl Fixture {
             expected.headers.retain(|(name, _)| name != "weir-expires-ms");
             expected.headers.push(header("weir-dead-reason", "rejected"));
         }
-        until("the message is in the topic", async || stubs.end("t", 0).await > end).await;
+        eventually("the message is in the topic", async || stubs.end("t", 0).await > end).await;
         Some(expected)
     }
 }

@@ -3,7 +3,6 @@
 
 use super::{Fixture, Header, PUBSUB_TRACE, header, texts};
 use crate::kafka::logs::{batches_of, fetching};
-use crate::secured::until;
 use crate::trio::available;
 use crate::web::soon;
 use crate::{kafka, pubsub, rocketmq};
@@ -14,6 +13,7 @@ use http::HeaderMap;
 use percent_encoding::percent_decode;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use weir_harness::eventually;
 use weir_proto::v1;
 use weir_proto::v1::log_client::LogClient;
 use weir_proto::v1::subscriber_client::SubscriberClient;
@@ -129,7 +129,7 @@ fn as_request(record: Record) -> Record {
 /// Calls `next` with the number of messages so far, until there are `count`.
 async fn gather(count: usize, mut next: impl AsyncFnMut(u64) -> Seen) -> Seen {
     let mut all = Seen::new();
-    until("all messages arrive", async || {
+    eventually("all messages arrive", async || {
         let more = next(all.len() as u64).await;
         all.extend(more);
         all.len() >= count

@@ -83,7 +83,7 @@ async fn every_method_needs_a_credential_and_its_grant_and_hides_other_objects()
     let operator = Caller(broker.operator().await);
     let applied: v1::ApplyResponse =
         operator.call("/weir.v1.Security/ApplyPolicy", policy).await.unwrap();
-    until("the policy is in force", async || {
+    eventually("the policy is in force", async || {
         broker.running.api().policy_version() >= applied.version
     })
     .await;
@@ -127,7 +127,7 @@ async fn publishes_and_streams_count_for_the_quotas_of_their_caller() {
     let stream = caller.stream(opening()).await.unwrap();
     assert_eq!(caller.stream(opening()).await.unwrap_err().code(), Code::ResourceExhausted);
     drop(stream);
-    until("its place is free", async || caller.stream(opening()).await.is_ok()).await;
+    eventually("its place is free", async || caller.stream(opening()).await.is_ok()).await;
 }
 
 /// Starts a broker with an exclusive subscription of all topics, for callers with tokens.
@@ -146,7 +146,7 @@ async fn with_tokens() -> (Secured, secured::tokens::Tokens) {
 /// Opens a stream on a new connection, with a token that is valid for 2 s because of the leeway.
 async fn expiring(broker: &Secured, tokens: &secured::tokens::Tokens) -> Pulling {
     let (caller, mut stream) = (Caller(broker.channel().await), None);
-    until("the stream is open", async || {
+    eventually("the stream is open", async || {
         stream = caller.stream_as(opening(), Some(tokens.account_for("p", "a", -8))).await.ok();
         stream.is_some()
     })

@@ -13,7 +13,7 @@ async fn start(subscription: wire::Subscription) -> (Trio, Caller, Caller) {
     b.ok("CreateTopic", wire!(Topic { name: "projects/p/topics/other" })).await;
     a.ok("CreateSubscription", subscription).await;
     let get = || b.code("GetSubscription", wire!(OfSubscription { subscription: SUBSCRIPTION }));
-    until("both know the subscription", async || get().await == Code::Ok).await;
+    eventually("both know the subscription", async || get().await == Code::Ok).await;
     (trio, a, b)
 }
 

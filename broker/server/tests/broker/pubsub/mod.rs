@@ -13,14 +13,14 @@ mod access;
 mod admin;
 mod delivery;
 
-use crate::process::PATIENCE;
-use crate::secured::{self, Secured, until};
+use crate::secured::{self, Secured};
 use crate::trio::available;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use prost::Message;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
+use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1;
 use weir_pubsub::wire;
 use weir_security::settings::{Api, Settings};

@@ -1,7 +1,8 @@
 //! Authentication, authorization and quotas of every method.
 
 use super::*;
-use crate::secured::{self, tokens::Tokens};
+use crate::secured;
+use crate::secured::tokens::Tokens;
 use prost::Message as _;
 use v1::Action::{Consume, Describe, Publish, Read, Seek};
 use v1::security_client::SecurityClient;

@@ -1,11 +1,11 @@
 //! A client of the group `g` and the topic `t`.
 
-use crate::secured::until;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use prost::Message;
 use tokio::sync::oneshot;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
+use weir_harness::eventually;
 use weir_rocketmq::v2::{self, Code, SystemProperties};
 
 /// A duration that does not end during a test.
@@ -111,7 +111,7 @@ impl Client {
     /// Repeats a request until it returns a message.
     pub(super) async fn next(&self, request: v2::ReceiveMessageRequest) -> SystemProperties {
         let mut found = None;
-        until("a message arrives", async || {
+        eventually("a message arrives", async || {
             let parts: Vec<v2::ReceiveMessageResponse> =
                 self.call("ReceiveMessage", request.clone()).await.unwrap();
             println!("ReceiveMessage: {:?}", parts[0].status);

@@ -12,9 +12,9 @@ macro_rules! of {
 mod access;
 pub(crate) mod client;
 
-use crate::secured::until;
 use crate::trio::Trio;
 use client::*;
+use weir_harness::eventually;
 use weir_proto::v1;
 use weir_rocketmq::v2::{self, Code, FilterType, MessageType};
 use weir_security::settings::{Api, Settings};
@@ -126,9 +126,9 @@ async fn a_new_group_has_the_filter_of_its_consumers_and_a_topic_for_dead_letter
     let change = async || b.code("ReceiveMessage", filtered(sql.clone())).await;
     assert_eq!(change().await, refusal);
     drop(attached);
-    until("the filter has changed", async || change().await != refusal).await;
+    eventually("the filter has changed", async || change().await != refusal).await;
     let version = |at: usize| trio.brokers[at].view.metadata().version;
-    until("all know it", async || version(0) == version(1) && version(1) == version(2)).await;
+    eventually("all know it", async || version(0) == version(1) && version(1) == version(2)).await;
     let _ = (send("z").await, send("4").await, send("10").await);
     assert_eq!(b.next(filtered(sql)).await.message_id, "10");
     trio.stop().await;

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
+use weir_harness::setting;
 
 /// Repeats `call` during rounds of `load`, whose argument is true in every second round. Prints the
 /// percentiles of both kinds of rounds. It runs one pair of rounds, or for `WEIR_LOAD_SECONDS`.
@@ -10,7 +11,7 @@ pub(crate) async fn compare(
     mut call: impl AsyncFnMut(),
     mut load: impl AsyncFnMut(bool),
 ) {
-    let seconds = std::env::var("WEIR_LOAD_SECONDS").map_or(0, |text| text.parse().unwrap());
+    let seconds = setting("WEIR_LOAD_SECONDS", 0);
     let (begun, mut times) = (Instant::now(), [Vec::new(), Vec::new()]);
     while times[0].is_empty() || begun.elapsed().as_secs() < seconds {
         for (disturbs, times) in [false, true].into_iter().zip(&mut times) {

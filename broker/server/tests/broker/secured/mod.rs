@@ -4,15 +4,15 @@ pub(crate) mod latency;
 pub(crate) mod tokens;
 
 use crate::node;
-use crate::process::PATIENCE;
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 use weir_broker::Running;
 use weir_broker::config::Config;
+use weir_harness::{PATIENCE, broker_config, eventually};
 pub(crate) use weir_records::now_ms;
 use weir_security::Session;
 use weir_security::settings::{
@@ -25,14 +25,6 @@ use weir_tls::{Identity, Leaf, config};
 
 pub(crate) const TRUST_DOMAIN: &str = "test.weir";
 pub(crate) const DAY: Duration = Duration::from_hours(24);
-
-pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !holds().await {
-        assert!(Instant::now() < end, "{what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
 
 /// Settings with TLS on all ports, a CA for client certificates, and no grants.
 pub(crate) fn settings(authentication: &[Mechanism]) -> Settings {
@@ -127,7 +119,7 @@ impl Files {
             name: name.into(),
             settings: Some(self.folder.path().join("broker.yaml")),
             reload_every: Duration::from_millis(50),
-            ..node::config(&self.folder.path().join(name), more)
+            ..broker_config(&self.folder.path().join(name), more)
         }
     }
 
@@ -143,11 +135,25 @@ impl Files {
     }
 }
 
+/// Lines of the audit log.
+pub(crate) type Audit = Arc<Mutex<Vec<Value>>>;
+
+/// Starts a broker whose audit log is kept, and waits until it is ready.
+pub(crate) async fn start_audited(config: Config, audit: &Audit) -> Running {
+    let running = tokio::time::timeout(PATIENCE, node::begin(config)).await;
+    let running = running.expect("its certificates are valid").unwrap();
+    let lines = audit.clone();
+    let keep = move |line: &str| lines.lock().unwrap().push(line.parse().unwrap());
+    running.api().metrics().audit.redirect(Box::new(keep));
+    running.ready().await;
+    running
+}
+
 /// A cluster of one broker named `weir-0`.
 pub(crate) struct Secured {
     pub(crate) running: Running,
     pub(crate) files: Files,
-    audit: Arc<Mutex<Vec<Value>>>,
+    audit: Audit,
 }
 
 impl Secured {
@@ -160,13 +166,8 @@ impl Secured {
         let files = Files::new(&settings);
         let mut config = files.config("weir-0", &[]);
         adjust(&mut config);
-        let running = tokio::time::timeout(PATIENCE, weir_broker::start(config)).await;
-        let running = running.expect("its certificates are valid").unwrap();
-        let audit = Arc::<Mutex<Vec<Value>>>::default();
-        let lines = audit.clone();
-        let keep = move |line: &str| lines.lock().unwrap().push(line.parse().unwrap());
-        running.api().metrics().audit.redirect(Box::new(keep));
-        running.ready().await;
+        let audit = Audit::default();
+        let running = start_audited(config, &audit).await;
         Self { running, files, audit }
     }
 
@@ -181,7 +182,8 @@ impl Secured {
         change(&mut settings);
         settings.check().unwrap();
         self.files.declare(&Settings { revision: revision.clone(), ..settings });
-        until("the settings are in use", async || self.running.report().revision == revision).await;
+        eventually("the settings are in use", async || self.running.report().revision == revision)
+            .await;
     }
 
     /// A channel to the first listener, with TLS unless that is off.

@@ -1,16 +1,15 @@
 //! A cluster of three brokers in the process of the test.
 
 use crate::node;
-use crate::process::free;
-use crate::secured::{self, Files, until};
+use crate::secured::{self, Audit, Files};
 use futures::future::join_all;
 use serde_json::Value;
-use std::sync::{Arc, Mutex};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use weir_broker::Running;
 use weir_broker::config::Config;
 use weir_engine::model::RaftGroupId;
+use weir_harness::{eventually, free_address};
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::security_client::SecurityClient;
@@ -24,20 +23,18 @@ pub(crate) struct Trio {
     pub(crate) brokers: Vec<Running>,
     pub(crate) files: Files,
     settings: Settings,
-    audit: Arc<Mutex<Vec<Value>>>,
+    audit: Audit,
 }
 
 /// Repeats a call while it fails with UNAVAILABLE.
 pub(crate) async fn available<T>(
     mut call: impl AsyncFnMut() -> Result<Response<T>, Status>,
 ) -> Result<T, Status> {
-    let mut result = Err(Status::unavailable(""));
-    until("the call is available", async || {
-        result = call().await;
-        !result.as_ref().is_err_and(|status| status.code() == Code::Unavailable)
+    eventually("the call is available", async || match call().await {
+        Err(status) if status.code() == Code::Unavailable => Err(status),
+        result => Ok(result.map(Response::into_inner)),
     })
-    .await;
-    result.map(Response::into_inner)
+    .await
 }
 
 impl Trio {
@@ -52,23 +49,20 @@ impl Trio {
     }
 
     pub(crate) async fn start_with(settings: Settings, adjust: impl Fn(&mut Config)) -> Self {
-        let (files, audit) = (Files::new(&settings), Arc::<Mutex<Vec<Value>>>::default());
-        let members = NAMES.map(|name| (name, free()));
+        let (files, audit) = (Files::new(&settings), Audit::default());
+        let members = NAMES.map(|name| (name, free_address()));
         let peers =
             format!("--peers={}", members.map(|(name, at)| format!("{name}={at}")).join(","));
         let start = async |(name, peer_listen)| {
             let mut config = Config { peer_listen, ..files.config(name, &[&peers]) };
             adjust(&mut config);
-            let (running, lines) = (weir_broker::start(config).await.unwrap(), audit.clone());
-            let keep = move |line: &str| lines.lock().unwrap().push(line.parse().unwrap());
-            running.api().metrics().audit.redirect(Box::new(keep));
-            running.ready().await;
-            running
+            secured::start_audited(config, &audit).await
         };
         let brokers = join_all(members.map(start)).await;
         let knows_all =
             |b: &Running| b.view.metadata().brokers.values().all(|b| !b.client_address.is_empty());
-        until("the brokers know their addresses", async || brokers.iter().all(knows_all)).await;
+        eventually("the brokers know their addresses", async || brokers.iter().all(knows_all))
+            .await;
         Self { brokers, files, settings, audit }
     }
 
@@ -119,7 +113,7 @@ impl Trio {
         let applied =
             available(async || admin.apply_subscription(request.clone()).await).await.unwrap();
         let knows = |broker: &Running| broker.view.metadata().version >= applied.version;
-        until("all know the subscription", async || self.brokers.iter().all(knows)).await;
+        eventually("all know the subscription", async || self.brokers.iter().all(knows)).await;
     }
 
     /// Replaces a policy, and waits until it is in force at all brokers.
@@ -130,7 +124,7 @@ impl Trio {
             available(async || security.apply_policy(request.clone()).await).await.unwrap();
         for broker in &self.brokers {
             let mut security = SecurityClient::new(self.channel_of(&Role::Operator, broker.admin));
-            until("the policy is in force", async || {
+            eventually("the policy is in force", async || {
                 let report = security.get_security(v1::GetSecurityRequest {}).await.unwrap();
                 report.get_ref().policy_version >= applied.version
             })
@@ -147,13 +141,11 @@ impl Trio {
             let leader = broker.view.leader(group)?;
             self.brokers.iter().position(|b| b.broker == leader && b.view.serves(group))
         };
-        let mut leader = None;
-        until("the partition has a leader", async || {
-            leader = seen_by(&self.brokers[0]);
-            leader.is_some() && self.brokers.iter().all(|broker| seen_by(broker) == leader)
+        eventually("the partition has a leader", async || {
+            let leader = seen_by(&self.brokers[0])?;
+            self.brokers.iter().all(|broker| seen_by(broker) == Some(leader)).then_some(leader)
         })
-        .await;
-        leader.unwrap()
+        .await
     }
 
     /// Returns the index of a broker that does not lead a partition.

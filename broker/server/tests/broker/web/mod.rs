@@ -7,9 +7,8 @@ mod refusals;
 mod settings;
 mod streams;
 
-use crate::process::PATIENCE;
 use crate::secured::tokens::Tokens;
-use crate::secured::{self, Secured, until};
+use crate::secured::{self, Secured};
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
 use http::{Request, Response};
@@ -24,6 +23,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 use weir_broker::Running;
+use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_security::settings::{Cors, Listener, Mechanism, Protocol, Settings, TlsMode};
@@ -104,7 +104,7 @@ impl Web {
     /// Pulls until it has this number of messages.
     pub(crate) async fn pull(self, subscription: &str, count: usize) -> Vec<Value> {
         let mut all = Vec::new();
-        until("the messages arrive", async || {
+        eventually("the messages arrive", async || {
             let path =
                 format!("subscriptions/{subscription}/pull?wait=5s&max={}", count - all.len());
             all.append(self.ok(&path, "").await["messages"].as_array_mut().unwrap());

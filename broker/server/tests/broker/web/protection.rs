@@ -45,7 +45,7 @@ pub(super) async fn grant(broker: &Secured, actions: &[v1::Action]) {
     let policy = v1::ApplyPolicyRequest { name: "default/p".into(), rules, ..Default::default() };
     let mut security = SecurityClient::new(broker.operator().await);
     let version = security.apply_policy(policy).await.unwrap().into_inner().version;
-    until("the policy is in force", async || {
+    eventually("the policy is in force", async || {
         let report = security.get_security(v1::GetSecurityRequest {}).await.unwrap();
         report.get_ref().policy_version >= version
     })

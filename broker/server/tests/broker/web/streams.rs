@@ -101,7 +101,7 @@ async fn a_reader_that_stops_reading_is_dropped_with_a_comment() {
     });
     let (broker, web) = prepare(broker.await).await;
     let Events(unread, _) = web.events("", &[]).await;
-    until("the reader is dropped", async || {
+    eventually("the reader is dropped", async || {
         web.ok("topics/t/messages", "x".repeat(500_000)).await;
         broker.metric("weir_rejected_total{reason=\"OVERLOADED\"}").await > 0.0
     })

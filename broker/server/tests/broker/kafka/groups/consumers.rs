@@ -127,7 +127,7 @@ async fn an_assignment_follows_topics_that_appear_grow_and_are_deleted() {
     let mut epoch = 1;
     let mut becomes = async |expected: &[&[i32]]| {
         let mut next = beat_of("a", epoch);
-        until("the assignment changes", async || {
+        eventually("the assignment changes", async || {
             let answer = beat(all, next.clone()).await;
             (epoch, next) = (answer.member_epoch, confirming(&answer));
             answer.assignment.is_some() && share(&answer).1 == expected
@@ -235,7 +235,7 @@ async fn a_member_keeps_its_epoch_and_partitions_when_its_coordinator_stops() {
     let mut trio = trio().await;
     trio.topic("t", 2).await;
     let knows = |broker: &Running| broker.view.metadata().topics.contains_key("default/t");
-    until("all know the topic", async || trio.brokers.iter().all(knows)).await;
+    eventually("all know the topic", async || trio.brokers.iter().all(knows)).await;
     let joined = beat(&trio.brokers, joining("a", &["t"], "")).await;
     stop_coordinator(&mut trio).await;
     let full = Beat { rebalance_timeout_ms: 600_000, ..confirming(&joined) };

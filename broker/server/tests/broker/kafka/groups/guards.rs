@@ -64,7 +64,7 @@ async fn another_principal_neither_fences_a_member_nor_removes_it_without_seek()
     assert_eq!(second.present(&tokens.account("shop", "second")).await.error_code, Code::NONE);
     let find = FindCoordinatorRequest { key: GROUP.into(), ..Default::default() };
     let join = JoinGroupRequest { group_instance_id: Some("worker".into()), ..join_request("") };
-    until("the first member has joined", async || {
+    eventually("the first member has joined", async || {
         first.call(2, &find).await;
         first.call(9, &join).await.error_code == Code::NONE
     })
@@ -78,7 +78,7 @@ async fn another_principal_neither_fences_a_member_nor_removes_it_without_seek()
     assert_eq!(second.call(5, &removal).await.error_code, denied);
     assert!(broker.audit().iter().any(|line| line["reason"] == "member of another principal"));
     broker.change(|settings| settings.authorization.same_namespace.push(Action::Seek)).await;
-    until("the member is removed", async || {
+    eventually("the member is removed", async || {
         second.call(5, &removal).await.members.first().is_some_and(|m| m.error_code == Code::NONE)
     })
     .await;

@@ -3,7 +3,7 @@
 
 use crate::codec::Frame;
 use crate::context::Reply;
-use crate::memory::{self, Charge, Reservation};
+use crate::memory::{self, Charge, RequestMemory};
 use std::io::{self, IoSlice};
 use std::task::Poll;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
 pub(crate) struct Holdings {
     pub(crate) _turn: OwnedSemaphorePermit,
     pub(crate) _call: Option<OpenCall>,
-    pub(crate) _request: Reservation,
+    pub(crate) _request: RequestMemory,
     pub(crate) _answer: Vec<Charge>,
 }
 

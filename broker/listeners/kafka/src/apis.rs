@@ -4,7 +4,7 @@
 use crate::codec::*;
 use crate::context::{Reply, RequestContext};
 use crate::fetch_session::{FetchSession, Sessions};
-use crate::memory::Reservation;
+use crate::memory::RequestMemory;
 use crate::sasl::{self, Access};
 use crate::{acls, configs, fetch, groups, metadata, offsets, produce, topics};
 use crate::{replicas, topic_pages, users};
@@ -59,7 +59,7 @@ macro_rules! apis {
             $call: Call<'_>,
             key: i16,
             frame: Bytes,
-            memory: &mut Reservation,
+            memory: &mut RequestMemory,
         ) -> Result<Reply<Frame>, Malformed> {
             match key {
                 $(<$request>::KEY => {
@@ -132,7 +132,7 @@ apis! { |call, request|
 fn begin<R: Request>(
     cx: &mut RequestContext,
     frame: Bytes,
-    memory: &mut Reservation,
+    memory: &mut RequestMemory,
 ) -> Result<(i32, R), Malformed> {
     cx.frame_bytes = frame.len();
     let Decoded { header, request, allocated_bytes } = decode_request(frame)?;

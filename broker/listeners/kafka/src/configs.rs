@@ -2,10 +2,11 @@
 //! defaults of topics, and cannot be configured here.
 
 use crate::codec::*;
-use crate::context::{Reply, RequestContext};
+use crate::context::RequestContext;
 use crate::errors::{self, Refusal, outcome};
+use crate::limits::{Close, check_elements};
 use crate::topic_configs::{Config, Configs, Type, type_of};
-use crate::topics::{self, SOURCE_DEFAULT, SOURCE_TOPIC, is_too_long, once_each};
+use crate::topics::{self, SOURCE_DEFAULT, SOURCE_TOPIC, once_each};
 use weir_security::Action;
 
 /// Types of resources.
@@ -96,10 +97,8 @@ pub(crate) async fn list(
 pub(crate) async fn describe(
     cx: &RequestContext,
     request: DescribeConfigsRequest,
-) -> Reply<DescribeConfigsResponse> {
-    if is_too_long(cx, request.resources.len()) {
-        return Reply::Close;
-    }
+) -> Result<DescribeConfigsResponse, Close> {
+    check_elements(cx, request.resources.len())?;
     let check_once =
         once_each(request.resources.iter().map(|r| (r.resource_type, &r.resource_name)));
     let mut results = Vec::new();
@@ -132,7 +131,7 @@ pub(crate) async fn describe(
             configs: found.into_iter().flatten().filter(is_asked).map(shown).collect(),
         });
     }
-    DescribeConfigsResponse { results, ..Default::default() }.into()
+    Ok(DescribeConfigsResponse { results, ..Default::default() })
 }
 
 /// Adds elements to a list, or removes them.
@@ -191,10 +190,8 @@ async fn alter_all(
     cx: &RequestContext,
     IncrementalAlterConfigsRequest { resources, validate_only }: IncrementalAlterConfigsRequest,
     replaces_all: bool,
-) -> Reply<Vec<AlterConfigsResourceResponse>> {
-    if is_too_long(cx, resources.len()) {
-        return Reply::Close;
-    }
+) -> Result<Vec<AlterConfigsResourceResponse>, Close> {
+    check_elements(cx, resources.len())?;
     let mut responses = Vec::new();
     for resource in resources {
         let altered = alter_one(cx, &resource, replaces_all, validate_only).await;
@@ -206,23 +203,23 @@ async fn alter_all(
             resource_name: resource.resource_name,
         });
     }
-    responses.into()
+    Ok(responses)
 }
 
 /// Handles IncrementalAlterConfigs.
 pub(crate) async fn alter_incrementally(
     cx: &RequestContext,
     request: IncrementalAlterConfigsRequest,
-) -> Reply<IncrementalAlterConfigsResponse> {
-    let reply = alter_all(cx, request, false).await;
-    reply.map(|responses| IncrementalAlterConfigsResponse { responses, ..Default::default() })
+) -> Result<IncrementalAlterConfigsResponse, Close> {
+    let responses = alter_all(cx, request, false).await?;
+    Ok(IncrementalAlterConfigsResponse { responses, ..Default::default() })
 }
 
 /// Handles AlterConfigs, which resets every configuration that it does not name.
 pub(crate) async fn alter(
     cx: &RequestContext,
     AlterConfigsRequest { resources, validate_only }: AlterConfigsRequest,
-) -> Reply<AlterConfigsResponse> {
+) -> Result<AlterConfigsResponse, Close> {
     let set = |AlterableConfig { name, value }| {
         let config_operation = if value.is_some() { SET } else { DELETE };
         IncrementalConfig { name, config_operation, value }
@@ -233,6 +230,6 @@ pub(crate) async fn alter(
         configs: resource.configs.into_iter().map(set).collect(),
     });
     let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only };
-    let reply = alter_all(cx, request, true).await;
-    reply.map(|responses| AlterConfigsResponse { responses, ..Default::default() })
+    let responses = alter_all(cx, request, true).await?;
+    Ok(AlterConfigsResponse { responses, ..Default::default() })
 }

@@ -9,7 +9,7 @@ use crate::codec::{
     SaslHandshakeRequest,
 };
 use crate::context::{Reply, RequestContext};
-use crate::memory::{self, Reservation};
+use crate::memory::{self, RequestMemory};
 use crate::sasl::{self, Access};
 use bytes::{BufMut as _, Bytes};
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use weir_engine::Broker;
+use weir_engine::memory::CallerKey;
 use weir_net::{Accepted, Guarded};
 
 /// Largest frame of Produce, in bytes: the largest batch, with room for the rest of the request.
@@ -180,16 +181,17 @@ impl Requests<'_> {
             self.require_session().await?;
         }
         let is_pipelined = key == ProduceRequest::KEY;
-        let caller = needs_session.then(|| self.cx.caller());
-        let mut memory = Reservation::new(&self.cx.broker, caller, is_pipelined);
+        let caller = needs_session.then(|| CallerKey::of(&self.cx.session));
         let receiving = async {
             let of_bytes = length.div_ceil(IN_FLIGHT_BYTES_MAX / IN_FLIGHT_MAX as usize) as u32;
             let turns = if is_pipelined { of_bytes.min(IN_FLIGHT_MAX) } else { IN_FLIGHT_MAX };
             let turn = self.turns.clone().acquire_many_owned(turns).await.expect("never closed");
-            memory.add(length).await;
-            self.body(length, head.as_ref().map_or(&[], |head| head)).await.map(|body| (turn, body))
+            let memory =
+                RequestMemory::of_frame(&self.cx.broker, caller, length, is_pipelined).await;
+            let frame = self.body(length, head.as_ref().map_or(&[], |head| head)).await;
+            frame.map(|frame| (turn, memory, frame))
         };
-        let (_turn, frame) = match deadline.filter(|_| !needs_session) {
+        let (_turn, mut memory, frame) = match deadline.filter(|_| !needs_session) {
             Some(deadline) => timeout_at(deadline, receiving).await.unwrap_or(Err(End::Closed))?,
             None => receiving.await?,
         };
@@ -242,7 +244,7 @@ impl Requests<'_> {
         key: i16,
         needs_session: bool,
         frame: Bytes,
-        memory: &mut Reservation,
+        memory: &mut RequestMemory,
     ) -> Result<Reply<Frame>, End> {
         let Self { input, cx, shared, state, access, .. } = self;
         let revoked = access.revoked();

@@ -2,10 +2,11 @@
 //! sent as they are, behind 16 new bytes with their offset and leader epoch.
 
 use crate::codec::*;
-use crate::context::{NAME_BYTES_MAX, Reply, RequestContext};
+use crate::context::{NAME_BYTES_MAX, RequestContext};
 use crate::fetch_session::{FetchSession, Key, Sessions};
+use crate::limits::{Close, PARTITIONS_MAX, check_partitions};
 use crate::memory::Charge;
-use crate::partition::{self, PARTITIONS_MAX, code, epoch, leader_hint, throttle_time};
+use crate::partition::{self, code, epoch, leader_hint, throttle_time};
 use bytes::{BufMut as _, BytesMut};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -63,23 +64,21 @@ pub(crate) async fn fetch(
     sessions: &Sessions,
     kept: &mut Option<FetchSession>,
     request: FetchRequest,
-) -> Reply<FetchResponse> {
+) -> Result<FetchResponse, Close> {
     let fetched = request.topics.iter().map(|t| (&t.topic, t.partitions.len()));
     let forgotten = request.forgotten_topics_data.iter().map(|t| (&t.topic, t.partitions.len()));
     // A session keeps names, and hashes them for each partition.
     let count = |(name, count): (&Text, _)| {
         if name.len() > NAME_BYTES_MAX { PARTITIONS_MAX + 1 } else { count }
     };
-    if partition::is_excessive(cx, fetched.chain(forgotten).map(count)) {
-        return Reply::Close;
-    }
+    check_partitions(cx, fetched.chain(forgotten).map(count))?;
     let wait = Duration::from_millis(size(request.max_wait_ms) as u64).min(WAIT_MAX);
     let deadline = Instant::now() + wait;
     let quota_bytes_max = cx.broker.admit_reads(&cx.session).await;
     let has_topic_ids = cx.version >= TOPIC_IDS_FROM;
     let mut session = match sessions.resume(&cx.session.principal, kept, &request, has_topic_ids) {
         Ok(session) => session,
-        Err(error_code) => return FetchResponse { error_code, ..Default::default() }.into(),
+        Err(error_code) => return Ok(FetchResponse { error_code, ..Default::default() }),
     };
     let bytes_max = size(request.max_bytes).min(ANSWER_BYTES_MAX).min(quota_bytes_max);
     let bytes_min = size(request.min_bytes).min(bytes_max.max(1));
@@ -93,7 +92,7 @@ pub(crate) async fn fetch(
     if session.id != 0 {
         *kept = Some(session);
     }
-    response.into()
+    Ok(response)
 }
 
 /// Examines partitions as they change, until there is enough to answer or the time is over.

@@ -6,7 +6,7 @@
 //! the same structure for one request.
 
 use crate::codec::{Code, FetchPartition, FetchRequest, Text, Uuid};
-use crate::partition::PARTITIONS_MAX;
+use crate::limits::PARTITIONS_MAX;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};

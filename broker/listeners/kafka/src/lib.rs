@@ -14,6 +14,7 @@ mod errors;
 mod fetch;
 mod fetch_session;
 mod groups;
+mod limits;
 mod memory;
 mod metadata;
 mod offsets;

@@ -1,7 +1,8 @@
 //! Metadata and DescribeCluster: the brokers that run, and the leaders of the caller's topics.
 
 use crate::codec::*;
-use crate::context::{Reply, RequestContext, node_id};
+use crate::context::{RequestContext, node_id};
+use crate::limits::{Close, close};
 use crate::partition::epoch;
 use crate::{errors, replicas, topics};
 use std::collections::BTreeSet;
@@ -51,19 +52,18 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     delayed: &mut Delayed,
     request: MetadataRequest,
-) -> Reply<MetadataResponse> {
+) -> Result<MetadataResponse, Close> {
     let mut asked = request.topics.filter(|topics| cx.version > 0 || !topics.is_empty());
     if let Some(asked) = &mut asked {
         if asked.len() > TOPICS_ASKED_MAX {
-            cx.count_refusal(ErrorKind::TooManyTopics.reason());
-            return Reply::Close;
+            return Err(close(cx, ErrorKind::TooManyTopics.reason()));
         }
         // An id decides alone, so that different names cannot repeat its topic.
         asked.iter_mut().filter(|t| t.topic_id != Uuid::default()).for_each(|t| t.name = None);
         asked.sort_unstable_by(|a, b| (&a.name, a.topic_id).cmp(&(&b.name, b.topic_id)));
         asked.dedup();
     }
-    let Some(mut response) = describe(cx, asked.as_deref()).await else { return Reply::Close };
+    let mut response = describe(cx, asked.as_deref()).await?;
     let is_missing = |topic: &MetadataResponseTopic| {
         matches!(topic.error_code, Code::UNKNOWN_TOPIC_OR_PARTITION | Code::LEADER_NOT_AVAILABLE)
     };
@@ -89,26 +89,25 @@ pub(crate) async fn handle(
             while names.pop_if(|name| cx.broker.has_leaders(name)).is_some() {}
         }
         delayed.0 = Some(Instant::now());
-        let Some(newer) = describe(cx, asked.as_deref()).await else { return Reply::Close };
-        response = newer;
+        response = describe(cx, asked.as_deref()).await?;
     }
     for topic in response.topics.iter_mut().filter(|topic| is_missing(topic)) {
         let refusal = refusals.iter().find(|(name, _)| topic.name.as_ref() == Some(name));
         topic.error_code = refusal.map_or(topic.error_code, |(_, code)| *code);
     }
-    response.into()
+    Ok(response)
 }
 
-/// Describes the named topics, or else all. Returns `None` while this broker cannot answer, so that
-/// the client asks another one.
+/// Describes the named topics, or else all. While this broker cannot, it closes the connection, so
+/// that the client asks another one.
 async fn describe(
     cx: &RequestContext,
     asked: Option<&[MetadataRequestTopic]>,
-) -> Option<MetadataResponse> {
-    let cluster = cx.broker.cluster(&cx.session).ok()?;
+) -> Result<MetadataResponse, Close> {
+    let cluster = cx.broker.cluster(&cx.session).map_err(|_| Close)?;
     let brokers = endpoints(cx, &cluster).await;
     if brokers.is_empty() && !cluster.is_hidden() {
-        return None;
+        return Err(Close);
     }
     let running = brokers.iter().map(|broker| broker.node_id).collect();
     let mut lookup = Lookup { cx, cluster: &cluster, running, missing: None };
@@ -123,16 +122,10 @@ async fn describe(
         }
         None => cx.topics(&cluster, "").filter_map(|(_, topic)| lookup.topic(topic)).collect(),
     };
-    let broker = |NodeEndpoint { node_id, host, port, rack }| MetadataResponseBroker {
-        node_id,
-        host,
-        port,
-        rack,
-    };
-    Some(MetadataResponse {
+    Ok(MetadataResponse {
         cluster_id: (!cluster.is_hidden()).then(|| cluster.id().into()),
         controller_id: controller(&cluster, &brokers),
-        brokers: brokers.into_iter().map(broker).collect(),
+        brokers,
         topics,
         ..Default::default()
     })
@@ -229,12 +222,12 @@ impl Lookup<'_> {
 pub(crate) async fn describe_cluster(
     cx: &RequestContext,
     DescribeClusterRequest { endpoint_type, .. }: DescribeClusterRequest,
-) -> Reply<DescribeClusterResponse> {
+) -> Result<DescribeClusterResponse, Close> {
     let refuse = |error_code, text: &str| {
         let error_message = Some(text.into());
-        Reply::Now(DescribeClusterResponse { error_code, error_message, ..Default::default() })
+        Ok(DescribeClusterResponse { error_code, error_message, ..Default::default() })
     };
-    let Ok(cluster) = cx.broker.cluster(&cx.session) else { return Reply::Close };
+    let cluster = cx.broker.cluster(&cx.session).map_err(|_| Close)?;
     if cluster.is_hidden() {
         return refuse(Code::CLUSTER_AUTHORIZATION_FAILED, "the caller has no grant");
     }
@@ -249,7 +242,7 @@ pub(crate) async fn describe_cluster(
         rack,
         is_fenced: false,
     };
-    Reply::Now(DescribeClusterResponse {
+    Ok(DescribeClusterResponse {
         cluster_id: cluster.id().into(),
         controller_id: controller(&cluster, &brokers),
         brokers: brokers.into_iter().map(broker).collect(),

@@ -1,8 +1,9 @@
 //! ListOffsets, OffsetForLeaderEpoch and DeleteRecords: the positions in a partition's log.
 
 use crate::codec::*;
-use crate::context::{Reply, RequestContext};
-use crate::partition::{self, code, epoch, is_excessive, throttle_time};
+use crate::context::RequestContext;
+use crate::limits::{Close, check_partitions};
+use crate::partition::{self, code, epoch, throttle_time};
 use futures::future::join_all;
 use std::collections::HashSet;
 use weir_engine::facade::log::OpenLog;
@@ -19,10 +20,8 @@ const DELETIONS_MAX: usize = 256;
 pub(crate) async fn list_offsets(
     cx: &RequestContext,
     request: ListOffsetsRequest,
-) -> Reply<ListOffsetsResponse> {
-    if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
-        return Reply::Close;
-    }
+) -> Result<ListOffsetsResponse, Close> {
+    check_partitions(cx, request.topics.iter().map(|topic| topic.partitions.len()))?;
     cx.broker.admit_reads(&cx.session).await;
     let (mut topics, mut searched) = (Vec::new(), HashSet::new());
     for ListOffsetsTopic { name, partitions: wanted } in request.topics {
@@ -38,7 +37,7 @@ pub(crate) async fn list_offsets(
         topics.push(ListOffsetsTopicResponse { name, partitions });
     }
     let throttle_time_ms = throttle_time(cx.broker.read_pause_ms(&cx.session));
-    ListOffsetsResponse { throttle_time_ms, topics }.into()
+    Ok(ListOffsetsResponse { throttle_time_ms, topics })
 }
 
 /// Opens a partition unless the request has named it before. A search is too expensive for that.
@@ -85,10 +84,8 @@ async fn list_offset(
 pub(crate) async fn offset_for_leader_epoch(
     cx: &RequestContext,
     request: OffsetForLeaderEpochRequest,
-) -> Reply<OffsetForLeaderEpochResponse> {
-    if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
-        return Reply::Close;
-    }
+) -> Result<OffsetForLeaderEpochResponse, Close> {
+    check_partitions(cx, request.topics.iter().map(|topic| topic.partitions.len()))?;
     cx.broker.admit_reads(&cx.session).await;
     let (mut topics, mut searched) = (Vec::new(), HashSet::new());
     for OffsetForLeaderTopic { topic, partitions: wanted } in request.topics {
@@ -101,7 +98,7 @@ pub(crate) async fn offset_for_leader_epoch(
         }
         topics.push(OffsetForLeaderTopicResult { topic, partitions });
     }
-    OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics }.into()
+    Ok(OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics })
 }
 
 /// Every term up to the current one counts as an epoch, which may have no records.
@@ -124,10 +121,8 @@ async fn end_of_epoch(
 pub(crate) async fn delete_records(
     cx: &RequestContext,
     request: DeleteRecordsRequest,
-) -> Reply<DeleteRecordsResponse> {
-    if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
-        return Reply::Close;
-    }
+) -> Result<DeleteRecordsResponse, Close> {
+    check_partitions(cx, request.topics.iter().map(|topic| topic.partitions.len()))?;
     let mut topics = Vec::new();
     for DeleteRecordsTopic { name, partitions: wanted } in request.topics {
         let mut partitions = Vec::with_capacity(wanted.len());
@@ -136,7 +131,7 @@ pub(crate) async fn delete_records(
         }
         topics.push(DeleteRecordsTopicResult { name, partitions });
     }
-    DeleteRecordsResponse { throttle_time_ms: 0, topics }.into()
+    Ok(DeleteRecordsResponse { throttle_time_ms: 0, topics })
 }
 
 async fn delete(

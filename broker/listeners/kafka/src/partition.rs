@@ -10,9 +10,6 @@ use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::facade::log::OpenLog;
 use weir_security::{Action, Resource};
 
-/// Limit of the partitions in one request, and in one fetch session.
-pub(crate) const PARTITIONS_MAX: usize = 20_000;
-
 /// A term as a leader epoch, or -1 for "unknown" if it does not fit.
 pub(crate) fn epoch(term: u64) -> i32 {
     term.try_into().unwrap_or(-1)
@@ -30,15 +27,6 @@ pub(crate) fn code(error: &Error) -> Code {
         Code::LEADER_NOT_AVAILABLE => Code::NOT_LEADER_OR_FOLLOWER,
         code => code,
     }
-}
-
-/// Returns true, and counts a refusal, if a request has too many partitions.
-pub(crate) fn is_excessive(cx: &RequestContext, partitions: impl Iterator<Item = usize>) -> bool {
-    let is_excessive = partitions.sum::<usize>() > PARTITIONS_MAX;
-    if is_excessive {
-        cx.count_refusal("KAFKA_FRAME");
-    }
-    is_excessive
 }
 
 /// Finds a partition by the id of its topic if the version has one, and otherwise by its name.

@@ -2,6 +2,7 @@
 
 use crate::codec::*;
 use crate::context::{Reply, RequestContext};
+use crate::limits::check_partitions;
 use crate::memory::RETRY;
 use crate::partition::{self, leader_hint, throttle_time};
 use bytes::Bytes;
@@ -34,7 +35,7 @@ pub(crate) async fn produce(
     appender: &mut Option<RequestAppender>,
     request: ProduceRequest,
 ) -> Reply<ProduceResponse> {
-    if partition::is_excessive(cx, request.topic_data.iter().map(|t| t.partition_data.len())) {
+    if check_partitions(cx, request.topic_data.iter().map(|t| t.partition_data.len())).is_err() {
         return Reply::Close;
     }
     let refusal = match request.acks {

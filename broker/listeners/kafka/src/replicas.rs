@@ -2,10 +2,9 @@
 //! brokers place replicas and elect leaders themselves, so none of these requests changes anything.
 
 use crate::codec::*;
-use crate::context::{Reply, RequestContext, node_id};
+use crate::context::{RequestContext, node_id};
 use crate::errors::{self, Refusal, outcome, visible_cluster};
-use crate::partition::is_excessive;
-use crate::topics::is_too_long;
+use crate::limits::{Close, check_elements, check_partitions};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_engine::facade::cluster::ClusterView;
 use weir_engine::model::{Assignment, RaftGroupId, ReplicaRecord, Topic};
@@ -39,8 +38,12 @@ pub(crate) fn of(assignment: &Assignment) -> impl Iterator<Item = Placed> {
     })
 }
 
-fn is_too_large(cx: &RequestContext, mut counts: impl ExactSizeIterator<Item = usize>) -> bool {
-    is_too_long(cx, counts.len()) || is_excessive(cx, &mut counts)
+fn check_size(
+    cx: &RequestContext,
+    counts: impl ExactSizeIterator<Item = usize>,
+) -> Result<(), Close> {
+    check_elements(cx, counts.len())?;
+    check_partitions(cx, counts)
 }
 
 fn counts(asked: &Option<Vec<AskedPartitions>>) -> impl ExactSizeIterator<Item = usize> {
@@ -93,14 +96,12 @@ async fn log_dir(
 pub(crate) async fn describe_log_dirs(
     cx: &RequestContext,
     DescribeLogDirsRequest { topics }: DescribeLogDirsRequest,
-) -> Reply<DescribeLogDirsResponse> {
-    if is_too_large(cx, counts(&topics)) {
-        return Reply::Close;
-    }
+) -> Result<DescribeLogDirsResponse, Close> {
+    check_size(cx, counts(&topics))?;
     let found = log_dir(cx, topics.as_deref()).await;
     let (error_code, _) = outcome(cx, &found).await;
     let results = found.into_iter().collect();
-    DescribeLogDirsResponse { throttle_time_ms: 0, error_code, results }.into()
+    Ok(DescribeLogDirsResponse { throttle_time_ms: 0, error_code, results })
 }
 
 /// Describes the move of a partition; `None` unless it gains or loses a broker.
@@ -118,10 +119,8 @@ fn ongoing(partition_index: i32, assignment: &Assignment) -> Option<OngoingParti
 pub(crate) async fn list_moves(
     cx: &RequestContext,
     ListPartitionReassignmentsRequest { topics: asked, .. }: ListPartitionReassignmentsRequest,
-) -> Reply<ListPartitionReassignmentsResponse> {
-    if is_too_large(cx, counts(&asked)) {
-        return Reply::Close;
-    }
+) -> Result<ListPartitionReassignmentsResponse, Close> {
+    check_size(cx, counts(&asked))?;
     let found = visible_cluster(cx).map(|cluster| {
         let moving = |index, group| ongoing(index, cluster.assignment(group)?);
         select((cx, &cluster), asked.as_deref(), moving)
@@ -129,8 +128,12 @@ pub(crate) async fn list_moves(
     let (error_code, error_message) = outcome(cx, &found).await;
     let topic = |(name, partitions)| OngoingTopicReassignment { name, partitions };
     let topics = found.into_iter().flatten().map(topic).collect();
-    ListPartitionReassignmentsResponse { throttle_time_ms: 0, error_code, error_message, topics }
-        .into()
+    Ok(ListPartitionReassignmentsResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message,
+        topics,
+    })
 }
 
 /// Returns the Raft groups of a topic that the caller may describe.
@@ -177,11 +180,9 @@ fn check_reassignment(assignment: &Assignment, wanted: Option<&[i32]>) -> Result
 pub(crate) async fn reassign(
     cx: &RequestContext,
     request: AlterPartitionReassignmentsRequest,
-) -> Reply<AlterPartitionReassignmentsResponse> {
-    if is_too_large(cx, request.topics.iter().map(|topic| topic.partitions.len())) {
-        return Reply::Close;
-    }
-    let Ok(cluster) = cx.broker.cluster(&cx.session) else { return Reply::Close };
+) -> Result<AlterPartitionReassignmentsResponse, Close> {
+    check_size(cx, request.topics.iter().map(|topic| topic.partitions.len()))?;
+    let cluster = cx.broker.cluster(&cx.session).map_err(|_| Close)?;
     let mut responses = Vec::new();
     for ReassignableTopic { name, partitions: wanted } in request.topics {
         let (groups, mut partitions) = (groups_of(cx, &cluster, &name), Vec::new());
@@ -199,7 +200,7 @@ pub(crate) async fn reassign(
         }
         responses.push(ReassignableTopicResponse { name, partitions });
     }
-    Reply::Now(AlterPartitionReassignmentsResponse {
+    Ok(AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: request.allow_replication_factor_change,
         responses,
         ..Default::default()
@@ -235,11 +236,9 @@ fn election(
 pub(crate) async fn elect_leaders(
     cx: &RequestContext,
     ElectLeadersRequest { election_type, topic_partitions, .. }: ElectLeadersRequest,
-) -> Reply<ElectLeadersResponse> {
-    if is_too_large(cx, counts(&topic_partitions)) {
-        return Reply::Close;
-    }
-    let Ok(cluster) = cx.broker.cluster(&cx.session) else { return Reply::Close };
+) -> Result<ElectLeadersResponse, Close> {
+    check_size(cx, counts(&topic_partitions))?;
+    let cluster = cx.broker.cluster(&cx.session).map_err(|_| Close)?;
     let result = |partition_id, group| {
         let (error_code, text) = election(&cluster, election_type, group);
         PartitionResult { partition_id, error_code, error_message: Some(text.into()) }
@@ -264,7 +263,7 @@ pub(crate) async fn elect_leaders(
     }
     let topic = |(topic, partition_result)| ReplicaElectionResult { topic, partition_result };
     response.replica_election_results = topics.into_iter().map(topic).collect();
-    response.into()
+    Ok(response)
 }
 
 #[cfg(test)]

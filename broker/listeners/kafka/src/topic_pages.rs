@@ -1,9 +1,9 @@
 //! DescribeTopicPartitions: the topics of a Metadata answer, by name and in pages.
 
 use crate::codec::*;
-use crate::context::{Reply, RequestContext};
+use crate::context::RequestContext;
+use crate::limits::{Close, check_elements};
 use crate::metadata::{self, Delayed};
-use crate::topics::is_too_long;
 use std::ops::Range;
 
 /// Limit of the partitions in a page, as Kafka's `max.request.partition.size.limit`.
@@ -62,10 +62,8 @@ pub(crate) async fn describe(
     cx: &RequestContext,
     delayed: &mut Delayed,
     request: DescribeTopicPartitionsRequest,
-) -> Reply<DescribeTopicPartitionsResponse> {
-    if is_too_long(cx, request.topics.len()) {
-        return Reply::Close;
-    }
+) -> Result<DescribeTopicPartitionsResponse, Close> {
+    check_elements(cx, request.topics.len())?;
     let mut names: Vec<Text> = request.topics.into_iter().map(|topic| topic.name).collect();
     names.sort_unstable();
     names.dedup();
@@ -77,37 +75,31 @@ pub(crate) async fn describe(
             ..Default::default()
         };
         let topics = names.into_iter().map(refused).collect();
-        return DescribeTopicPartitionsResponse { topics, ..Default::default() }.into();
+        return Ok(DescribeTopicPartitionsResponse { topics, ..Default::default() });
     }
     let room = request.response_partition_limit.clamp(1, PAGE_PARTITIONS_MAX);
-    let Some((taken, next_cursor)) = plan(cx, &names, &request.cursor.unwrap_or_default(), room)
-    else {
-        return Reply::Close;
-    };
+    let from = request.cursor.unwrap_or_default();
+    let (taken, next_cursor) = plan(cx, &names, &from, room).ok_or(Close)?;
     // Metadata waits briefly for new topics and leaders, and keeps the order of sorted names.
     let mut asked = MetadataRequest { allow_auto_topic_creation: false, ..Default::default() };
     let named =
         |name: &Text| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
     asked.topics = Some(taken.iter().map(|(name, _)| named(name)).collect());
     if taken.is_empty() {
-        return DescribeTopicPartitionsResponse::default().into();
+        return Ok(DescribeTopicPartitionsResponse::default());
     }
-    metadata::handle(cx, delayed, asked).await.map(move |response| {
-        let topics = response.topics.into_iter().zip(taken).map(|(topic, (name, range))| {
-            let partitions = topic.partitions.into_iter();
-            let partitions = partitions.filter(|p| range.contains(&p.partition_index));
-            DescribeTopicPartitionsResponseTopic {
-                error_code: topic.error_code,
-                name: Some(name),
-                topic_id: topic.topic_id,
-                partitions: partitions.map(convert).collect(),
-                ..Default::default()
-            }
-        });
-        DescribeTopicPartitionsResponse {
-            throttle_time_ms: 0,
-            topics: topics.collect(),
-            next_cursor,
+    let response = metadata::handle(cx, delayed, asked).await?;
+    let topics = response.topics.into_iter().zip(taken).map(|(topic, (name, range))| {
+        let partitions = topic.partitions.into_iter();
+        let partitions = partitions.filter(|p| range.contains(&p.partition_index));
+        DescribeTopicPartitionsResponseTopic {
+            error_code: topic.error_code,
+            name: Some(name),
+            topic_id: topic.topic_id,
+            partitions: partitions.map(convert).collect(),
+            ..Default::default()
         }
-    })
+    });
+    let topics = topics.collect();
+    Ok(DescribeTopicPartitionsResponse { throttle_time_ms: 0, topics, next_cursor })
 }

@@ -2,8 +2,9 @@
 //! only through that resource.
 
 use crate::codec::*;
-use crate::context::{Reply, RequestContext};
+use crate::context::RequestContext;
 use crate::errors::{Refusal, outcome};
+use crate::limits::{Close, check_elements};
 use crate::topic_configs::Configs;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,8 +14,6 @@ use weir_engine::model::{ApplyTopic, Delete, Topic};
 use weir_proto::v1;
 use weir_security::Action;
 
-/// Limit of the topics or resources in one administrative request.
-const ELEMENTS_MAX: usize = 10_000;
 /// Limit of the repetitions of a change that others have overtaken.
 const REPETITIONS_MAX: u32 = 16;
 /// Longest wait for the leaders of new partitions.
@@ -27,15 +26,6 @@ const RESERVED: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__sha
 pub(crate) const SOURCE_TOPIC: i8 = 1;
 /// Source of a value that nothing has set.
 pub(crate) const SOURCE_DEFAULT: i8 = 5;
-
-/// Returns true, and counts the refusal, if a request has too many elements.
-pub(crate) fn is_too_long(cx: &RequestContext, elements: usize) -> bool {
-    let is_too_long = elements > ELEMENTS_MAX;
-    if is_too_long {
-        cx.count_refusal(ErrorKind::TooManyTopics.reason());
-    }
-    is_too_long
-}
 
 /// Returns a check that refuses each name that occurs more than once.
 pub(crate) fn once_each<T: Ord>(all: impl Iterator<Item = T>) -> impl Fn(T) -> Result<(), Refusal> {
@@ -186,10 +176,8 @@ pub(crate) async fn create_automatically(cx: &RequestContext, name: &Text) -> Re
 pub(crate) async fn create(
     cx: &RequestContext,
     request: CreateTopicsRequest,
-) -> Reply<CreateTopicsResponse> {
-    if is_too_long(cx, request.topics.len()) {
-        return Reply::Close;
-    }
+) -> Result<CreateTopicsResponse, Close> {
+    check_elements(cx, request.topics.len())?;
     let check_once = once_each(request.topics.iter().map(|topic| &topic.name));
     let mut topics = Vec::new();
     for topic in &request.topics {
@@ -218,7 +206,7 @@ pub(crate) async fn create(
     }
     let created = topics.iter().filter(|topic| topic.topic_id != Uuid::default());
     await_leaders(cx, created.map(|topic| &topic.name), request.timeout_ms).await;
-    CreateTopicsResponse { topics, ..Default::default() }.into()
+    Ok(CreateTopicsResponse { topics, ..Default::default() })
 }
 
 fn grow(configs: &mut Configs, to: &CreatePartitionsTopic) -> Result<(), Refusal> {
@@ -237,10 +225,8 @@ fn grow(configs: &mut Configs, to: &CreatePartitionsTopic) -> Result<(), Refusal
 pub(crate) async fn create_partitions(
     cx: &RequestContext,
     request: CreatePartitionsRequest,
-) -> Reply<CreatePartitionsResponse> {
-    if is_too_long(cx, request.topics.len()) {
-        return Reply::Close;
-    }
+) -> Result<CreatePartitionsResponse, Close> {
+    check_elements(cx, request.topics.len())?;
     let check_once = once_each(request.topics.iter().map(|topic| &topic.name));
     let mut results = Vec::new();
     for topic in &request.topics {
@@ -253,7 +239,7 @@ pub(crate) async fn create_partitions(
     }
     let grown = results.iter().filter(|result| result.error_code == Code::NONE);
     await_leaders(cx, grown.map(|result| &result.name), request.timeout_ms).await;
-    CreatePartitionsResponse { results, ..Default::default() }.into()
+    Ok(CreatePartitionsResponse { results, ..Default::default() })
 }
 
 /// Deletes a topic by its name or by its id, and completes both.
@@ -284,10 +270,8 @@ async fn delete_one(cx: &RequestContext, asked: &mut DeleteTopicState) -> Result
 pub(crate) async fn delete(
     cx: &RequestContext,
     DeleteTopicsRequest { topics, topic_names, .. }: DeleteTopicsRequest,
-) -> Reply<DeleteTopicsResponse> {
-    if is_too_long(cx, topics.len() + topic_names.len()) {
-        return Reply::Close;
-    }
+) -> Result<DeleteTopicsResponse, Close> {
+    check_elements(cx, topics.len() + topic_names.len())?;
     let named = |name| DeleteTopicState { name: Some(name), ..Default::default() };
     let all: Vec<_> = topics.into_iter().chain(topic_names.into_iter().map(named)).collect();
     let check_once = once_each(all.iter().map(|asked| (&asked.name, asked.topic_id)));
@@ -302,5 +286,5 @@ pub(crate) async fn delete(
         let DeleteTopicState { name, topic_id } = asked;
         responses.push(DeletableTopicResult { name, topic_id, error_code, error_message });
     }
-    DeleteTopicsResponse { responses, ..Default::default() }.into()
+    Ok(DeleteTopicsResponse { responses, ..Default::default() })
 }

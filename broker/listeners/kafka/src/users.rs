@@ -2,9 +2,10 @@
 //! declared elsewhere, so every change is refused.
 
 use crate::codec::*;
-use crate::context::{Reply, RequestContext};
+use crate::context::RequestContext;
 use crate::errors::{Refusal, outcome};
-use crate::topics::{is_too_long, once_each};
+use crate::limits::{Close, check_elements};
+use crate::topics::once_each;
 use std::collections::BTreeSet;
 use weir_engine::error::ErrorKind;
 use weir_engine::model::{Security, User};
@@ -106,10 +107,8 @@ pub(crate) async fn describe_quotas(
 pub(crate) async fn alter_quotas(
     cx: &RequestContext,
     request: AlterClientQuotasRequest,
-) -> Reply<AlterClientQuotasResponse> {
-    if is_too_long(cx, request.entries.len()) {
-        return Reply::Close;
-    }
+) -> Result<AlterClientQuotasResponse, Close> {
+    check_elements(cx, request.entries.len())?;
     let text = "the StreamCluster resource declares quotas; change its spec.quotas, \
                 or the settings file outside of Kubernetes";
     let (error_code, message) = refuse_change(cx, text).await;
@@ -119,7 +118,7 @@ pub(crate) async fn alter_quotas(
         entity,
     };
     let entries = request.entries.into_iter().map(refused).collect();
-    AlterClientQuotasResponse { throttle_time_ms: 0, entries }.into()
+    Ok(AlterClientQuotasResponse { throttle_time_ms: 0, entries })
 }
 
 /// All passwords of a user have the same number of iterations for one mechanism.
@@ -135,16 +134,14 @@ fn credentials(user: &User) -> Vec<CredentialInfo> {
 pub(crate) async fn describe_passwords(
     cx: &RequestContext,
     request: DescribeUserScramCredentialsRequest,
-) -> Reply<DescribeUserScramCredentialsResponse> {
+) -> Result<DescribeUserScramCredentialsResponse, Close> {
     let mut names: Vec<Text> = request.users.into_iter().flatten().map(|user| user.name).collect();
-    if is_too_long(cx, names.len()) {
-        return Reply::Close;
-    }
+    check_elements(cx, names.len())?;
     let stored = security(cx);
     let (error_code, error_message) = outcome(cx, &stored).await;
     let mut response =
         DescribeUserScramCredentialsResponse { error_code, error_message, ..Default::default() };
-    let Ok(Security { users, .. }) = stored else { return response.into() };
+    let Ok(Security { users, .. }) = stored else { return Ok(response) };
     if names.is_empty() {
         names = users.keys().map(|name| name.as_str().into()).collect();
     }
@@ -166,17 +163,15 @@ pub(crate) async fn describe_passwords(
             credential_infos,
         });
     }
-    response.into()
+    Ok(response)
 }
 
 /// Handles AlterUserScramCredentials, with one result for each user.
 pub(crate) async fn alter_passwords(
     cx: &RequestContext,
     AlterUserScramCredentialsRequest { deletions, upsertions }: AlterUserScramCredentialsRequest,
-) -> Reply<AlterUserScramCredentialsResponse> {
-    if is_too_long(cx, deletions.len() + upsertions.len()) {
-        return Reply::Close;
-    }
+) -> Result<AlterUserScramCredentialsResponse, Close> {
+    check_elements(cx, deletions.len() + upsertions.len())?;
     let text = "StreamUser resources declare users and their passwords; change that resource";
     let (error_code, message) = refuse_change(cx, text).await;
     let deleted = deletions.into_iter().map(|deletion| deletion.name);
@@ -184,7 +179,7 @@ pub(crate) async fn alter_passwords(
     let refused =
         |user| AlterUserScramCredentialsResult { user, error_code, error_message: message.clone() };
     let results = users.into_iter().map(refused).collect();
-    AlterUserScramCredentialsResponse { throttle_time_ms: 0, results }.into()
+    Ok(AlterUserScramCredentialsResponse { throttle_time_ms: 0, results })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::NEVER;
 use super::code::Code;
+use super::partitions::NodeEndpoint;
 use super::values::{Text, Uuid};
 use bytes::Bytes;
 
@@ -75,18 +76,12 @@ messages! {
     }
     MetadataResponse {
         throttle_time_ms: i32 [3..],
-        brokers: Vec<MetadataResponseBroker>,
+        brokers: Vec<NodeEndpoint>,
         cluster_id: Option<Text> [2..],
         controller_id: i32 [1..] = -1,
         topics: Vec<MetadataResponseTopic>,
         cluster_authorized_operations: i32 [8..=10] = i32::MIN,
         error_code: Code [13..],
-    }
-    MetadataResponseBroker {
-        node_id: i32,
-        host: Text,
-        port: i32,
-        rack: Option<Text> [1..],
     }
     MetadataResponseTopic {
         error_code: Code,

@@ -177,11 +177,7 @@ messages! {
         group_id: Text,
         member_id: Option<Text> [9..],
         member_epoch: i32 [9..] = -1,
-        topics: Option<Vec<OffsetFetchRequestTopics>>,
-    }
-    OffsetFetchRequestTopics {
-        name: Text,
-        partition_indexes: Vec<i32>,
+        topics: Option<Vec<OffsetFetchRequestTopic>>,
     }
     OffsetFetchResponse {
         throttle_time_ms: i32 [3..],
@@ -202,18 +198,7 @@ messages! {
     }
     OffsetFetchResponseGroup {
         group_id: Text,
-        topics: Vec<OffsetFetchResponseTopics>,
-        error_code: Code,
-    }
-    OffsetFetchResponseTopics {
-        name: Text,
-        partitions: Vec<OffsetFetchResponsePartitions>,
-    }
-    OffsetFetchResponsePartitions {
-        partition_index: i32,
-        committed_offset: i64,
-        committed_leader_epoch: i32 = -1,
-        metadata: Option<Text> = Some(Text::default()),
+        topics: Vec<OffsetFetchResponseTopic>,
         error_code: Code,
     }
 }

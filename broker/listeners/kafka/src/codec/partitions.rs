@@ -53,7 +53,7 @@ messages! {
         node_id: i32,
         host: Text,
         port: i32,
-        rack: Option<Text>,
+        rack: Option<Text> [1..],
     }
 }
 

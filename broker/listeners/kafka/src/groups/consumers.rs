@@ -1,11 +1,10 @@
 //! ConsumerGroupHeartbeat and ConsumerGroupDescribe, the APIs of the consumer protocol (KIP-848).
 
 use super::members::{caller, client_host};
-use super::{ANSWER_BYTES_MAX, code, collect, memberships, name};
+use super::{ANSWER_BYTES_MAX, code, describe_all, name};
 use crate::codec::*;
-use crate::context::{Reply, RequestContext, is_topic_name};
-use crate::topics::is_too_long;
-use futures::StreamExt as _;
+use crate::context::{RequestContext, is_topic_name};
+use crate::limits::Close;
 use std::collections::BTreeSet;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::groups::GroupFailure;
@@ -134,11 +133,8 @@ fn parse(cx: &RequestContext, request: &ConsumerGroupHeartbeatRequest) -> Consum
 pub(crate) async fn describe_consumers(
     cx: &RequestContext,
     request: ConsumerGroupDescribeRequest,
-) -> Reply<ConsumerGroupDescribeResponse> {
-    if is_too_long(cx, request.group_ids.len()) {
-        return Reply::Close;
-    }
-    let described = |(group_id, found): (Text, Result<Membership, _>), bytes: &mut usize| {
+) -> Result<ConsumerGroupDescribeResponse, Close> {
+    let described = |group_id: Text, found: Result<Membership, _>, bytes: &mut usize| {
         let error_code = match found {
             Ok(_) if *bytes >= ANSWER_BYTES_MAX => Code::INVALID_REQUEST,
             Ok(group) => {
@@ -158,10 +154,8 @@ pub(crate) async fn describe_consumers(
         };
         DescribedConsumerGroup { group_id, error_code, ..Default::default() }
     };
-    let (found, mut bytes) = (memberships(cx, request.group_ids, GroupType::Consumer), 0);
-    let groups = collect(cx, found.map(|found| (described(found, &mut bytes), bytes))).await;
-    let Some(groups) = groups else { return Reply::Close };
-    ConsumerGroupDescribeResponse { groups, ..Default::default() }.into()
+    let groups = describe_all(cx, request.group_ids, GroupType::Consumer, described).await?;
+    Ok(ConsumerGroupDescribeResponse { groups, ..Default::default() })
 }
 
 /// Describes a member, and adds its size to `bytes`.

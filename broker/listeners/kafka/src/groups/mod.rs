@@ -11,8 +11,8 @@ pub(crate) use members::{heartbeat, join, leave, sync};
 pub(crate) use offsets::{commit, delete_offsets, fetch_offsets};
 
 use crate::codec::*;
-use crate::context::{Reply, RequestContext};
-use crate::topics::is_too_long;
+use crate::context::RequestContext;
+use crate::limits::{Close, check_elements, close};
 use futures::{Stream, StreamExt as _};
 use std::collections::HashSet;
 use weir_engine::error::{Error, ErrorKind, Retry};
@@ -90,22 +90,27 @@ fn name_once(cx: &RequestContext, id: &Text, seen: &mut HashSet<Text>) -> Result
     if seen.insert(id.clone()) { name(cx, id) } else { Err(repeated()) }
 }
 
-/// Returns the members of groups, which are unknown unless they have this type. They are read one
-/// at a time, because each is a copy that is not charged until its turn.
-fn memberships(
+/// Describes groups, which are unknown unless they have this type. `describe` adds the size of each
+/// to its last argument. They are read one at a time, because each is a copy that is not charged
+/// until its turn.
+async fn describe_all<T>(
     cx: &RequestContext,
     ids: Vec<Text>,
     of: GroupType,
-) -> impl Stream<Item = (Text, Result<Membership, GroupFailure>)> {
+    describe: impl Fn(Text, Result<Membership, GroupFailure>, &mut usize) -> T,
+) -> Result<Vec<T>, Close> {
+    check_elements(cx, ids.len())?;
     let mut seen = HashSet::new();
-    futures::stream::iter(ids).then(move |id| {
+    let found = futures::stream::iter(ids).then(move |id| {
         let group = name_once(cx, &id, &mut seen);
         async move {
             let found = async { cx.broker.groups.describe(&cx.session, &group?).await }.await;
             let unknown = || GroupError::UnknownGroup.into();
             (id, found.and_then(|m| if m.group_type() == of { Ok(m) } else { Err(unknown()) }))
         }
-    })
+    });
+    let mut bytes = 0;
+    collect(cx, found.map(|(id, found)| (describe(id, found, &mut bytes), bytes))).await
 }
 
 fn outcome<T>(cx: &RequestContext, result: &Result<T, GroupFailure>) -> Code {
@@ -117,38 +122,44 @@ fn each<T, F: Future>(all: Vec<T>, handle: impl FnMut(T) -> F) -> impl Stream<It
     futures::stream::iter(all).map(handle).buffered(CONCURRENT_MAX)
 }
 
-/// Collects the parts of an answer, each of which comes with the bytes of all so far. They are
-/// charged while the next one is awaited. Returns `None` if there is no memory for them.
-async fn collect<T>(cx: &RequestContext, parts: impl Stream<Item = (T, usize)>) -> Option<Vec<T>> {
+/// Collects the parts of a response, each of which comes with the bytes of all so far. They are
+/// charged while the next one is awaited. Fails if there is no memory for them.
+async fn collect<T>(
+    cx: &RequestContext,
+    parts: impl Stream<Item = (T, usize)>,
+) -> Result<Vec<T>, Close> {
     let (mut parts, mut all, mut held) = (std::pin::pin!(parts), Vec::new(), None);
     while let Some((part, bytes)) = parts.next().await {
         tokio::task::coop::consume_budget().await;
         all.push(part);
         if !cx.charge(&mut held, bytes) {
-            cx.count_refusal("KAFKA_FRAME");
-            return None;
+            return Err(close(cx, "KAFKA_FRAME"));
         }
     }
-    Some(all)
+    Ok(all)
 }
 
 /// Answers FindCoordinator.
 pub(crate) async fn find(
     cx: &RequestContext,
     request: FindCoordinatorRequest,
-) -> Reply<FindCoordinatorResponse> {
+) -> Result<FindCoordinatorResponse, Close> {
     let FindCoordinatorRequest { key, key_type, coordinator_keys } = request;
-    if is_too_long(cx, coordinator_keys.len()) {
-        return Reply::Close;
-    }
+    check_elements(cx, coordinator_keys.len())?;
     if cx.version >= 4 {
         let coordinators = each(coordinator_keys, |key| locate(cx, key, key_type)).collect().await;
-        return FindCoordinatorResponse { coordinators, ..Default::default() }.into();
+        return Ok(FindCoordinatorResponse { coordinators, ..Default::default() });
     }
     let Coordinator { node_id, host, port, error_code, error_message, .. } =
         locate(cx, key, key_type).await;
-    FindCoordinatorResponse { error_code, error_message, node_id, host, port, ..Default::default() }
-        .into()
+    Ok(FindCoordinatorResponse {
+        error_code,
+        error_message,
+        node_id,
+        host,
+        port,
+        ..Default::default()
+    })
 }
 
 async fn locate(cx: &RequestContext, key: Text, key_type: i8) -> Coordinator {
@@ -215,11 +226,8 @@ pub(crate) async fn list(cx: &RequestContext, request: ListGroupsRequest) -> Lis
 pub(crate) async fn describe(
     cx: &RequestContext,
     request: DescribeGroupsRequest,
-) -> Reply<DescribeGroupsResponse> {
-    if is_too_long(cx, request.groups.len()) {
-        return Reply::Close;
-    }
-    let described = |(group_id, found): (Text, Result<Membership, _>), bytes: &mut usize| {
+) -> Result<DescribeGroupsResponse, Close> {
+    let described = |group_id: Text, found: Result<Membership, _>, bytes: &mut usize| {
         let error_code = match found {
             Ok(membership) if *bytes < ANSWER_BYTES_MAX => {
                 *bytes += membership.members.iter().map(MemberRecord::bytes).sum::<usize>();
@@ -239,10 +247,8 @@ pub(crate) async fn describe(
         };
         DescribedGroup { group_id, error_code, ..Default::default() }
     };
-    let (found, mut bytes) = (memberships(cx, request.groups, GroupType::Classic), 0);
-    let groups = collect(cx, found.map(|found| (described(found, &mut bytes), bytes))).await;
-    let Some(groups) = groups else { return Reply::Close };
-    DescribeGroupsResponse { groups, ..Default::default() }.into()
+    let groups = describe_all(cx, request.groups, GroupType::Classic, described).await?;
+    Ok(DescribeGroupsResponse { groups, ..Default::default() })
 }
 
 fn described(group_id: Text, membership: Membership) -> DescribedGroup {
@@ -273,14 +279,12 @@ fn described(group_id: Text, membership: Membership) -> DescribedGroup {
 pub(crate) async fn delete(
     cx: &RequestContext,
     request: DeleteGroupsRequest,
-) -> Reply<DeleteGroupsResponse> {
-    if is_too_long(cx, request.groups_names.len()) {
-        return Reply::Close;
-    }
+) -> Result<DeleteGroupsResponse, Close> {
+    check_elements(cx, request.groups_names.len())?;
     let delete = |group_id: Text| async move {
         let error_code = outcome(cx, &ask(cx, &group_id, GroupRequest::Delete).await);
         DeletableGroupResult { group_id, error_code }
     };
     let results = each(request.groups_names, delete).collect().await;
-    DeleteGroupsResponse { results, ..Default::default() }.into()
+    Ok(DeleteGroupsResponse { results, ..Default::default() })
 }

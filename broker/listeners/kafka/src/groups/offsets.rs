@@ -3,9 +3,8 @@
 use super::members::caller;
 use super::{ANSWER_BYTES_MAX, ask, code, collect, each, name_once, outcome};
 use crate::codec::*;
-use crate::context::{Reply, RequestContext};
-use crate::partition::is_excessive;
-use crate::topics::is_too_long;
+use crate::context::RequestContext;
+use crate::limits::{Close, check_elements, check_partitions};
 use futures::StreamExt as _;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -43,10 +42,8 @@ fn place(topic: Result<(u64, u32), Code>, index: i32) -> Result<(u64, u32), Code
 pub(crate) async fn commit(
     cx: &RequestContext,
     request: OffsetCommitRequest,
-) -> Reply<OffsetCommitResponse> {
-    if is_too_long(cx, request.topics.len()) {
-        return Reply::Close;
-    }
+) -> Result<OffsetCommitResponse, Close> {
+    check_elements(cx, request.topics.len())?;
     let mut offsets = BTreeMap::new();
     let check = |topic: OffsetCommitRequestTopic| {
         let found = resolve(cx, &topic.name);
@@ -83,53 +80,36 @@ pub(crate) async fn commit(
     let error_code = outcome(cx, &ask(cx, &request.group_id, commit).await);
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     partitions.filter(|p| p.error_code == Code::NONE).for_each(|p| p.error_code = error_code);
-    OffsetCommitResponse { topics, ..Default::default() }.into()
+    Ok(OffsetCommitResponse { topics, ..Default::default() })
 }
 
 /// Answers OffsetFetch.
 pub(crate) async fn fetch_offsets(
     cx: &RequestContext,
     request: OffsetFetchRequest,
-) -> Reply<OffsetFetchResponse> {
+) -> Result<OffsetFetchResponse, Close> {
     let OffsetFetchRequest { group_id, topics, mut groups, require_stable: _ } = request;
     if cx.version < 8 {
-        let topic = |OffsetFetchRequestTopic { name, partition_indexes }| {
-            OffsetFetchRequestTopics { name, partition_indexes }
-        };
-        let topics = topics.map(|topics| topics.into_iter().map(topic).collect());
         groups.push(OffsetFetchRequestGroup { group_id, topics, ..Default::default() });
     }
     let topics = groups.iter().flat_map(|group| group.topics.iter().flatten());
     let partitions = topics.map(|topic| topic.partition_indexes.len().max(1));
-    if is_too_long(cx, groups.len()) || is_excessive(cx, partitions) {
-        return Reply::Close;
-    }
+    check_elements(cx, groups.len())?;
+    check_partitions(cx, partitions)?;
     let mut seen = HashSet::new();
     let read = |group: OffsetFetchRequestGroup| {
         let name = name_once(cx, &group.group_id, &mut seen);
         async move { (group, async { cx.broker.groups.stored(&cx.session, &name?).await }.await) }
     };
     let mut bytes = 0;
-    let answer = |(group, stored)| (fetched(cx, group, stored, &mut bytes), bytes);
-    let Some(mut groups) = collect(cx, each(groups, read).map(answer)).await else {
-        return Reply::Close;
-    };
-    let Some(only) = groups.pop_if(|_| cx.version < 8) else {
-        return OffsetFetchResponse { groups, ..Default::default() }.into();
-    };
-    let partition = |p: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
-        partition_index: p.partition_index,
-        committed_offset: p.committed_offset,
-        committed_leader_epoch: p.committed_leader_epoch,
-        metadata: p.metadata,
-        error_code: p.error_code,
-    };
-    let topic = |OffsetFetchResponseTopics { name, partitions }| OffsetFetchResponseTopic {
-        name,
-        partitions: partitions.into_iter().map(partition).collect(),
-    };
-    let topics = only.topics.into_iter().map(topic).collect();
-    OffsetFetchResponse { topics, error_code: only.error_code, ..Default::default() }.into()
+    let part = |(group, stored)| (fetched(cx, group, stored, &mut bytes), bytes);
+    let mut groups = collect(cx, each(groups, read).map(part)).await?;
+    Ok(match groups.pop_if(|_| cx.version < 8) {
+        Some(OffsetFetchResponseGroup { topics, error_code, .. }) => {
+            OffsetFetchResponse { topics, error_code, ..Default::default() }
+        }
+        None => OffsetFetchResponse { groups, ..Default::default() },
+    })
 }
 
 /// Returns the requested offsets of one group. `bytes` counts the offsets of the response.
@@ -149,11 +129,11 @@ fn fetched(
     let stored = stored.ok().flatten().map_or_else(Vec::new, visible);
     let stored: BTreeMap<&str, &[Offset]> =
         stored.iter().filter_map(|of| Some((cx.short_name(&of.topic)?, &of.offsets[..]))).collect();
-    let whole = |(name, offsets): (&&str, &&[Offset])| OffsetFetchRequestTopics {
+    let whole = |(name, offsets): (&&str, &&[Offset])| OffsetFetchRequestTopic {
         name: (*name).into(),
         partition_indexes: offsets.iter().map(|offset| offset.partition as i32).collect(),
     };
-    let topic = |OffsetFetchRequestTopics { name, partition_indexes }| {
+    let topic = |OffsetFetchRequestTopic { name, partition_indexes }| {
         let offsets = stored.get(&*name).copied().unwrap_or_default();
         let denial = cx
             .topic_name(&name)
@@ -166,7 +146,7 @@ fn fetched(
             let has_room = *bytes < ANSWER_BYTES_MAX;
             let found = at.ok().filter(|_| has_room).map(|at| &offsets[at]);
             *bytes += OFFSET_BYTES + found.map_or(0, |offset| offset.metadata.len());
-            OffsetFetchResponsePartitions {
+            OffsetFetchResponsePartition {
                 partition_index,
                 committed_offset: found.map_or(-1, |offset| offset.offset),
                 committed_leader_epoch: found.map_or(-1, |offset| offset.leader_epoch),
@@ -176,7 +156,7 @@ fn fetched(
                 error_code: if has_room { error_code } else { Code::INVALID_REQUEST },
             }
         };
-        OffsetFetchResponseTopics {
+        OffsetFetchResponseTopic {
             name,
             partitions: partition_indexes.into_iter().map(partition).collect(),
         }
@@ -193,10 +173,8 @@ fn fetched(
 pub(crate) async fn delete_offsets(
     cx: &RequestContext,
     request: OffsetDeleteRequest,
-) -> Reply<OffsetDeleteResponse> {
-    if is_excessive(cx, request.topics.iter().map(|topic| topic.partitions.len().max(1))) {
-        return Reply::Close;
-    }
+) -> Result<OffsetDeleteResponse, Close> {
+    check_partitions(cx, request.topics.iter().map(|topic| topic.partitions.len().max(1)))?;
     let (mut wanted, mut topics) = (Vec::new(), Vec::new());
     for OffsetDeleteRequestTopic { name, partitions } in request.topics {
         let found = resolve(cx, &name);
@@ -216,7 +194,7 @@ pub(crate) async fn delete_offsets(
         Ok(GroupAnswer::Each(results)) => results,
         other => {
             let error_code = outcome(cx, &other);
-            return OffsetDeleteResponse { error_code, ..Default::default() }.into();
+            return Ok(OffsetDeleteResponse { error_code, ..Default::default() });
         }
     };
     for (topic, result) in topics.iter_mut().zip(results) {
@@ -224,5 +202,5 @@ pub(crate) async fn delete_offsets(
         let existing = topic.partitions.iter_mut().filter(|p| p.error_code == Code::NONE);
         existing.for_each(|partition| partition.error_code = error_code);
     }
-    OffsetDeleteResponse { topics, ..Default::default() }.into()
+    Ok(OffsetDeleteResponse { topics, ..Default::default() })
 }

@@ -18,6 +18,7 @@ pub mod prometheus_stack;
 pub mod reach;
 pub mod render;
 pub mod security;
+pub mod steps;
 pub mod volumes;
 
 use anyhow::{Context as _, bail};

@@ -14,38 +14,40 @@ use weir_e2e::load::under_load;
 use weir_e2e::security::{
     access, cert_manager, certificates, migration, network_policy, outage, quotas, strangers,
 };
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, feature_levels, invalid, kafka, notes, reach};
+use weir_e2e::{
+    Kubernetes, LONG, NAMESPACE, faults, feature_levels, invalid, kafka, notes, reach, steps,
+};
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
     let mut k = Kubernetes::connect().await?;
     install(&mut k).await?;
-    chart_is_valid(&k).await?;
-    declare(&k).await?;
-    invalid_resources_are_refused(&k).await?;
-    publish_and_consume(&k).await?;
-    by_pattern_key_and_time(&k).await?;
-    kill_and_delete(&k).await?;
-    drift(&k).await?;
-    scale(&k).await?;
-    stop_and_resume(&k).await?;
-    if let Some(home) = k.home.clone() {
-        grow(&k).await?; // elsewhere volumes may not be able to
-        lose_volume(&k).await?;
-        drain_two(&k).await?;
-        lose_node(&k, &home).await?;
+    let k = &k;
+    let mut steps = steps![
+        chart_is_valid(k),
+        declare(k),
+        invalid_resources_are_refused(k),
+        publish_and_consume(k),
+        by_pattern_key_and_time(k),
+        kill_and_delete(k),
+        drift(k),
+        scale(k),
+        stop_and_resume(k),
+    ];
+    if let Some(home) = &k.home {
+        // elsewhere volumes may not be able to grow
+        steps.extend(steps![grow(k), lose_volume(k), drain_two(k), lose_node(k, home)]);
     }
     if std::env::var_os("WEIR_E2E_SCALE").is_some() {
-        thousand_topics(&k).await?;
+        steps.extend(steps![thousand_topics(k)]);
     }
-    other_namespace(&k).await?;
-    reinstall(&k).await?;
+    steps.extend(steps![other_namespace(k), reinstall(k)]);
     if let Some(home) = &k.home {
-        reach::run(&k, home).await?;
-        kafka::run(&k, home).await?;
+        steps.extend(steps![reach::run(k, home), kafka::run(k, home)]);
     }
-    remove(&k).await
+    steps.extend(steps![remove(k)]);
+    steps::run(k, steps).await
 }
 
 #[tokio::test]

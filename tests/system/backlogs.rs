@@ -1,26 +1,18 @@
 //! Limits of backlogs on three real processes, whose leader is killed.
 
 use crate::cluster::{
-    backlog, make_topic, make_topic_of, read_all, refreshed, spec, start, subscribe, weir,
+    backlog, make_topic, make_topic_of, publish_all, read_all, refreshed, spec, start, subscribe,
+    weir,
 };
 use std::sync::Mutex;
 use weir_client::consumer::Message;
-use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Error, Record};
 use weir_harness::{Cluster, eventually, eventually_is};
 use weir_proto::v1;
 
 async fn publish(client: &Client, count: u64, bytes: usize) -> Result<(), Error> {
-    let producer = Producer::open(client, "t", Options::default()).await?;
     let record = Record { value: Some(vec![b'x'; bytes].into()), ..Default::default() };
-    let mut receipts = Vec::new();
-    for _ in 0..count {
-        receipts.push(producer.send(record.clone()).await?);
-    }
-    for receipt in receipts {
-        receipt.await?;
-    }
-    Ok(())
+    publish_all(client, "t", (0..count).map(|_| record.clone())).await
 }
 
 /// Waits until the status of `t` has a property, and returns it.

@@ -1,11 +1,12 @@
 //! A message that no handler saw costs no delivery attempt, a dead letter that cannot return holds
 //! back no other, and waiting messages that do are reported.
 
-use crate::cluster::{delete_topic, make_topic, read_all, refreshed, spec, start, subscribe, weir};
+use crate::cluster::{
+    delete_topic, make_topic, next, publish_all, read_all, refreshed, spec, start, subscribe, weir,
+};
 use std::process::Command;
 use std::time::Duration;
 use tokio::time::timeout;
-use weir_client::producer::Producer;
 use weir_client::subscriber::{Options, Subscriber};
 use weir_client::{Client, Record};
 use weir_harness::{Cluster, PATIENCE, eventually_is, program};
@@ -25,14 +26,7 @@ async fn subscribe_once(client: &Client, topic: &str, ack_deadline_ms: Option<u6
 }
 
 async fn publish(client: &Client, topic: &str, count: usize, record: Record) {
-    let producer = Producer::open(client, topic, Default::default()).await.unwrap();
-    let mut outcomes = Vec::new();
-    for _ in 0..count {
-        outcomes.push(producer.send(record.clone()).await.unwrap());
-    }
-    for outcome in outcomes {
-        outcome.await.unwrap();
-    }
+    publish_all(client, topic, vec![record; count]).await.unwrap();
 }
 
 async fn until_dead(client: &Client, count: usize) {
@@ -44,8 +38,7 @@ async fn take(client: &Client, count: usize) -> Vec<u64> {
     let mut subscriber = Subscriber::open(client, "s", Default::default()).await.unwrap();
     let mut offsets = Vec::new();
     for _ in 0..count {
-        let next = timeout(PATIENCE, subscriber.next()).await.expect("a message is missing");
-        let delivered = next.unwrap().unwrap();
+        let delivered = next(&mut subscriber).await;
         assert_eq!(delivered.message.delivery_attempt, 1);
         offsets.push(delivered.message.offset);
         delivered.ack();
@@ -105,8 +98,7 @@ async fn run_until_poisoned(cluster: &Cluster, poison: u64) -> Vec<u64> {
         let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
         let mut seen = Vec::new();
         loop {
-            let next = timeout(PATIENCE, subscriber.next()).await.expect("a message is missing");
-            let delivered = next.unwrap().unwrap();
+            let delivered = next(&mut subscriber).await;
             seen.push(delivered.message.offset);
             if delivered.message.offset == poison {
                 return (seen, subscriber, delivered);
@@ -190,7 +182,7 @@ async fn refuse(client: &Client, count: usize) {
     refreshed(client).await;
     let mut subscriber = Subscriber::open(client, "s", Default::default()).await.unwrap();
     for _ in 0..count {
-        timeout(PATIENCE, subscriber.next()).await.unwrap().unwrap().unwrap().nack(None);
+        next(&mut subscriber).await.nack(None);
     }
     subscriber.close().await;
 }

@@ -131,17 +131,13 @@ async fn without_a_majority_nothing_is_acknowledged_and_no_acknowledged_record_i
     );
     // an announced leader is forgotten shortly after its broker has failed
     eventually("the remaining broker reports that it is not ready", async || {
-        let (ready, metrics) = (cluster.get(2, "/readyz").await.unwrap(), cluster.metrics(2).await);
-        let leaderless = metrics
-            .lines()
-            .find_map(|l| l.strip_prefix("weir_partitions_leaderless "))
-            .map(str::to_owned);
+        let ready = cluster.get(2, "/readyz").await.unwrap();
+        let leaderless = cluster.metric(2, "weir_partitions_leaderless ").await;
         // three partitions, and the metadata group
-        let right = ready.contains("503") && leaderless.as_deref() == Some("4");
-        if right { Ok(()) } else { Err((ready, leaderless)) }
+        if ready.contains("503") && leaderless == 4.0 { Ok(()) } else { Err((ready, leaderless)) }
     })
     .await;
-    let (cluster, client) = launch(cluster.kill_all());
+    let (_cluster, client) = launch(cluster.kill_all());
     make_topic(&client, "t", 3, 3).await;
     publish(&client, "other", within).await.expect_err("the topic does not exist");
     check(&client, "t", 3, &seen).await;
@@ -225,10 +221,8 @@ async fn the_leader_replaces_a_torn_unsynced_tail() {
     make_topic(&client, "t", 3, 3).await;
     in_sync(&client, "t", 3).await;
     check(&client, "t", 3, &seen).await;
-    let counted = cluster.metrics(1).await;
-    let torn =
-        counted.lines().find_map(|l| l.strip_prefix("weir_torn_tail_bytes ")?.parse::<u64>().ok());
-    assert!(torn >= Some(TORN.len() as u64), "the torn tail is counted: {torn:?}");
+    let torn = cluster.metric(1, "weir_torn_tail_bytes ").await;
+    assert!(torn >= TORN.len() as f64, "the torn tail is counted: {torn}");
     println!("one of three lost power: {cut:?}, all replicas are whole again");
 }
 

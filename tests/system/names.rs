@@ -2,8 +2,8 @@
 //! re-created under the same name is a different topic for its earlier clients.
 
 use crate::cluster::{
-    change, delete_subscription, delete_topic, empty, make_topic, read_all, refreshed, spec, start,
-    subscribe, weir,
+    change, delete_subscription, delete_topic, empty, make_topic, next, read_all, refreshed, spec,
+    start, subscribe, weir,
 };
 use std::time::{Duration, Instant, SystemTime};
 use tonic::Code;
@@ -371,8 +371,7 @@ async fn acks_seeks_and_cancellations_for_the_earlier_topic_do_not_affect_a_re_c
     let (before, now) = recreate(&client, "t.one").await;
     assert_eq!((old.topic_id, far[0].topic_id), (before, before));
     publish(&client, "t.one", &["new"]).await;
-    let delivered =
-        tokio::time::timeout(PATIENCE, reader.next()).await.expect("in time").unwrap().unwrap();
+    let delivered = next(&mut reader).await;
     assert_eq!((delivered.message.topic_id, delivered.message.offset), (now, old.offset));
     let offsets = vec![v1::OffsetRange { start: old.offset, end: old.offset + 1 }];
     let stale = v1::AcknowledgeRequest {
@@ -427,9 +426,7 @@ async fn answers_to_the_earlier_subscription_do_not_affect_a_re_created_one() {
     let mut reader = Subscriber::open(&client, "s", Default::default()).await.unwrap();
     let mut held = Vec::new();
     for _ in 0..2 {
-        held.push(
-            tokio::time::timeout(PATIENCE, reader.next()).await.expect("in time").unwrap().unwrap(),
-        );
+        held.push(next(&mut reader).await);
     }
     drop(reader);
     let old =
@@ -588,7 +585,7 @@ async fn a_topic_with_a_name_of_kafka_is_used_like_any_other() {
     assert!(values(&client, other_case).await.is_empty());
     for name in ["one", "many"] {
         let mut reader = Subscriber::open(&client, name, Default::default()).await.unwrap();
-        let first = tokio::time::timeout(PATIENCE, reader.next()).await.unwrap().unwrap().unwrap();
+        let first = next(&mut reader).await;
         assert_eq!(*first.message.topic, format!("default/{topic}"));
     }
     delete_topic(&client, topic).await;

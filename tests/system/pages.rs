@@ -5,14 +5,13 @@ use prost::Message as _;
 use std::cell::RefCell;
 use std::path::Path;
 use std::process::Command as Process;
-use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 use weir_broker::Running;
 use weir_core::machine::metadata::command::{
     ApplySubscription, ApplyTopic, Command, CommandKind, Placement,
 };
 use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
-use weir_harness::{PATIENCE, broker_config, eventually, program};
+use weir_harness::{PATIENCE, broker_config, eventually, eventually_is, program};
 use weir_peer::formation::Identity;
 use weir_proto::v1::metadata_client::MetadataClient;
 use weir_proto::{pages, v1};
@@ -155,17 +154,10 @@ async fn metadata_of_thousands_of_topics_and_subscriptions_reaches_clients_with_
         (vec![], described.partitions.len()),
         ((0..TOPICS).map(name).collect(), TOPICS + PARTITIONS - 1),
     ] {
-        let begun = Instant::now();
-        loop {
-            // partitions are missing while their broker has not announced its address or does not
-            // answer in time
-            let seen = weir.describe(&topics).await.map(|statuses| statuses.len());
-            if matches!(seen, Ok(seen) if seen == count) {
-                break;
-            }
-            assert!(begun.elapsed() < PATIENCE, "{seen:?} of {count}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        // partitions are missing while their broker has not announced its address or does not
+        // answer in time
+        let seen = async || weir.describe(&topics).await.map(|statuses| statuses.len()).ok();
+        eventually_is("all are described", Some(count), seen).await;
     }
     for (kind, count) in [("topic", TOPICS), ("subscription", SUBSCRIPTIONS)] {
         let list =

@@ -2,7 +2,7 @@
 //! consumer leaves, so they never become dead letters.
 
 use crate::cluster;
-use crate::cluster::{make_topic, read_all, spec, subscribe, weir};
+use crate::cluster::{make_topic, next, read_all, spec, subscribe, weir};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 use weir_client::producer::{Options, Producer};
@@ -38,10 +38,7 @@ async fn begin(cluster: &Cluster, partitions: u32, keys: u64) -> Client {
 async fn take_rest(client: &Client, left: u64) {
     let mut rest = Subscriber::open(client, "s", Default::default()).await.unwrap();
     for _ in 0..left {
-        let next = tokio::time::timeout(PATIENCE, rest.next())
-            .await
-            .expect("a message that was not acknowledged is missing");
-        let delivered = next.unwrap().unwrap();
+        let delivered = next(&mut rest).await;
         assert_eq!(delivered.message.delivery_attempt, 1, "offset {}", delivered.message.offset);
         delivered.ack();
     }
@@ -116,8 +113,7 @@ async fn a_subscriber_requests_only_wanted_messages_and_releases_the_rest_when_i
     let client = begin(&cluster, 1, COUNT).await;
     for close in [true, false, true, false] {
         let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
-        let seen =
-            tokio::time::timeout(PATIENCE, subscriber.next()).await.unwrap().unwrap().unwrap();
+        let seen = next(&mut subscriber).await;
         assert_eq!(seen.message.delivery_attempt, 1, "offset {}", seen.message.offset);
         seen.ack();
         if close {
@@ -136,8 +132,7 @@ async fn a_subscriber_requests_only_wanted_messages_and_releases_the_rest_when_i
 async fn take(subscriber: &mut Subscriber, count: u64) -> Vec<Delivered> {
     let mut held = Vec::new();
     for _ in 0..count {
-        let next = tokio::time::timeout(PATIENCE, subscriber.next()).await;
-        held.push(next.expect("a message that is wanted is delivered").unwrap().unwrap());
+        held.push(next(subscriber).await);
     }
     held
 }

@@ -2,19 +2,18 @@
 //! failovers, filters, rate limits, and request and reply.
 
 use crate::cluster::{
-    backlog, empty, make_topic, read_all, refreshed, spec, start, start_with_partitions, subscribe,
-    weir,
+    backlog, empty, launch, make_topic, number, publish_all, read_all, refreshed, spec,
+    start_with_partitions, subscribe, weir,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use weir_client::consumer::Message;
-use weir_client::producer::{Options, Producer};
 use weir_client::requester::{Requester, reply};
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Error, Record};
-use weir_harness::{PATIENCE, eventually, eventually_is};
+use weir_harness::{Cluster, PATIENCE, eventually, eventually_is};
 use weir_proto::v1;
 
 fn numbered(number: u64) -> Record {
@@ -28,19 +27,8 @@ fn numbered(number: u64) -> Record {
     }
 }
 
-fn number(message: &Message) -> u64 {
-    std::str::from_utf8(message.record.value.as_ref().unwrap()).unwrap().parse().unwrap()
-}
-
 async fn publish(client: &Client, topic: &str, numbers: std::ops::Range<u64>) {
-    let producer = Producer::open(client, topic, Options::default()).await.unwrap();
-    let mut under_way = Vec::new();
-    for at in numbers {
-        under_way.push(producer.send(numbered(at)).await.unwrap());
-    }
-    for outcome in under_way {
-        outcome.await.unwrap();
-    }
+    publish_all(client, topic, numbers.map(numbered)).await.unwrap();
 }
 
 /// Consumes messages until `stop` is set. Messages selected by `poison` are refused, the others are
@@ -137,11 +125,7 @@ async fn every_message_is_acknowledged_or_becomes_one_dead_letter_while_leaders_
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
     let mut redriven = BTreeSet::new();
     while redriven.len() < bad.len() {
-        let next = tokio::time::timeout(PATIENCE, subscriber.next())
-            .await
-            .expect("a redriven message")
-            .unwrap()
-            .unwrap();
+        let next = crate::cluster::next(&mut subscriber).await;
         redriven.insert(number(&next.message));
         next.ack();
     }
@@ -212,17 +196,15 @@ async fn a_redrive_returns_each_letter_once_from_the_present_and_former_dead_let
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_of_delivery_attempts_survives_the_leader() {
-    let (cluster, client) = start(3).await;
+    // leadership would return to a restarted broker, and lose a count that is not in the log yet
+    let (cluster, client) = launch(Cluster::builder().brokers(3).arg("--no-restart"));
+    make_topic(&client, "t", 1, 3).await;
     subscribe(&client, "s", spec("t", v1::SubscriptionMode::Failover)).await.unwrap();
     publish(&client, "t", 0..1).await;
     let mut subscriber = Subscriber::open(&client, "s", Default::default()).await.unwrap();
     let mut deliveries = Vec::new();
     for at in 0..4 {
-        let next = tokio::time::timeout(PATIENCE, subscriber.next())
-            .await
-            .expect("the message is redelivered")
-            .unwrap()
-            .unwrap();
+        let next = crate::cluster::next(&mut subscriber).await;
         deliveries.push(next.message.delivery_attempt);
         if at != 1 {
             next.nack(Some(Duration::from_millis(300)));
@@ -252,10 +234,7 @@ async fn the_number_of_delivery_attempts_survives_the_leader() {
         };
         assert_eq!(calls.acknowledge(barrier).await.unwrap().into_inner().acknowledged, 0);
         drop(next);
-        let cluster_now = client.cluster();
-        let name =
-            &cluster_now.metadata.brokers.iter().find(|b| b.client_address == leader).unwrap().name;
-        cluster.kill(name);
+        cluster.kill(&crate::cluster::leader(&client, "t").await.1);
     }
     assert_eq!(deliveries, [1, 2, 3, 4]);
 }
@@ -288,11 +267,7 @@ async fn filters_select_messages_and_rates_limit_delivery() {
         let mut subscriber = Subscriber::open(&client, name, Default::default()).await.unwrap();
         let mut seen = Vec::new();
         while seen.len() < 500 {
-            let next = tokio::time::timeout(PATIENCE, subscriber.next())
-                .await
-                .expect("half of the messages arrive")
-                .unwrap()
-                .unwrap();
+            let next = crate::cluster::next(&mut subscriber).await;
             seen.push(number(&next.message));
             next.ack();
         }
@@ -306,11 +281,7 @@ async fn filters_select_messages_and_rates_limit_delivery() {
     let begun = Instant::now();
     let mut subscriber = Subscriber::open(&client, "slow", Default::default()).await.unwrap();
     for _ in 0..400 {
-        let next = tokio::time::timeout(PATIENCE, subscriber.next())
-            .await
-            .expect("slowly")
-            .unwrap()
-            .unwrap();
+        let next = crate::cluster::next(&mut subscriber).await;
         next.ack();
     }
     // 400 messages at a rate of 200 per second, with a burst of 20: a lower bound that does not

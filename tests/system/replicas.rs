@@ -3,8 +3,8 @@
 
 use crate::cluster;
 use crate::cluster::{
-    change, empty, in_sync, launch, make_topic, make_topic_of, metadata_shows,
-    preferred_replicas_lead, refreshed, replaced_stores, start, start_with_partitions,
+    change, empty, in_sync, launch, make_topic, make_topic_of, metadata_shows, next,
+    preferred_replicas_lead, publish_all, refreshed, replaced_stores, start, start_with_partitions,
 };
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -17,21 +17,12 @@ use weir_proto::v1;
 
 /// Publishes `count` values of `bytes` each, and waits for their acknowledgements.
 async fn publish(client: &Client, topic: &str, count: u64, bytes: usize) {
-    let producer = Producer::open(client, topic, Options::default()).await.unwrap();
-    let mut under_way = Vec::new();
-    for at in 0..count {
+    let record = |at| {
         let mut value = format!("{at} ").into_bytes();
         value.resize(bytes, b'.');
-        under_way.push(
-            producer
-                .send(Record { value: Some(value.into()), ..Default::default() })
-                .await
-                .unwrap(),
-        );
-    }
-    for outcome in under_way {
-        outcome.await.unwrap();
-    }
+        Record { value: Some(value.into()), ..Default::default() }
+    };
+    publish_all(client, topic, (0..count).map(record)).await.unwrap();
 }
 
 /// Reads a topic of one partition. Returns the number of occurrences of each value, or the first
@@ -461,10 +452,7 @@ async fn producers_and_subscribers_follow_a_topic_that_grows() {
             ..Default::default()
         };
         producer.send(record).await.unwrap().await.unwrap();
-        let next = tokio::time::timeout(PATIENCE, subscriber.next())
-            .await
-            .expect("what was published comes");
-        let delivered = next.unwrap().unwrap();
+        let delivered = next(&mut subscriber).await;
         partitions.insert(delivered.message.partition);
         delivered.ack();
         assert!(Instant::now() < end, "still {partitions:?}");

@@ -3,7 +3,7 @@
 
 use crate::cluster::endpoint::endpoint;
 use crate::cluster::{
-    backlog, empty, make_topic, read_all, spec, start, start_with_partitions, subscribe, weir,
+    backlog, empty, make_topic, next, read_all, spec, start, start_with_partitions, subscribe, weir,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,11 +41,6 @@ async fn prints(cluster: &Cluster, args: &[&str], right: impl Fn(&serde_json::Va
 
 fn value(delivered: &Delivered) -> String {
     String::from_utf8(delivered.message.record.value.clone().unwrap().to_vec()).unwrap()
-}
-
-async fn next(subscriber: &mut Subscriber) -> Delivered {
-    let next = tokio::time::timeout(PATIENCE, subscriber.next()).await.expect("a message in time");
-    next.expect("an open subscription").unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

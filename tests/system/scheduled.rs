@@ -2,14 +2,14 @@
 //! becomes of the leaders.
 
 use crate::cluster::power::Power;
-use crate::cluster::{delete_topic, launch, make_topic, read_all, start};
+use crate::cluster::{delete_topic, launch, make_topic, number, read_all, start};
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use weir_client::consumer::{Message, read_partition};
 use weir_client::schedule::{cancel, schedule};
 use weir_client::{Error, Record, proto as v1};
-use weir_harness::{Cluster, PATIENCE, eventually_is, setting};
+use weir_harness::{Cluster, PATIENCE, eventually, eventually_is, setting};
 
 fn ms(at: SystemTime) -> u64 {
     at.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
@@ -21,10 +21,6 @@ fn numbered(number: u64) -> Record {
         value: Some(number.to_string().into()),
         ..Default::default()
     }
-}
-
-fn number(message: &Message) -> u64 {
-    std::str::from_utf8(message.record.value.as_ref().unwrap()).unwrap().parse().unwrap()
 }
 
 /// How late the messages came, ms, sorted; none may come early.
@@ -96,15 +92,11 @@ async fn scheduled_messages_are_published_once_when_due_although_leaders_are_kil
         tokio::time::sleep(Duration::from_millis(3_500)).await;
     }
     due.retain(|number, _| !is_cancelled(number));
-    let end = Instant::now() + PATIENCE;
-    let messages = loop {
+    let messages = eventually("all have come", async || {
         let messages = read_all(&client, "t", 2).await;
-        if messages.len() >= due.len() {
-            break messages;
-        }
-        assert!(Instant::now() < end, "{} of {}", messages.len(), due.len());
-        tokio::time::sleep(Duration::from_millis(500)).await;
-    };
+        if messages.len() >= due.len() { Ok(messages) } else { Err((messages.len(), due.len())) }
+    })
+    .await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(read_all(&client, "t", 2).await.len(), due.len(), "each once");
     let mut seen: Vec<u64> = messages.iter().map(number).collect();

@@ -296,9 +296,7 @@ async fn suggested_policies_allow_what_mode_audit_has_seen_and_nothing_else() {
         }
     };
     work();
-    let metrics = secure.cluster.metrics(0).await;
-    let mut counts = metrics.lines().filter(|l| l.starts_with("weir_access_would_deny_total"));
-    assert!(counts.any(|line| !line.ends_with(" 0")));
+    assert!(secure.cluster.metric(0, "weir_access_would_deny_total").await > 0.0);
     let policies = secure.expect("access suggest AS_ADMIN", 0, "billing/job");
     print!("{policies}");
     secure.write("suggested.yaml", &policies);

@@ -2,7 +2,8 @@
 //! and messages are pulled by stream or by single calls.
 
 use crate::cluster::{
-    backlog, empty, make_subscription, make_topic, start, start_with_partitions, subscribe, weir,
+    backlog, empty, make_subscription, make_topic, publish_all, start, start_with_partitions,
+    subscribe, weir,
 };
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
@@ -285,16 +286,9 @@ async fn messages_are_taken_refused_extended_and_acknowledged_one_call_at_a_time
 async fn large_messages_get_through_to_a_consumer_with_much_credit() {
     let (cluster, client) = start(1).await;
     make_subscription(&client, "s", "t", SubscriptionMode::Shared).await;
-    let producer = Producer::open(&client, "t", Options::default()).await.unwrap();
     const COUNT: u64 = 400;
-    let mut under_way = Vec::new();
-    for _ in 0..COUNT {
-        let record = Record { value: Some(vec![7; 100 << 10].into()), ..Default::default() };
-        under_way.push(producer.send(record).await.unwrap());
-    }
-    for outcome in under_way {
-        outcome.await.unwrap();
-    }
+    let record = Record { value: Some(vec![7; 100 << 10].into()), ..Default::default() };
+    publish_all(&client, "t", vec![record; COUNT as usize]).await.unwrap();
     let mut pull = Pull::open(&client, "s", "t", 0, "m", 10_000).await.unwrap();
     let (mut seen, begun) = (std::collections::BTreeSet::new(), Instant::now());
     while seen.len() < COUNT as usize {

@@ -7,7 +7,7 @@ use crate::{ADDRESS, context, ready_cluster};
 use kube::runtime::reflector;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use std::time::Duration;
+use weir_harness::eventually;
 use weir_operator::brokers::Brokers;
 use weir_operator::context::Context;
 use weir_operator::tokens::revocation;
@@ -56,14 +56,10 @@ async fn the_controllers_use_only_the_watched_namespaces_and_continue_if_one_is_
     let mut context = context(&server, Brokers::at("127.0.0.1:1"));
     watch(&mut context, &["shop", "bank", "gone"]);
     let status = |namespace| server.get(&path(namespace)).unwrap()["status"].clone();
-    let reconciled = async {
-        while status("shop").is_null() || status("bank").is_null() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
+    let has_status = async || !status("shop").is_null() && !status("bank").is_null();
     tokio::select! {
         () = Box::pin(serve::controllers(context, Arc::default())) => panic!("they have ended"),
-        ended = tokio::time::timeout(Duration::from_secs(60), reconciled) => ended.unwrap(),
+        () = eventually("both are reconciled", has_status) => {}
     }
     let message = |namespace| {
         let topic = server.get(&path(namespace)).unwrap();

@@ -7,9 +7,9 @@ use crate::{ADDRESS, ready_cluster};
 use kube::runtime::reflector;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use std::time::Duration;
 use tonic::Code;
 use weir_crds::StreamCluster;
+use weir_harness::eventually;
 use weir_operator::conditions::ConditionUpdate;
 use weir_operator::reason::Reason;
 use weir_operator::signing_keys::SigningKeys;
@@ -139,19 +139,10 @@ async fn accounts_are_revoked_if_they_are_deleted_while_the_operator_is_down_or_
     let ((policies, _p), (users, _u)) = (reflector::store(), reflector::store());
     tokio::spawn(async move { upkeep::run(&context, policies, users).await });
     let is_revoked = |uid: &str| shop.brokers.state().security.revoked.contains(&uid.into());
-    let until_revoked = async |uid| {
-        while !is_revoked(uid) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    let all = async {
-        until_revoked("recreated").await;
-        until_revoked("deleted").await;
-        shop.brokers.state().security.fails = Some(Code::Unavailable);
-        shop.server.announce(ACCOUNTS, "DELETED", account("unused"));
-        until_revoked("unused").await;
-    };
-    tokio::time::timeout(Duration::from_secs(60), all).await.unwrap();
+    eventually("both are revoked", async || is_revoked("recreated") && is_revoked("deleted")).await;
+    shop.brokers.state().security.fails = Some(Code::Unavailable);
+    shop.server.announce(ACCOUNTS, "DELETED", account("unused"));
+    eventually("it is revoked", async || is_revoked("unused")).await;
     shop.server.forbid(path);
     assert!(revocation::compare(&shop.context, ADDRESS).await.is_err());
     assert!(!is_revoked("current"), "an account that cannot be read is not revoked");
@@ -161,26 +152,21 @@ async fn accounts_are_revoked_if_they_are_deleted_while_the_operator_is_down_or_
 async fn beyond_the_limit_a_deleted_account_is_revoked_only_once_brokers_have_seen_it() {
     let (shop, deletions) = (Shop::new().await, revocation::Deletions::new(1));
     let revoked = || shop.brokers.state().security.revoked.clone();
-    let until = async |holds: &dyn Fn() -> bool| {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
     let all = async {
         for uid in ["first", "unused", "used"] {
             shop.server.announce(ACCOUNTS, "DELETED", account(uid));
-            until(&|| !shop.server.has_announcements()).await;
+            eventually("it is watched", async || !shop.server.has_announcements()).await;
         }
         // with this name no comparison finds it
         let seen = [("used".to_owned(), String::new())];
         shop.brokers.state().security.report.service_accounts = seen.into();
-        until(&|| revoked().len() >= 2).await;
+        eventually("two are revoked", async || revoked().len() >= 2).await;
     };
     tokio::select! {
         biased;
         () = deletions.revoke_at(&shop.context, ADDRESS) => {}
         () = deletions.watch(&shop.context) => {}
-        ended = tokio::time::timeout(Duration::from_secs(60), all) => ended.unwrap(),
+        () = all => {}
     }
     assert_eq!(revoked(), ["first", "used"]);
 }

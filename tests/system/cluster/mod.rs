@@ -11,8 +11,10 @@ use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::time::Instant;
 use weir_client::consumer::{From, Message, read_partition};
+use weir_client::producer::Producer;
+use weir_client::subscriber::{Delivered, Subscriber};
 use weir_client::transport::Transport;
-use weir_client::{Client, Error};
+use weir_client::{Client, Error, Record};
 use weir_harness::{Builder, Cluster, PATIENCE, Spawned, eventually, eventually_blocking};
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
@@ -234,6 +236,31 @@ pub(crate) fn good(cluster: &Cluster, args: &[&str], input: impl AsRef<[u8]>) ->
     let (code, out, err) = run(cluster, args, input);
     assert_eq!(code, 0, "weir {args:?}: {err}");
     out
+}
+
+/// Sends all records at once, and waits for their acknowledgements.
+pub(crate) async fn publish_all(
+    client: &Client,
+    topic: &str,
+    records: impl IntoIterator<Item = Record>,
+) -> Result<(), Error> {
+    let producer = Producer::open(client, topic, Default::default()).await?;
+    let mut receipts = Vec::new();
+    for record in records {
+        receipts.push(producer.send(record).await?);
+    }
+    futures::future::try_join_all(receipts).await.map(drop)
+}
+
+/// Returns the next message of a subscription.
+pub(crate) async fn next(subscriber: &mut Subscriber) -> Delivered {
+    let next = tokio::time::timeout(PATIENCE, subscriber.next()).await.expect("a message arrives");
+    next.expect("the subscription is open").unwrap()
+}
+
+/// Returns the number that is the value of a message.
+pub(crate) fn number(message: &Message) -> u64 {
+    std::str::from_utf8(message.record.value.as_ref().unwrap()).unwrap().parse().unwrap()
 }
 
 /// Returns all messages of a topic by partition, from the beginning to the current end.

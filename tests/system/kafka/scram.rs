@@ -17,8 +17,7 @@ const MANIFESTS: &str = "{apiVersion: weir.dev/v1alpha1, kind: StreamUser, metad
 
 async fn refusals(brokers: &Brokers) -> u64 {
     let series = r#"weir_authentication_total{method="scram",result="failed"} "#;
-    let metrics = brokers.cluster.metrics(0).await;
-    metrics.lines().find_map(|line| line.strip_prefix(series)?.parse().ok()).unwrap_or(0)
+    brokers.cluster.metric(0, series).await as u64
 }
 
 /// Returns a topic as the user `default/erp` reaches it.

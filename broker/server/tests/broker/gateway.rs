@@ -349,7 +349,7 @@ async fn pulls_wait_for_all_partitions_and_each_ack_id_has_its_own_outcome() {
         AckId { lease: id.lease ^ 1, ..id },
         id,
     ];
-    let nack = Settlement::Nack { delay: Some(Duration::ZERO) };
+    let nack = Settlement::Nack { delay_ms: Some(0) };
     assert_eq!(c.settle(ids, nack).await, [expired, expired, expired, None]);
     let again = handed_out(b.pull(7).await);
     assert_eq!((again.len(), again[0].offset, again[0].delivery_attempt), (1, id.offset, 2));
@@ -392,14 +392,11 @@ async fn only_a_lost_consumer_counts_deliveries_and_only_those_that_it_was_hande
     for client in &clients {
         client.publish(TOPIC, [keyed(1)]).await;
         for (step, attempt) in [("close", 1), ("unseen", 1), ("lose", 1), ("ack", 2)] {
-            let mut opened = None;
-            eventually("the earlier consumer has left", async || {
-                opened = client.open(step, 1).await.ok();
-                opened.is_some()
+            let mut receiver = eventually("the earlier consumer has left", async || {
+                client.open(step, 1).await.ok()
             })
             .await;
             assert_eq!(client.open("other", 1).await.err().unwrap().kind, ErrorKind::Exclusive);
-            let mut receiver = opened.unwrap();
             let received = receiver.next().await.unwrap();
             assert_eq!(received.messages[0].delivery_attempt, attempt, "{step}");
             receiver.set_clean(step == "close");

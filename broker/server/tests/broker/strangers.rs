@@ -463,20 +463,17 @@ async fn an_offset_removed_by_retention_and_a_decompression_bomb_are_refused() {
     for _ in 0..50 {
         publisher.publish(publish(vec![7; 900_000])).await.unwrap();
     }
-    let begun = Instant::now();
     let mut log = v1::log_client::LogClient::new(channel.clone());
     let fetch =
         v1::FetchRequest { topic: "t".into(), offset: 0, partition: Some(0), ..Default::default() };
-    let (start, refusal) = loop {
+    let (start, refusal) = eventually("retention removes records", async || {
         let start = status(&mut metadata).await.start_offset;
         let fetched = log.fetch(fetch.clone()).await;
         // retention may have removed more records meanwhile
-        if start > 0 && status(&mut metadata).await.start_offset == start {
-            break (start, fetched.unwrap_err());
-        }
-        assert!(begun.elapsed() < PATIENCE, "retention removed nothing");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    };
+        let stays = start > 0 && status(&mut metadata).await.start_offset == start;
+        stays.then(|| (start, fetched.unwrap_err()))
+    })
+    .await;
     assert_eq!(refusal.code(), Code::OutOfRange);
     assert!(refusal.message().contains(&format!("{start} to 50")), "{}", refusal.message());
     // batches of some kilobytes that decompress to 33 MiB cannot be delivered, and are refused

@@ -33,16 +33,13 @@ async fn attach(
     let open =
         v1::PullOpen { subscription, consumer, partition, messages: true, ..Default::default() };
     let first = v1::PullRequest { open: Some(open), credit_messages: 100, ..Default::default() };
-    let mut attached = None;
     eventually("the consumer attaches", async || {
         let (requests, stream) = mpsc::unbounded();
         requests.unbounded_send(first.clone()).unwrap();
         let mut subscriber = v1::subscriber_client::SubscriberClient::new(caller());
-        attached = subscriber.streaming_pull(stream).await.ok().map(|r| (Open::of(r), requests));
-        attached.is_some()
+        subscriber.streaming_pull(stream).await.map(|r| (Open::of(r), requests))
     })
-    .await;
-    attached.unwrap()
+    .await
 }
 
 /// Offset and delivery attempt of the first message in the next response that has one.

@@ -61,14 +61,12 @@ async fn call<R: Request>(
     (version, request): (i16, &R),
     code: impl Fn(&R::Response) -> Code,
 ) -> R::Response {
-    let mut answer = None;
     eventually("the coordinator answers", async || {
-        let Some(at) = find(brokers).await else { return false };
-        answer = Some(Client::of(&brokers[at]).await.call(version, request).await);
-        answer.as_ref().is_some_and(|answer| !is_moving(code(answer)))
+        let response =
+            Client::of(&brokers[find(brokers).await?]).await.call(version, request).await;
+        (!is_moving(code(&response))).then_some(response)
     })
-    .await;
-    answer.unwrap()
+    .await
 }
 
 async fn find(brokers: &[Running]) -> Option<usize> {
@@ -281,13 +279,8 @@ async fn offsets_belong_to_existing_partitions_and_end_with_their_topic() {
 }
 
 async fn stop_coordinator(trio: &mut Trio) {
-    let mut at = None;
-    eventually("the group has a coordinator", async || {
-        at = find(&trio.brokers).await;
-        at.is_some()
-    })
-    .await;
-    trio.stop_broker(at.unwrap()).await;
+    let at = eventually("the group has a coordinator", async || find(&trio.brokers).await).await;
+    trio.stop_broker(at).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -375,7 +368,7 @@ async fn an_answer_about_several_groups_does_not_grow_without_its_memory() {
     let broker = single().await;
     offsets(std::slice::from_ref(&broker.running)).await; // waits for the coordinator
     let of = |id: &str| {
-        let topic = OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0; 499] };
+        let topic = OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0; 499] };
         let (group_id, topics) = (id.into(), Some(vec![topic]));
         OffsetFetchRequestGroup { group_id, topics, ..Default::default() }
     };

@@ -110,16 +110,13 @@ impl Client {
 
     /// Repeats a request until it returns a message.
     pub(super) async fn next(&self, request: v2::ReceiveMessageRequest) -> SystemProperties {
-        let mut found = None;
         eventually("a message arrives", async || {
             let parts: Vec<v2::ReceiveMessageResponse> =
                 self.call("ReceiveMessage", request.clone()).await.unwrap();
             println!("ReceiveMessage: {:?}", parts[0].status);
-            found = parts.into_iter().find_map(|part| part.message?.system_properties);
-            found.is_some()
+            parts.into_iter().find_map(|part| part.message?.system_properties)
         })
-        .await;
-        found.unwrap()
+        .await
     }
 
     /// Opens a telemetry stream, which lasts until the second value is dropped.

@@ -22,8 +22,11 @@ pub(crate) fn create(request: CreateAclsRequest) -> CreateAclsResponse {
 
 /// Handles DeleteAcls.
 pub(crate) fn delete(request: DeleteAclsRequest) -> DeleteAclsResponse {
-    let (error_code, error_message) = (CODE, message());
-    let refusal = DeleteAclsFilterResult { error_code, error_message, matching_acls: Vec::new() };
+    let refusal = DeleteAclsFilterResult {
+        error_code: CODE,
+        error_message: message(),
+        matching_acls: Vec::new(),
+    };
     let filter_results = vec![refusal; request.filters.len()];
     DeleteAclsResponse { filter_results, ..Default::default() }
 }

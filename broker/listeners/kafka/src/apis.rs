@@ -33,7 +33,7 @@ pub(crate) struct State {
 }
 
 /// Everything that a handler can be given, besides its request.
-pub(crate) struct Call<'a> {
+pub(crate) struct HandlerInput<'a> {
     pub(crate) cx: &'a mut RequestContext,
     pub(crate) shared: &'a Shared,
     pub(crate) state: &'a mut State,
@@ -56,7 +56,7 @@ macro_rules! apis {
 
         /// Decodes a frame, and runs the handler of its key.
         pub(crate) async fn handle(
-            $call: Call<'_>,
+            $call: HandlerInput<'_>,
             key: i16,
             frame: Bytes,
             memory: &mut RequestMemory,
@@ -139,7 +139,8 @@ fn begin<R: Request>(
     if !memory.try_add(allocated_bytes) {
         return Err(Malformed("the broker has no memory for the decoded request"));
     }
-    (cx.version, cx.client_id) = (header.version, header.client_id);
+    cx.version = header.version;
+    cx.client_id = header.client_id;
     Ok((header.correlation_id, request))
 }
 
@@ -174,7 +175,8 @@ async fn api_versions(cx: &RequestContext, request: &ApiVersionsRequest) -> ApiV
 /// Answers ApiVersions of an unknown version, so that the client retries with a known one.
 pub(crate) fn unsupported_api_versions(correlation_id: i32) -> Frame {
     let own = APIS.iter().filter(|api| api.key == ApiVersionsRequest::KEY);
-    let (error_code, api_keys) = (Code::UNSUPPORTED_VERSION, own.map(advertise).collect());
+    let error_code = Code::UNSUPPORTED_VERSION;
+    let api_keys = own.map(advertise).collect();
     let response = ApiVersionsResponse { error_code, api_keys, ..Default::default() };
     encode_response::<ApiVersionsRequest>(0, correlation_id, &response)
 }

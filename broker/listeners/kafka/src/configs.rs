@@ -3,7 +3,7 @@
 
 use crate::codec::*;
 use crate::context::RequestContext;
-use crate::errors::{self, Refusal, outcome};
+use crate::errors::{self, AdminError, outcome};
 use crate::limits::{Close, check_elements};
 use crate::topic_configs::{Config, Configs, Type, type_of};
 use crate::topics::{self, SOURCE_DEFAULT, SOURCE_TOPIC, once_each};
@@ -30,7 +30,7 @@ const BROKER_NAMES: [(&str, &str); 6] = [
     ("retention.ms", "log.retention.ms"),
 ];
 
-fn of_broker(cx: &RequestContext) -> Result<Vec<Config>, Refusal> {
+fn of_broker(cx: &RequestContext) -> Result<Vec<Config>, AdminError> {
     errors::visible_cluster(cx)?;
     let defaults = Configs::new(topics::defaults(cx)?);
     let own = |name, of_type, value| Config { name, value, of_type, is_set: false };
@@ -47,25 +47,28 @@ fn of_broker(cx: &RequestContext) -> Result<Vec<Config>, Refusal> {
     Ok(all)
 }
 
-fn find(cx: &RequestContext, resource: &DescribeConfigsResource) -> Result<Vec<Config>, Refusal> {
+fn find(
+    cx: &RequestContext,
+    resource: &DescribeConfigsResource,
+) -> Result<Vec<Config>, AdminError> {
     match resource.resource_type {
         TOPIC => {
             let name = cx.topic_name(&resource.resource_name)?;
             let topic = cx.broker.listed_topic(&cx.session, Action::Describe, &name);
-            let topic = topic.map_err(|e| Refusal::new(errors::of_lookup(e.kind), e.message))?;
+            let topic = topic.map_err(|e| AdminError::new(errors::of_lookup(e.kind), e.message))?;
             Ok(Configs::of(&topic.spec).all().collect())
         }
         // the empty name asks for the values that were set for all brokers
         BROKER if resource.resource_name.is_empty() => of_broker(cx).map(|_| Vec::new()),
         BROKER => of_broker(cx),
-        _ => Err(Refusal::new(Code::INVALID_REQUEST, "only topics and brokers are described")),
+        _ => Err(AdminError::new(Code::INVALID_REQUEST, "only topics and brokers are described")),
     }
 }
 
-async fn resources(cx: &RequestContext, types: &[i8]) -> Result<Vec<ConfigResource>, Refusal> {
+async fn resources(cx: &RequestContext, types: &[i8]) -> Result<Vec<ConfigResource>, AdminError> {
     let cluster = errors::visible_cluster(cx)?;
     if types.iter().any(|kind| ![TOPIC, BROKER].contains(kind) && !WITHOUT_CONFIGS.contains(kind)) {
-        return Err(Refusal::new(Code::UNSUPPORTED_VERSION, "a type of resources is unknown"));
+        return Err(AdminError::new(Code::UNSUPPORTED_VERSION, "a type of resources is unknown"));
     }
     // version 0 asks only for subscriptions of client metrics
     let is_asked = |kind| cx.version > 0 && (types.is_empty() || types.contains(&kind));
@@ -109,7 +112,8 @@ pub(crate) async fn describe(
         let keys = configuration_keys.as_deref().unwrap_or_default();
         let is_asked = |c: &Config| keys.is_empty() || keys.iter().any(|key| **key == *c.name);
         let shown = |config: Config| {
-            let (name, value) = (Text::from(config.name), Some(Text::from(config.value)));
+            let name = Text::from(config.name);
+            let value = Some(Text::from(config.value));
             let source = if config.is_set { SOURCE_TOPIC } else { SOURCE_DEFAULT };
             let synonym =
                 || DescribeConfigsSynonym { name: name.clone(), value: value.clone(), source };
@@ -135,9 +139,9 @@ pub(crate) async fn describe(
 }
 
 /// Adds elements to a list, or removes them.
-fn edit_list(configs: &mut Configs, name: &str, edit: &str, adds: bool) -> Result<(), Refusal> {
+fn edit_list(configs: &mut Configs, name: &str, edit: &str, adds: bool) -> Result<(), AdminError> {
     if type_of(name)? != Type::List {
-        return Err(Refusal::new(Code::INVALID_CONFIG, format!("{name} is not a list; set it")));
+        return Err(AdminError::new(Code::INVALID_CONFIG, format!("{name} is not a list; set it")));
     }
     let old = configs.all().find(|config| config.name == name).map(|c| c.value).unwrap_or_default();
     let edited = || edit.split(',').map(str::trim);
@@ -152,10 +156,10 @@ async fn alter_one(
     resource: &IncrementalResource,
     replaces_all: bool,
     validate_only: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), AdminError> {
     if resource.resource_type != TOPIC {
         let text = "only topics are configured here; change the StreamCluster or the settings";
-        return Err(Refusal::new(Code::INVALID_REQUEST, text));
+        return Err(AdminError::new(Code::INVALID_REQUEST, text));
     }
     let edit = |configs: &mut Configs| edit_all(cx, configs, resource, replaces_all);
     topics::change(cx, &resource.resource_name, validate_only, edit).await
@@ -166,7 +170,7 @@ fn edit_all(
     configs: &mut Configs,
     resource: &IncrementalResource,
     replaces_all: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), AdminError> {
     let defaults = topics::defaults(cx)?;
     if replaces_all {
         configs.reset_all(&defaults);
@@ -176,11 +180,11 @@ fn edit_all(
         check_once(name)?;
         match (*config_operation, value) {
             (DELETE, _) => configs.reset(name, &defaults),
-            (_, None) => return Err(Refusal::no_value(Code::INVALID_REQUEST)),
+            (_, None) => return Err(AdminError::no_value(Code::INVALID_REQUEST)),
             (SET, Some(value)) => configs.set(name, value)?,
             (APPEND, Some(value)) => edit_list(configs, name, value, true)?,
             (SUBTRACT, Some(value)) => edit_list(configs, name, value, false)?,
-            _ => return Err(Refusal::new(Code::INVALID_REQUEST, "the operation is unknown")),
+            _ => return Err(AdminError::new(Code::INVALID_REQUEST, "the operation is unknown")),
         }
     }
     Ok(())

@@ -2,14 +2,14 @@
 //! while earlier ones wait for their commit; any other request waits until all earlier ones are
 //! answered. Whatever the protocol has no answer for closes the connection.
 
-use crate::answers::{self, Holdings, QueuedAnswer};
-use crate::apis::{self, APIS, Call, Shared, State};
+use crate::apis::{self, APIS, HandlerInput, Shared, State};
 use crate::codec::{
     ApiVersionsRequest, Frame, Malformed, ProduceRequest, Request as _, SaslAuthenticateRequest,
     SaslHandshakeRequest,
 };
 use crate::context::{Reply, RequestContext};
 use crate::memory::{self, RequestMemory};
+use crate::responses::{self, Holdings, QueuedResponse};
 use crate::sasl::{self, Access};
 use bytes::{BufMut as _, Bytes};
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use weir_engine::Broker;
 use weir_engine::memory::CallerKey;
 use weir_net::{Accepted, Guarded};
 
-/// Largest frame of Produce, in bytes: the largest batch, with room for the rest of the request.
+/// Largest frame of Produce, in bytes: the largest batch, and the rest of the request.
 const PRODUCE_BYTES_MAX: usize = 34 << 20;
 /// Largest frame of the other APIs, in bytes.
 const FRAME_BYTES_MAX: usize = 8 << 20;
 /// Largest frame of the APIs that need no session, in bytes.
-const STRANGER_BYTES_MAX: usize = 64 << 10;
+const LOGIN_BYTES_MAX: usize = 64 << 10;
 /// Bytes of a frame that hold the key, the version and the correlation id.
 const HEAD_BYTES: usize = 8;
 /// Limit of the Produce requests of one connection that are not answered yet.
@@ -69,17 +69,23 @@ struct Requests<'a> {
     access: Access,
     /// a Produce takes one, and any other request all
     turns: Arc<Semaphore>,
-    answers: mpsc::UnboundedSender<QueuedAnswer>,
+    responses: mpsc::UnboundedSender<QueuedResponse>,
 }
 
 /// Serves a connection until it ends.
 pub(crate) async fn serve(broker: &Broker, shared: &Shared, accepted: Accepted) {
     let (input, mut output) = tokio::io::split(accepted.stream);
-    let (mut input, (answers, queue)) = (BufReader::new(input), mpsc::unbounded_channel());
-    let cx = RequestContext::new(broker.clone(), accepted.connection, accepted.stop);
-    let (state, access) = Default::default();
-    let turns = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
-    let requests = Requests { input: &mut input, cx, shared, state, access, turns, answers };
+    let mut input = BufReader::new(input);
+    let (responses, queue) = mpsc::unbounded_channel();
+    let requests = Requests {
+        input: &mut input,
+        cx: RequestContext::new(broker.clone(), accepted.connection, accepted.stop),
+        shared,
+        state: State::default(),
+        access: Access::default(),
+        turns: Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize)),
+        responses,
+    };
     // the writer ends after the reader, once everything that was begun is answered
     let reading = async {
         requests.run().await;
@@ -87,7 +93,7 @@ pub(crate) async fn serve(broker: &Broker, shared: &Shared, accepted: Accepted) 
     };
     let written = tokio::select! {
         biased;
-        written = answers::write_all(broker, &mut output, queue) => written,
+        written = responses::write_all(broker, &mut output, queue) => written,
         never = reading => never,
     };
     if written.is_ok() {
@@ -142,7 +148,8 @@ impl Requests<'_> {
 
     /// Reads the length of a frame, and its head unless it is a bare token of SASL.
     async fn head(&mut self) -> Result<(usize, Option<[u8; HEAD_BYTES]>), End> {
-        let (length, mut head) = (self.input.read_u32().await? as usize, [0; HEAD_BYTES]);
+        let length = self.input.read_u32().await? as usize;
+        let mut head = [0; HEAD_BYTES];
         if self.access.awaits_bare_token() {
             return Ok((length, None));
         }
@@ -168,9 +175,9 @@ impl Requests<'_> {
         let version = head.map_or(0, |head| i16::from_be_bytes([head[2], head[3]]));
         let is_known = APIS.iter().any(|api| api.key == key && api.versions.contains(&version));
         let (needs_session, bytes_max) = match key {
-            ApiVersionsRequest::KEY => (false, STRANGER_BYTES_MAX),
+            ApiVersionsRequest::KEY => (false, LOGIN_BYTES_MAX),
             _ if !is_known => return Err(End::Refused("the API or its version is not offered")),
-            SaslHandshakeRequest::KEY | SaslAuthenticateRequest::KEY => (false, STRANGER_BYTES_MAX),
+            SaslHandshakeRequest::KEY | SaslAuthenticateRequest::KEY => (false, LOGIN_BYTES_MAX),
             ProduceRequest::KEY => (true, PRODUCE_BYTES_MAX),
             _ => (true, FRAME_BYTES_MAX),
         };
@@ -210,8 +217,9 @@ impl Requests<'_> {
             self.charge(frame.own_bytes())?;
         }
         let is_last = matches!(reply, Reply::Last(_) | Reply::Close);
-        let _answer = std::mem::take(&mut self.cx.held);
-        let _ = self.answers.send((reply, Holdings { _turn, _call, _request: memory, _answer }));
+        let _response = std::mem::take(&mut self.cx.held);
+        let _ =
+            self.responses.send((reply, Holdings { _turn, _call, _request: memory, _response }));
         self.cx.client_id = Default::default(); // a slice of the frame
         if is_last { Err(End::Closed) } else { Ok(()) }
     }
@@ -267,7 +275,7 @@ impl Requests<'_> {
         tokio::select! {
             biased;
             () = revoked, if needs_session => Err(End::Closed),
-            reply = apis::handle(Call { cx, shared, state, access }, key, frame, memory) => {
+            reply = apis::handle(HandlerInput { cx, shared, state, access }, key, frame, memory) => {
                 Ok(reply?)
             }
             () = abandoned => Err(End::Closed),

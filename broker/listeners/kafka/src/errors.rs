@@ -55,12 +55,12 @@ pub(crate) fn of_lookup(kind: ErrorKind) -> Code {
 
 /// The refusal of one element of an administrative request.
 #[derive(Clone)]
-pub(crate) struct Refusal {
+pub(crate) struct AdminError {
     pub(crate) code: Code,
     error: Error,
 }
 
-impl Refusal {
+impl AdminError {
     pub(crate) fn new(code: Code, text: impl Into<String>) -> Self {
         let kind = match code {
             Code::TOPIC_AUTHORIZATION_FAILED | Code::CLUSTER_AUTHORIZATION_FAILED => {
@@ -83,7 +83,7 @@ impl Refusal {
     }
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for AdminError {
     fn from(error: Error) -> Self {
         let code = match error.kind {
             // administrative clients retry only this code
@@ -96,20 +96,21 @@ impl From<Error> for Refusal {
 }
 
 /// Returns the cluster, unless the caller has no grant at all.
-pub(crate) fn visible_cluster(cx: &RequestContext) -> Result<ClusterView<'_>, Refusal> {
+pub(crate) fn visible_cluster(cx: &RequestContext) -> Result<ClusterView<'_>, AdminError> {
     let cluster = Some(cx.broker.cluster(&cx.session)?).filter(|cluster| !cluster.is_hidden());
-    cluster
-        .ok_or_else(|| Refusal::new(Code::CLUSTER_AUTHORIZATION_FAILED, "the caller has no grant"))
+    cluster.ok_or_else(|| {
+        AdminError::new(Code::CLUSTER_AUTHORIZATION_FAILED, "the caller has no grant")
+    })
 }
 
 /// Returns the code and the message of an element, and counts a refusal. Other tasks may run
 /// before the next element.
 pub(crate) async fn outcome<T>(
     cx: &RequestContext,
-    result: &Result<T, Refusal>,
+    result: &Result<T, AdminError>,
 ) -> (Code, Option<Text>) {
     tokio::task::coop::consume_budget().await;
-    let Err(Refusal { code, error }) = result else { return (Code::NONE, None) };
+    let Err(AdminError { code, error }) = result else { return (Code::NONE, None) };
     cx.count_refusal(error.kind.reason());
     (*code, Some(error.message.as_str().into()))
 }
@@ -140,7 +141,11 @@ mod tests {
     #[test]
     fn administrative_clients_retry_when_the_metadata_leader_changes() {
         for kind in [ErrorKind::NoController, ErrorKind::LeadershipLost, ErrorKind::Stopping] {
-            assert_eq!(Refusal::from(Error::new(kind, "")).code, Code::NOT_CONTROLLER, "{kind:?}");
+            assert_eq!(
+                AdminError::from(Error::new(kind, "")).code,
+                Code::NOT_CONTROLLER,
+                "{kind:?}"
+            );
         }
     }
 }

@@ -19,7 +19,7 @@ use weir_engine::model::LogBatch;
 /// First version that names topics by their ids.
 const TOPIC_IDS_FROM: i16 = 13;
 /// Limit of the batches in one answer, in bytes, unless its only batch is larger.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Memory of a partition in an answer beside its batches, in bytes.
 const PARTITION_BYTES: usize = 256;
 /// Longest wait for records.
@@ -30,7 +30,7 @@ const OPENED_MAX: usize = 1_024;
 const HEAD_BYTES: usize = 16;
 
 /// The reason why a partition is not read.
-enum Refusal {
+enum FetchError {
     Error(Code),
     /// The client has records that this log does not have.
     Diverging(DivergingEpoch),
@@ -41,7 +41,7 @@ struct Examined<'a> {
     key: Key,
     offset: u64,
     bytes_max: usize,
-    log: Result<OpenLog<'a>, Refusal>,
+    log: Result<OpenLog<'a>, FetchError>,
     batches: Vec<LogBatch>,
 }
 
@@ -80,11 +80,11 @@ pub(crate) async fn fetch(
         Ok(session) => session,
         Err(error_code) => return Ok(FetchResponse { error_code, ..Default::default() }),
     };
-    let bytes_max = size(request.max_bytes).min(ANSWER_BYTES_MAX).min(quota_bytes_max);
+    let bytes_max = size(request.max_bytes).min(RESPONSE_BYTES_MAX).min(quota_bytes_max);
     let bytes_min = size(request.min_bytes).min(bytes_max.max(1));
     let mut partitions = wait_for(cx, &mut session, bytes_min, deadline).await;
     if request.session_epoch == 0 && partitions.values().all(|partition| partition.log.is_err()) {
-        session.id = 0; // a caller without grants takes no room from others
+        session.id = 0; // a caller without grants takes no capacity from others
     }
     let held = read(cx, &mut partitions, bytes_max).await;
     let response = respond(cx, &mut session, partitions);
@@ -108,8 +108,8 @@ async fn wait_for<'a>(
             let logs = join_all(some.iter().map(|(_, key, wanted)| open(cx, key, wanted))).await;
             for ((rank, key, wanted), log) in some.iter().cloned().zip(logs) {
                 log.iter().for_each(|log| session.watch(&key, log.changed()));
-                let (offset, bytes_max) =
-                    (wanted.fetch_offset as u64, size(wanted.partition_max_bytes));
+                let offset = wanted.fetch_offset as u64;
+                let bytes_max = size(wanted.partition_max_bytes);
                 partitions
                     .insert(rank, Examined { key, offset, bytes_max, log, batches: Vec::new() });
             }
@@ -134,12 +134,12 @@ async fn open<'a>(
     cx: &'a RequestContext,
     key: &Key,
     wanted: &FetchPartition,
-) -> Result<OpenLog<'a>, Refusal> {
-    let at =
-        partition::find(cx, &key.topic, id_of(cx, key), key.partition).map_err(Refusal::Error)?;
+) -> Result<OpenLog<'a>, FetchError> {
+    let at = partition::find(cx, &key.topic, id_of(cx, key), key.partition)
+        .map_err(FetchError::Error)?;
     let log =
-        partition::open(cx, &at, wanted.current_leader_epoch).await.map_err(Refusal::Error)?;
-    let out_of_range = || Refusal::Error(Code::OFFSET_OUT_OF_RANGE);
+        partition::open(cx, &at, wanted.current_leader_epoch).await.map_err(FetchError::Error)?;
+    let out_of_range = || FetchError::Error(Code::OFFSET_OUT_OF_RANGE);
     let offset = u64::try_from(wanted.fetch_offset).map_err(|_| out_of_range())?;
     if let Ok(term) = u64::try_from(wanted.last_fetched_epoch)
         && term != log.term
@@ -147,13 +147,13 @@ async fn open<'a>(
         if term > log.term {
             return Err(out_of_range());
         }
-        let end = log.end_of_term(term).await.map_err(|error| Refusal::Error(code(&error)))?;
+        let end = log.end_of_term(term).await.map_err(|error| FetchError::Error(code(&error)))?;
         if end < offset {
             let diverging = DivergingEpoch { epoch: epoch(term), end_offset: end as i64 };
-            return Err(Refusal::Diverging(diverging));
+            return Err(FetchError::Diverging(diverging));
         }
     }
-    log.check_offset(offset).await.map_err(|error| Refusal::Error(code(&error)))?;
+    log.check_offset(offset).await.map_err(|error| FetchError::Error(code(&error)))?;
     Ok(log)
 }
 
@@ -178,7 +178,8 @@ async fn read(
     partitions.values().find_map(Examined::unread)?;
     let answers = cx.broker.budget().answers(cx.connection.clone());
     let bytes_max = bytes_max.min(answers.answer_bytes_max());
-    let (envelope, mut reserved) = (partitions.len() * PARTITION_BYTES, bytes_max);
+    let envelope = partitions.len() * PARTITION_BYTES;
+    let mut reserved = bytes_max;
     loop {
         let mut held = answers.take(envelope + reserved).await;
         let bytes = read_within(partitions, bytes_max).await;
@@ -196,24 +197,26 @@ async fn read(
 /// progress (KIP-74). Returns their bytes. Partitions are read one at a time, because each read may
 /// exceed the reserved memory by a batch.
 async fn read_within(partitions: &mut Partitions<'_>, bytes_max: usize) -> usize {
-    let (mut total, mut dropped) = (0, 0);
+    let mut total = 0;
+    let mut dropped = 0;
     for partition in partitions.values_mut() {
         let Some(log) = partition.unread() else { continue };
-        let room = bytes_max.saturating_sub(total);
-        let limit = partition.bytes_max.min(room);
+        let left = bytes_max.saturating_sub(total);
+        let limit = partition.bytes_max.min(left);
         match log.read(partition.offset, limit).await {
             Ok(batches) => {
                 let bytes: usize = batches.iter().map(|batch| batch.data.len()).sum();
                 if total == 0 || bytes <= limit {
-                    (partition.batches, total) = (batches, total + bytes);
+                    partition.batches = batches;
+                    total = total + bytes;
                 } else {
                     dropped += bytes;
                 }
-                if total > 0 && (bytes >= room || dropped >= bytes_max) {
+                if total > 0 && (bytes >= left || dropped >= bytes_max) {
                     break;
                 }
             }
-            Err(error) => partition.log = Err(Refusal::Error(code(&error))),
+            Err(error) => partition.log = Err(FetchError::Error(code(&error))),
         }
     }
     total
@@ -260,8 +263,8 @@ fn respond(
                 log.count_delivered(&batches);
                 data.records = fetched_records(batches);
             }
-            Err(Refusal::Diverging(diverging)) => data.diverging_epoch = diverging,
-            Err(Refusal::Error(code)) => {
+            Err(FetchError::Diverging(diverging)) => data.diverging_epoch = diverging,
+            Err(FetchError::Error(code)) => {
                 data.error_code = code;
                 if let Ok(at) = partition::find(cx, &key.topic, id_of(cx, &key), key.partition) {
                     data.current_leader = leader_hint(cx, code, &at, &mut response.node_endpoints);

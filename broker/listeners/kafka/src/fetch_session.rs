@@ -27,12 +27,12 @@ const INITIAL: i32 = 0;
 /// Epoch of a request without a session. It also ends the session that it names.
 const FINAL: i32 = -1;
 
-/// The part of a session in the room of the broker, and in the share of its principal.
-type Room = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
+/// The part of a session in the capacity of the broker, and in the share of its principal.
+type Permits = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
 
 /// What the sessions of all connections share.
 pub(crate) struct Sessions {
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     /// what remains of the share of each principal that has a session
     shares: Mutex<HashMap<Arc<str>, Weak<Semaphore>>>,
     last_id: AtomicU32,
@@ -40,8 +40,8 @@ pub(crate) struct Sessions {
 
 impl Default for Sessions {
     fn default() -> Self {
-        let (shares, last_id) = Default::default();
-        Self { room: Arc::new(Semaphore::new(ALL_PARTITIONS_MAX)), shares, last_id }
+        let capacity = Arc::new(Semaphore::new(ALL_PARTITIONS_MAX));
+        Self { capacity, shares: Mutex::default(), last_id: AtomicU32::default() }
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct FetchSession {
     dirty: HashSet<Key>,
     changes: FuturesUnordered<BoxFuture<'static, Key>>,
     last_rank: u64,
-    room: Option<Room>,
+    permits: Option<Permits>,
 }
 
 impl Sessions {
@@ -91,7 +91,7 @@ impl Sessions {
             kept.take_if(|kept| epoch == INITIAL || kept.id == request.session_id);
             let mut session = FetchSession { has_topic_ids, epoch: 1, ..Default::default() };
             session.apply(request);
-            if epoch == INITIAL && self.make_room(by, &mut session) {
+            if epoch == INITIAL && self.reserve(by, &mut session) {
                 let number = self.last_id.fetch_add(1, Ordering::Relaxed) % i32::MAX as u32;
                 session.id = number as i32 + 1;
             }
@@ -107,25 +107,24 @@ impl Sessions {
         let mut session = kept.take().expect("it was found");
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
         session.apply(request);
-        let has_room = self.make_room(by, &mut session);
-        has_room.then_some(session).ok_or(Code::FETCH_SESSION_ID_NOT_FOUND)
+        self.reserve(by, &mut session).then_some(session).ok_or(Code::FETCH_SESSION_ID_NOT_FOUND)
     }
 
-    fn make_room(&self, by: &Principal, session: &mut FetchSession) -> bool {
-        // The maps keep their memory when partitions are removed, so the room never shrinks.
+    fn reserve(&self, by: &Principal, session: &mut FetchSession) -> bool {
+        // The maps keep their memory when partitions are removed, so the permits never shrink.
         let count = session.partitions.len();
-        if session.room.as_ref().is_none_or(|(room, _)| room.num_permits() < count) {
-            session.room = None;
-            session.room = self.take_room(by, count as u32);
+        if session.permits.as_ref().is_none_or(|(all, _)| all.num_permits() < count) {
+            session.permits = None;
+            session.permits = self.take_permits(by, count as u32);
         }
-        session.room.is_some() && count <= PARTITIONS_MAX
+        session.permits.is_some() && count <= PARTITIONS_MAX
     }
 
-    fn take_room(&self, by: &Principal, count: u32) -> Option<Room> {
+    fn take_permits(&self, by: &Principal, count: u32) -> Option<Permits> {
         let take = |of: Arc<Semaphore>| of.try_acquire_many_owned(count).ok();
         let share =
             if by.kind == PrincipalKind::Anonymous { None } else { Some(take(self.share(by))?) };
-        Some((take(self.room.clone())?, share))
+        Some((take(self.capacity.clone())?, share))
     }
 
     fn share(&self, of: &Principal) -> Arc<Semaphore> {
@@ -143,8 +142,8 @@ impl FetchSession {
     fn apply(&mut self, request: &FetchRequest) {
         for forgotten in &request.forgotten_topics_data {
             for &partition in &forgotten.partitions {
-                let (topic, topic_id) = (forgotten.topic.clone(), forgotten.topic_id);
-                let key = Key { topic, topic_id, partition };
+                let topic = forgotten.topic.clone();
+                let key = Key { topic, topic_id: forgotten.topic_id, partition };
                 self.partitions.remove(&key);
                 self.dirty.remove(&key);
             }
@@ -152,7 +151,8 @@ impl FetchSession {
         for topic in &request.topics {
             let name = Text::from(&*topic.topic); // a slice would keep the frame in memory
             for wanted in topic.partitions.iter().cloned() {
-                let (partition, rank) = (wanted.partition, self.next_rank());
+                let partition = wanted.partition;
+                let rank = self.next_rank();
                 let key = Key { topic: name.clone(), topic_id: topic.topic_id, partition };
                 if let Some(known) = self.partitions.get_mut(&key) {
                     known.wanted = wanted;
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn one_principal_leaves_room_for_the_sessions_of_others() {
+    fn one_principal_leaves_capacity_for_the_sessions_of_others() {
         let (sessions, large) = (Sessions::default(), request((0, 0), 0..20_000));
         let begin = |by: &Principal| sessions.resume(by, &mut None, &large, true).unwrap();
         let [greedy, other] = ["a", "b"].map(|name| Principal::new(PrincipalKind::User, name));
@@ -262,8 +262,8 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_without_room_answers_without_a_session_until_another_one_ends() {
-        let sessions = Sessions { room: Arc::new(Semaphore::new(5)), ..Default::default() };
+    fn a_broker_without_capacity_answers_without_a_session_until_another_one_ends() {
+        let sessions = Sessions { capacity: Arc::new(Semaphore::new(5)), ..Default::default() };
         let begin =
             || sessions.resume(&anonymous(), &mut None, &request((0, 0), 0..3), true).unwrap();
         let first = begin();

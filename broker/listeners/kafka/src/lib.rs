@@ -4,7 +4,6 @@
 #![warn(missing_docs)]
 
 mod acls;
-mod answers;
 mod apis;
 pub mod codec;
 mod configs;
@@ -21,6 +20,7 @@ mod offsets;
 mod partition;
 mod produce;
 mod replicas;
+mod responses;
 mod sasl;
 mod topic_configs;
 mod topic_pages;

@@ -83,7 +83,8 @@ pub(crate) async fn handle(
     if is_outdated || is_incomplete && delayed.0.is_none_or(|at| at.elapsed() >= DELAY_EVERY) {
         let awaited = response.topics.iter().filter(|t| is_missing(t) || lacks_leader(t));
         let names = awaited.filter_map(|topic| cx.topic_name(topic.name.as_ref()?).ok());
-        let (mut names, end) = (Vec::from_iter(names), Instant::now() + DELAY_MAX);
+        let mut names = Vec::from_iter(names);
+        let end = Instant::now() + DELAY_MAX;
         while !names.is_empty() && Instant::now() < end {
             sleep(CHECK).await;
             while names.pop_if(|name| cx.broker.has_leaders(name)).is_some() {}

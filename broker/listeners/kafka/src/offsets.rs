@@ -23,7 +23,8 @@ pub(crate) async fn list_offsets(
 ) -> Result<ListOffsetsResponse, Close> {
     check_partitions(cx, request.topics.iter().map(|topic| topic.partitions.len()))?;
     cx.broker.admit_reads(&cx.session).await;
-    let (mut topics, mut searched) = (Vec::new(), HashSet::new());
+    let mut topics = Vec::new();
+    let mut searched = HashSet::new();
     for ListOffsetsTopic { name, partitions: wanted } in request.topics {
         let mut partitions = Vec::with_capacity(wanted.len());
         for wanted in &wanted {
@@ -43,7 +44,8 @@ pub(crate) async fn list_offsets(
 /// Opens a partition unless the request has named it before. A search is too expensive for that.
 async fn open_once<'a>(
     cx: &'a RequestContext,
-    (topic, index): (&Text, i32),
+    topic: &Text,
+    index: i32,
     expected_epoch: i32,
     searched: &mut HashSet<(String, u32)>,
 ) -> Result<OpenLog<'a>, Code> {
@@ -59,8 +61,8 @@ async fn list_offset(
     isolation_level: i8,
     searched: &mut HashSet<(String, u32)>,
 ) -> Result<ListOffsetsPartitionResponse, Code> {
-    let at = (topic, wanted.partition_index);
-    let log = open_once(cx, at, wanted.current_leader_epoch, searched).await?;
+    let log =
+        open_once(cx, topic, wanted.partition_index, wanted.current_leader_epoch, searched).await?;
     let found = match wanted.timestamp {
         LATEST if isolation_level == READ_COMMITTED => Some((log.stable_offset(), -1, log.term)),
         LATEST => Some((log.high_watermark(), -1, log.term)),
@@ -76,7 +78,8 @@ async fn list_offset(
         _ => return Err(Code::UNSUPPORTED_VERSION),
     };
     Ok(found.map_or_else(Default::default, |(offset, timestamp, term)| {
-        let (offset, leader_epoch) = (offset as i64, epoch(term));
+        let offset = offset as i64;
+        let leader_epoch = epoch(term);
         ListOffsetsPartitionResponse { offset, timestamp, leader_epoch, ..Default::default() }
     }))
 }
@@ -87,7 +90,8 @@ pub(crate) async fn offset_for_leader_epoch(
 ) -> Result<OffsetForLeaderEpochResponse, Close> {
     check_partitions(cx, request.topics.iter().map(|topic| topic.partitions.len()))?;
     cx.broker.admit_reads(&cx.session).await;
-    let (mut topics, mut searched) = (Vec::new(), HashSet::new());
+    let mut topics = Vec::new();
+    let mut searched = HashSet::new();
     for OffsetForLeaderTopic { topic, partitions: wanted } in request.topics {
         let mut partitions = Vec::with_capacity(wanted.len());
         for wanted in &wanted {
@@ -108,8 +112,7 @@ async fn end_of_epoch(
     wanted: &OffsetForLeaderPartition,
     searched: &mut HashSet<(String, u32)>,
 ) -> Result<EpochEndOffset, Code> {
-    let at = (topic, wanted.partition);
-    let log = open_once(cx, at, wanted.current_leader_epoch, searched).await?;
+    let log = open_once(cx, topic, wanted.partition, wanted.current_leader_epoch, searched).await?;
     let Some(term) = u64::try_from(wanted.leader_epoch).ok().filter(|term| *term <= log.term)
     else {
         return Ok(EpochEndOffset::default());

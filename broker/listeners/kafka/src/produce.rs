@@ -73,7 +73,8 @@ pub(crate) async fn produce(
     };
     let cx = cx.detached();
     Reply::Later(Box::pin(async move {
-        let (throttle_time_ms, acks) = (throttle_time(submitted.pause_ms), request.acks);
+        let throttle_time_ms = throttle_time(submitted.pause_ms);
+        let acks = request.acks;
         let response = respond(&cx, request, sent, submitted.outcomes().await);
         let mut partitions = response.responses.iter().flat_map(|t| &t.partition_responses);
         match acks {
@@ -103,27 +104,29 @@ fn respond(
     sent: Vec<Sent>,
     outcomes: Vec<Result<Stored, Error>>,
 ) -> ProduceResponse {
-    let (mut sent, mut outcomes) = (sent.into_iter(), outcomes.into_iter());
+    let mut sent = sent.into_iter();
+    let mut outcomes = outcomes.into_iter();
     let mut node_endpoints = Vec::new();
     let mut of_partition = |index| {
-        let mut answer = PartitionProduceResponse { index, base_offset: -1, ..Default::default() };
+        let mut response =
+            PartitionProduceResponse { index, base_offset: -1, ..Default::default() };
         match sent.next().expect("one for each partition") {
-            Err(code) => answer.error_code = code,
+            Err(code) => response.error_code = code,
             Ok((at, data)) => match outcomes.next().expect("one for each submitted batch") {
                 Ok(Stored { base_offset, start_offset, timestamp_ms }) => {
-                    (answer.base_offset, answer.log_start_offset) =
-                        (base_offset as i64, start_offset as i64);
-                    answer.log_append_time_ms = timestamp_ms.map_or(-1, |ms| ms as i64);
+                    response.base_offset = base_offset as i64;
+                    response.log_start_offset = start_offset as i64;
+                    response.log_append_time_ms = timestamp_ms.map_or(-1, |ms| ms as i64);
                 }
                 Err(error) => {
-                    answer.error_code = code(&error, &data);
-                    answer.error_message = Some(error.message.into());
-                    answer.current_leader =
-                        leader_hint(cx, answer.error_code, &at, &mut node_endpoints);
+                    response.error_code = code(&error, &data);
+                    response.error_message = Some(error.message.into());
+                    response.current_leader =
+                        leader_hint(cx, response.error_code, &at, &mut node_endpoints);
                 }
             },
         }
-        answer
+        response
     };
     let responses = request.topic_data.into_iter().map(|topic| TopicProduceResponse {
         partition_responses: topic.partition_data.iter().map(|p| of_partition(p.index)).collect(),

@@ -3,7 +3,7 @@
 
 use crate::codec::*;
 use crate::context::{RequestContext, node_id};
-use crate::errors::{self, Refusal, outcome, visible_cluster};
+use crate::errors::{self, AdminError, outcome, visible_cluster};
 use crate::limits::{Close, check_elements, check_partitions};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_engine::facade::cluster::ClusterView;
@@ -53,7 +53,8 @@ fn counts(asked: &Option<Vec<AskedPartitions>>) -> impl ExactSizeIterator<Item =
 /// Converts the visible partitions that a request names, or else all. Unknown partitions are left
 /// out, as are those for which `convert` returns `None`, and topics without any result.
 fn select<T>(
-    (cx, cluster): (&RequestContext, &ClusterView<'_>),
+    cx: &RequestContext,
+    cluster: &ClusterView<'_>,
     asked: Option<&[AskedPartitions]>,
     convert: impl Fn(i32, RaftGroupId) -> Option<T>,
 ) -> Vec<(Text, Vec<T>)> {
@@ -77,10 +78,10 @@ fn select<T>(
 async fn log_dir(
     cx: &RequestContext,
     asked: Option<&[AskedPartitions]>,
-) -> Result<DescribeLogDirsResult, Refusal> {
+) -> Result<DescribeLogDirsResult, AdminError> {
     let cluster = visible_cluster(cx)?;
     let sizes = cluster.log_bytes().await?;
-    let topics = select((cx, &cluster), asked, |partition_index, group| {
+    let topics = select(cx, &cluster, asked, |partition_index, group| {
         let partition_size = *sizes.get(&group)? as i64;
         Some(DescribeLogDirsPartition { partition_index, partition_size, ..Default::default() })
     });
@@ -88,8 +89,9 @@ async fn log_dir(
         topics.into_iter().map(|(name, partitions)| DescribeLogDirsTopic { name, partitions });
     let (total_bytes, usable_bytes) =
         cluster.volume_bytes().map_or((-1, -1), |(size, free)| (size as i64, free as i64));
-    let (error_code, log_dir, topics) = (Code::NONE, LOG_DIR.into(), topics.collect());
-    Ok(DescribeLogDirsResult { error_code, log_dir, topics, total_bytes, usable_bytes })
+    let topics = topics.collect();
+    let log_dir = LOG_DIR.into();
+    Ok(DescribeLogDirsResult { error_code: Code::NONE, log_dir, topics, total_bytes, usable_bytes })
 }
 
 /// Handles DescribeLogDirs, which is about the replicas at this broker.
@@ -123,7 +125,7 @@ pub(crate) async fn list_moves(
     check_size(cx, counts(&asked))?;
     let found = visible_cluster(cx).map(|cluster| {
         let moving = |index, group| ongoing(index, cluster.assignment(group)?);
-        select((cx, &cluster), asked.as_deref(), moving)
+        select(cx, &cluster, asked.as_deref(), moving)
     });
     let (error_code, error_message) = outcome(cx, &found).await;
     let topic = |(name, partitions)| OngoingTopicReassignment { name, partitions };
@@ -141,37 +143,38 @@ fn groups_of<'a>(
     cx: &RequestContext,
     cluster: &'a ClusterView<'_>,
     name: &str,
-) -> Result<&'a [u64], Refusal> {
+) -> Result<&'a [u64], AdminError> {
     let name = cx.topic_name(name)?;
     let Some(topic) = cluster.topic(&name) else {
         let found = cx.broker.listed_topic(&cx.session, Action::Describe, &name);
         // It may have been created a moment ago; its partitions are unknown then.
         return found
             .map(|_| &[][..])
-            .map_err(|e| Refusal::new(errors::of_lookup(e.kind), e.message));
+            .map_err(|e| AdminError::new(errors::of_lookup(e.kind), e.message));
     };
     Ok(&topic.groups)
 }
 
-fn group_in(groups: &Result<&[u64], Refusal>, index: i32) -> Result<RaftGroupId, Refusal> {
-    let groups = groups.as_ref().map_err(Refusal::clone)?;
+fn group_in(groups: &Result<&[u64], AdminError>, index: i32) -> Result<RaftGroupId, AdminError> {
+    let groups = groups.as_ref().map_err(AdminError::clone)?;
     let group = usize::try_from(index).ok().and_then(|index| groups.get(index));
-    let unknown = || Refusal::new(Code::UNKNOWN_TOPIC_OR_PARTITION, "the partition does not exist");
+    let unknown =
+        || AdminError::new(Code::UNKNOWN_TOPIC_OR_PARTITION, "the partition does not exist");
     group.map(|id| RaftGroupId(*id)).ok_or_else(unknown)
 }
 
 /// Accepts only the replicas that are assigned already. `None` asks to cancel a move.
-fn check_reassignment(assignment: &Assignment, wanted: Option<&[i32]>) -> Result<(), Refusal> {
+fn check_reassignment(assignment: &Assignment, wanted: Option<&[i32]>) -> Result<(), AdminError> {
     let assigned = of(assignment).filter(|p| !p.is_leaving).map(|p| p.node_id);
     match wanted {
         Some(wanted) if assigned.eq(wanted.iter().copied()) => Ok(()),
         None if ongoing(0, assignment).is_none() => {
-            Err(Refusal::new(Code::NO_REASSIGNMENT_IN_PROGRESS, "the partition is not moving"))
+            Err(AdminError::new(Code::NO_REASSIGNMENT_IN_PROGRESS, "the partition is not moving"))
         }
         _ => {
             let text = "the brokers place and balance replicas themselves; \
                         scale the cluster, or change the replicas of the topic";
-            Err(Refusal::new(Code::INVALID_REPLICA_ASSIGNMENT, text))
+            Err(AdminError::new(Code::INVALID_REPLICA_ASSIGNMENT, text))
         }
     }
 }
@@ -185,7 +188,8 @@ pub(crate) async fn reassign(
     let cluster = cx.broker.cluster(&cx.session).map_err(|_| Close)?;
     let mut responses = Vec::new();
     for ReassignableTopic { name, partitions: wanted } in request.topics {
-        let (groups, mut partitions) = (groups_of(cx, &cluster, &name), Vec::new());
+        let groups = groups_of(cx, &cluster, &name);
+        let mut partitions = Vec::new();
         for ReassignablePartition { partition_index, replicas } in wanted {
             let checked = group_in(&groups, partition_index).and_then(|group| {
                 let assignment = cluster.assignment(group).expect("each partition has one");
@@ -248,11 +252,11 @@ pub(crate) async fn elect_leaders(
     if topic_partitions.is_none() {
         (response.error_code, _) = outcome(cx, &visible_cluster(cx)).await;
         let is_needed = |result: &PartitionResult| result.error_code != Code::ELECTION_NOT_NEEDED;
-        topics =
-            select((cx, &cluster), None, |id, group| Some(result(id, group)).filter(is_needed));
+        topics = select(cx, &cluster, None, |id, group| Some(result(id, group)).filter(is_needed));
     }
     for AskedPartitions { topic, partitions } in topic_partitions.into_iter().flatten() {
-        let (groups, mut results) = (groups_of(cx, &cluster, &topic), Vec::new());
+        let groups = groups_of(cx, &cluster, &topic);
+        let mut results = Vec::new();
         for partition_id in partitions {
             let group = group_in(&groups, partition_id);
             let (error_code, error_message) = outcome(cx, &group).await;

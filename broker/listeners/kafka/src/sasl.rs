@@ -88,7 +88,8 @@ impl Access {
         }
         cx.broker.quotas().count_connection(&login.session, &cx.connection)?;
         cx.session = login.session.clone();
-        (self.login, self.has_changed) = (Some(login), true);
+        self.login = Some(login);
+        self.has_changed = true;
         Ok(())
     }
 
@@ -133,7 +134,9 @@ impl Access {
 /// Reads a message of RFC 4616. A client cannot act for another user.
 fn plain(message: &[u8]) -> Option<Credential<'_>> {
     let mut parts = message.splitn(3, |byte| *byte == 0);
-    let (acts_for, user, password) = (parts.next()?, parts.next()?, parts.next()?);
+    let acts_for = parts.next()?;
+    let user = parts.next()?;
+    let password = parts.next()?;
     let name = str::from_utf8(user).ok()?;
     (acts_for.is_empty() || acts_for == user).then_some(Credential::Password(name, password))
 }
@@ -148,7 +151,8 @@ fn bearer(message: &[u8]) -> Option<Credential<'_>> {
 /// Returns the mechanisms of the caller's listener. Without TLS there are none, so that a client
 /// does not send a secret that the broker would refuse.
 fn offered(cx: &RequestContext) -> Vec<&'static str> {
-    let (origin, settings) = (&cx.connection.origin, cx.broker.settings().borrow());
+    let origin = &cx.connection.origin;
+    let settings = cx.broker.settings().borrow();
     let listener = settings.listener(&origin.listener).filter(|listener| {
         listener.allow_plaintext_credentials || matches!(origin.channel, Channel::Tls(_))
     });
@@ -175,7 +179,8 @@ pub(crate) fn handshake(
         _ if !is_legal => Code::ILLEGAL_SASL_STATE,
         None => Code::UNSUPPORTED_SASL_MECHANISM,
         Some(mechanism) => {
-            (access.handshake, access.step) = (Some(cx.version), Some(Step::First(mechanism)));
+            access.handshake = Some(cx.version);
+            access.step = Some(Step::First(mechanism));
             return SaslHandshakeResponse { error_code: Code::NONE, mechanisms }.into();
         }
     };

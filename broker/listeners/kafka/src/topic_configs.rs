@@ -136,7 +136,8 @@ impl Configs {
 
     /// Returns all configurations, with the values that are in effect.
     pub(crate) fn all(&self) -> impl Iterator<Item = Config> {
-        let (spec, cleanup) = (&self.spec, self.spec.cleanup.unwrap_or_default());
+        let spec = &self.spec;
+        let cleanup = self.spec.cleanup.unwrap_or_default();
         let ratio = |percent: u32| format!("{:?}", f64::from(percent) / 100.0);
         let further = FURTHER.iter().filter(|row| self.annotation.configs.contains_key(row.0));
         ALL.iter().chain(further).map(move |&(name, of_type, default)| {
@@ -176,7 +177,8 @@ impl Configs {
 
     /// Sets a configuration.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), Error> {
-        let (of_type, value) = (type_of(name)?, value.trim());
+        let of_type = type_of(name)?;
+        let value = value.trim();
         let refuse =
             |rule: &str| invalid(format!("invalid value '{value:.100}' of {name}; {rule}"));
         let is_valid = match of_type {
@@ -189,8 +191,8 @@ impl Configs {
         if !is_valid || value.len() > VALUE_BYTES_MAX {
             return refuse("use a value of its type");
         }
-        let (number, mut cleanup) =
-            (value.parse::<i64>().unwrap_or(0), self.spec.cleanup.unwrap_or_default());
+        let number = value.parse::<i64>().unwrap_or(0);
+        let mut cleanup = self.spec.cleanup.unwrap_or_default();
         let time = |bounds: Limit| Some(number.unsigned_abs().min(bounds.max));
         match name {
             "cleanup.policy" => {

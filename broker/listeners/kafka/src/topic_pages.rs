@@ -12,34 +12,35 @@ const PAGE_PARTITIONS_MAX: i32 = 2_000;
 /// The topics of a page, each with a range of partitions, and the beginning of the next page.
 type Page = (Vec<(Text, Range<i32>)>, Option<Cursor>);
 
-/// Takes up to `room` partitions of topics, which are given with their numbers of partitions.
-fn page<'a>(topics: impl Iterator<Item = (&'a str, i32)>, from: &Cursor, mut room: i32) -> Page {
-    let (mut taken, first) = (Vec::new(), &*from.topic_name);
+/// Takes up to `limit` partitions of topics, which are given with their numbers of partitions.
+fn page<'a>(topics: impl Iterator<Item = (&'a str, i32)>, from: &Cursor, mut limit: i32) -> Page {
+    let mut taken = Vec::new();
+    let first = &*from.topic_name;
     for (name, count) in topics {
         let start = if name == first { from.partition_index } else { 0 };
         let next = |partition_index| Some(Cursor { topic_name: name.into(), partition_index });
-        if room == 0 {
+        if limit == 0 {
             return (taken, next(start));
         }
-        let end = start.saturating_add(room);
+        let end = start.saturating_add(limit);
         taken.push((name.into(), start..end));
         if end < count {
             return (taken, next(end));
         }
-        room -= (count - start).max(0);
+        limit -= (count - start).max(0);
     }
     (taken, None)
 }
 
-fn plan(cx: &RequestContext, names: &[Text], from: &Cursor, room: i32) -> Option<Page> {
+fn plan(cx: &RequestContext, names: &[Text], from: &Cursor, limit: i32) -> Option<Page> {
     let cluster = cx.broker.cluster(&cx.session).ok()?;
     if names.is_empty() {
         let all = cx.topics(&cluster, &from.topic_name);
-        return Some(page(all.map(|(name, topic)| (name, topic.groups.len() as i32)), from, room));
+        return Some(page(all.map(|(name, topic)| (name, topic.groups.len() as i32)), from, limit));
     }
     let count = |name: &str| Some(cluster.topic(&cx.topic_name(name).ok()?)?.groups.len() as i32);
     let left = names.iter().filter(|name| **name >= from.topic_name);
-    Some(page(left.map(|name| (&**name, count(name).unwrap_or(0))), from, room))
+    Some(page(left.map(|name| (&**name, count(name).unwrap_or(0))), from, limit))
 }
 
 fn convert(of: MetadataResponsePartition) -> DescribeTopicPartitionsResponsePartition {
@@ -77,9 +78,9 @@ pub(crate) async fn describe(
         let topics = names.into_iter().map(refused).collect();
         return Ok(DescribeTopicPartitionsResponse { topics, ..Default::default() });
     }
-    let room = request.response_partition_limit.clamp(1, PAGE_PARTITIONS_MAX);
+    let limit = request.response_partition_limit.clamp(1, PAGE_PARTITIONS_MAX);
     let from = request.cursor.unwrap_or_default();
-    let (taken, next_cursor) = plan(cx, &names, &from, room).ok_or(Close)?;
+    let (taken, next_cursor) = plan(cx, &names, &from, limit).ok_or(Close)?;
     // Metadata waits briefly for new topics and leaders, and keeps the order of sorted names.
     let mut asked = MetadataRequest { allow_auto_topic_creation: false, ..Default::default() };
     let named =

@@ -3,7 +3,7 @@
 
 use crate::codec::*;
 use crate::context::RequestContext;
-use crate::errors::{Refusal, outcome};
+use crate::errors::{AdminError, outcome};
 use crate::limits::{Close, check_elements};
 use crate::topic_configs::Configs;
 use std::collections::BTreeSet;
@@ -28,22 +28,24 @@ pub(crate) const SOURCE_TOPIC: i8 = 1;
 pub(crate) const SOURCE_DEFAULT: i8 = 5;
 
 /// Returns a check that refuses each name that occurs more than once.
-pub(crate) fn once_each<T: Ord>(all: impl Iterator<Item = T>) -> impl Fn(T) -> Result<(), Refusal> {
+pub(crate) fn once_each<T: Ord>(
+    all: impl Iterator<Item = T>,
+) -> impl Fn(T) -> Result<(), AdminError> {
     let mut seen = BTreeSet::new();
     let repeated: BTreeSet<_> = all.filter_map(|name| seen.replace(name)).collect();
     move |name| match repeated.contains(&name) {
-        true => Err(Refusal::new(Code::INVALID_REQUEST, "the request names it more than once")),
+        true => Err(AdminError::new(Code::INVALID_REQUEST, "the request names it more than once")),
         false => Ok(()),
     }
 }
 
 /// Returns the spec of a topic that is created without any value.
-pub(crate) fn defaults(cx: &RequestContext) -> Result<v1::TopicSpec, Refusal> {
+pub(crate) fn defaults(cx: &RequestContext) -> Result<v1::TopicSpec, AdminError> {
     Ok(weir_rpc::declare::topic_defaults(&cx.broker, &cx.session)?)
 }
 
 /// Finds a topic that the caller may change.
-fn changeable(cx: &RequestContext, name: &str) -> Result<Topic, Refusal> {
+fn changeable(cx: &RequestContext, name: &str) -> Result<Topic, AdminError> {
     let name = cx.topic_name(name)?;
     existing(cx, &name)?; // authorizes the change
     let topic = cx.broker.listed_topic(&cx.session, Action::Manage, &name)?;
@@ -52,16 +54,17 @@ fn changeable(cx: &RequestContext, name: &str) -> Result<Topic, Refusal> {
     }
     let uid = topic.owner_uid;
     let text = format!("the Topic resource with uid {uid} declares {name}; change that resource");
-    Err(Refusal::new(Code::POLICY_VIOLATION, text))
+    Err(AdminError::new(Code::POLICY_VIOLATION, text))
 }
 
 /// Stores the spec of the topic with a full name. It is new unless it was `read`.
 async fn store(
     cx: &RequestContext,
-    (name, read): (&str, Option<&Topic>),
+    name: &str,
+    read: Option<&Topic>,
     configs: &Configs,
     validate_only: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), AdminError> {
     let change = ApplyTopic { name: name.into(), spec: configs.stored()?, ..Default::default() };
     Ok(match read {
         _ if validate_only => cx.broker.check_topic(&cx.session, &change).await,
@@ -75,14 +78,14 @@ pub(crate) async fn change(
     cx: &RequestContext,
     name: &str,
     validate_only: bool,
-    edit: impl Fn(&mut Configs) -> Result<(), Refusal>,
-) -> Result<(), Refusal> {
+    edit: impl Fn(&mut Configs) -> Result<(), AdminError>,
+) -> Result<(), AdminError> {
     let mut repetitions = 0;
     loop {
         let topic = changeable(cx, name)?;
         let mut configs = Configs::of(&topic.spec);
         edit(&mut configs)?;
-        match store(cx, (&topic.name, Some(&topic)), &configs, validate_only).await {
+        match store(cx, &topic.name, Some(&topic), &configs, validate_only).await {
             Err(refusal) if refusal.is_stale() && repetitions < REPETITIONS_MAX => repetitions += 1,
             stored => return stored,
         }
@@ -99,13 +102,13 @@ async fn await_leaders(cx: &RequestContext, names: impl Iterator<Item = &Text>, 
     }
 }
 
-fn no_assignments<T>() -> Result<T, Refusal> {
+fn no_assignments<T>() -> Result<T, AdminError> {
     let text = "the brokers place replicas themselves; omit the assignment";
-    Err(Refusal::new(Code::INVALID_REPLICA_ASSIGNMENT, text))
+    Err(AdminError::new(Code::INVALID_REPLICA_ASSIGNMENT, text))
 }
 
 /// Returns the id of a topic that the caller may manage; `None` if it is not known to exist.
-fn existing(cx: &RequestContext, name: &str) -> Result<Option<u64>, Refusal> {
+fn existing(cx: &RequestContext, name: &str) -> Result<Option<u64>, AdminError> {
     match cx.broker.topic_route(&cx.session, Action::Manage, name) {
         Ok(route) => Ok(Some(route.id)),
         Err(error) if matches!(error.kind, ErrorKind::UnknownTopic | ErrorKind::NotReady) => {
@@ -120,21 +123,21 @@ async fn create_one(
     cx: &RequestContext,
     topic: &CreatableTopic,
     validate_only: bool,
-) -> Result<(u64, Configs), Refusal> {
+) -> Result<(u64, Configs), AdminError> {
     let name = cx.topic_name(&topic.name)?;
     let exists =
-        || Refusal::new(Code::TOPIC_ALREADY_EXISTS, format!("topic {name} already exists"));
+        || AdminError::new(Code::TOPIC_ALREADY_EXISTS, format!("topic {name} already exists"));
     if existing(cx, &name)?.is_some() {
         return Err(exists());
     }
     if RESERVED.contains(&&*topic.name) {
         let text = "the name is that of an internal topic of Kafka; use another one";
-        return Err(Refusal::new(Code::INVALID_TOPIC_EXCEPTION, text));
+        return Err(AdminError::new(Code::INVALID_TOPIC_EXCEPTION, text));
     }
     if !topic.assignments.is_empty() {
         if (topic.num_partitions, topic.replication_factor) != (-1, -1) {
             let text = "an assignment excludes numbers of partitions and replicas; omit it";
-            return Err(Refusal::new(Code::INVALID_REQUEST, text));
+            return Err(AdminError::new(Code::INVALID_REQUEST, text));
         }
         return no_assignments();
     }
@@ -143,10 +146,10 @@ async fn create_one(
     configs.spec.partitions = or_default(topic.num_partitions, configs.spec.partitions);
     configs.spec.replicas = or_default(topic.replication_factor.into(), configs.spec.replicas);
     for CreatableTopicConfig { name, value } in &topic.configs {
-        let value = value.as_deref().ok_or_else(|| Refusal::no_value(Code::INVALID_CONFIG))?;
+        let value = value.as_deref().ok_or_else(|| AdminError::no_value(Code::INVALID_CONFIG))?;
         configs.set(name, value)?;
     }
-    let stored = store(cx, (&name, None), &configs, validate_only).await;
+    let stored = store(cx, &name, None, &configs, validate_only).await;
     match (stored, existing(cx, &name)?) {
         // Another client was faster, or the outcome of this request is unknown.
         (Err(refusal), Some(_)) if refusal.code == Code::REQUEST_TIMED_OUT => Err(exists()),
@@ -162,8 +165,9 @@ pub(crate) fn creates_automatically(cx: &RequestContext) -> bool {
 
 /// Creates a topic with the defaults, unless it exists. The error is one for Metadata.
 pub(crate) async fn create_automatically(cx: &RequestContext, name: &Text) -> Result<(), Code> {
-    let (name, num_partitions, replication_factor) = (name.clone(), -1, -1);
-    let topic = CreatableTopic { name, num_partitions, replication_factor, ..Default::default() };
+    let name = name.clone();
+    let topic =
+        CreatableTopic { name, num_partitions: -1, replication_factor: -1, ..Default::default() };
     match create_one(cx, &topic, false).await.map_err(|refusal| refusal.code) {
         Ok(_) | Err(Code::TOPIC_ALREADY_EXISTS) => Ok(()),
         Err(Code::REQUEST_TIMED_OUT | Code::NOT_CONTROLLER) => Err(Code::LEADER_NOT_AVAILABLE),
@@ -209,10 +213,10 @@ pub(crate) async fn create(
     Ok(CreateTopicsResponse { topics, ..Default::default() })
 }
 
-fn grow(configs: &mut Configs, to: &CreatePartitionsTopic) -> Result<(), Refusal> {
+fn grow(configs: &mut Configs, to: &CreatePartitionsTopic) -> Result<(), AdminError> {
     if to.count <= configs.spec.partitions as i32 {
         let text = format!("the topic has {} partitions; ask for more", configs.spec.partitions);
-        return Err(Refusal::new(Code::INVALID_PARTITIONS, text));
+        return Err(AdminError::new(Code::INVALID_PARTITIONS, text));
     }
     if to.assignments.as_ref().is_some_and(|all| !all.is_empty()) {
         return no_assignments();
@@ -234,8 +238,9 @@ pub(crate) async fn create_partitions(
             check_once(&topic.name)?;
             change(cx, &topic.name, request.validate_only, |configs| grow(configs, topic)).await
         };
-        let ((error_code, error_message), name) = (outcome(cx, &grown.await).await, &topic.name);
-        results.push(CreatePartitionsTopicResult { name: name.clone(), error_code, error_message });
+        let (error_code, error_message) = outcome(cx, &grown.await).await;
+        let name = topic.name.clone();
+        results.push(CreatePartitionsTopicResult { name, error_code, error_message });
     }
     let grown = results.iter().filter(|result| result.error_code == Code::NONE);
     await_leaders(cx, grown.map(|result| &result.name), request.timeout_ms).await;
@@ -243,12 +248,15 @@ pub(crate) async fn create_partitions(
 }
 
 /// Deletes a topic by its name or by its id, and completes both.
-async fn delete_one(cx: &RequestContext, asked: &mut DeleteTopicState) -> Result<(), Refusal> {
-    let unknown = || Refusal::new(Code::UNKNOWN_TOPIC_ID, "no topic has this id");
+async fn delete_one(cx: &RequestContext, asked: &mut DeleteTopicState) -> Result<(), AdminError> {
+    let unknown = || AdminError::new(Code::UNKNOWN_TOPIC_ID, "no topic has this id");
     let topic = match (&asked.name, asked.topic_id == Uuid::default()) {
         // Clients that delete a topic if it exists expect this code.
         (Some(name), true) if cx.topic_name(name).is_err() => {
-            return Err(Refusal::new(Code::UNKNOWN_TOPIC_OR_PARTITION, "no topic has this name"));
+            return Err(AdminError::new(
+                Code::UNKNOWN_TOPIC_OR_PARTITION,
+                "no topic has this name",
+            ));
         }
         (Some(name), true) => changeable(cx, name)?,
         (None, false) => {
@@ -258,7 +266,7 @@ async fn delete_one(cx: &RequestContext, asked: &mut DeleteTopicState) -> Result
             let topic = changeable(cx, cx.short_name(&name).unwrap_or_default())?;
             Some(topic).filter(|topic| topic.id == id).ok_or_else(unknown)?
         }
-        _ => return Err(Refusal::new(Code::INVALID_REQUEST, "set either the name or the id")),
+        _ => return Err(AdminError::new(Code::INVALID_REQUEST, "set either the name or the id")),
     };
     asked.name = cx.short_name(&topic.name).map(Text::from);
     asked.topic_id = cx.topic_uuid(topic.id);

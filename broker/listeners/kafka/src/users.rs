@@ -3,7 +3,7 @@
 
 use crate::codec::*;
 use crate::context::RequestContext;
-use crate::errors::{Refusal, outcome};
+use crate::errors::{AdminError, outcome};
 use crate::limits::{Close, check_elements};
 use crate::topics::once_each;
 use std::collections::BTreeSet;
@@ -25,16 +25,17 @@ const ANY: i8 = 2;
 const MECHANISMS: [(i8, Hash); 2] = [(1, Hash::Sha256), (2, Hash::Sha512)];
 
 /// Returns the stored users if the caller is an administrator.
-fn security(cx: &RequestContext) -> Result<Security, Refusal> {
+fn security(cx: &RequestContext) -> Result<Security, AdminError> {
     cx.broker.security(&cx.session).map_err(|error| match error.kind {
-        ErrorKind::Denied => Refusal::new(Code::CLUSTER_AUTHORIZATION_FAILED, error.message),
+        ErrorKind::Denied => AdminError::new(Code::CLUSTER_AUTHORIZATION_FAILED, error.message),
         _ => error.into(),
     })
 }
 
 /// Refuses a change. Only an administrator learns where to make it.
 async fn refuse_change(cx: &RequestContext, text: &str) -> (Code, Option<Text>) {
-    let refusal = security(cx).err().unwrap_or_else(|| Refusal::new(Code::POLICY_VIOLATION, text));
+    let refusal =
+        security(cx).err().unwrap_or_else(|| AdminError::new(Code::POLICY_VIOLATION, text));
     outcome::<()>(cx, &Err(refusal)).await
 }
 
@@ -53,17 +54,20 @@ fn of_principals(quotas: &Quotas) -> impl Iterator<Item = (Option<&str>, &Quota)
 fn find_quotas(
     quotas: &Quotas,
     DescribeClientQuotasRequest { components, strict }: &DescribeClientQuotasRequest,
-) -> Result<Vec<DescribedQuota>, Refusal> {
+) -> Result<Vec<DescribedQuota>, AdminError> {
     let mut types = BTreeSet::new();
     for QuotaComponent { entity_type, match_type, match_name } in components {
         if **entity_type != *USER && !WITHOUT_QUOTAS.contains(&&**entity_type) {
-            return Err(Refusal::new(Code::UNSUPPORTED_VERSION, "a type of entities is unknown"));
+            return Err(AdminError::new(
+                Code::UNSUPPORTED_VERSION,
+                "a type of entities is unknown",
+            ));
         }
         let is_valid =
             matches!((*match_type, match_name), (EXACT, Some(_)) | (DEFAULT | ANY, None));
         if !is_valid || !types.insert(entity_type) {
             let text = "the filter repeats a type of entities, or has an invalid match";
-            return Err(Refusal::new(Code::INVALID_REQUEST, text));
+            return Err(AdminError::new(Code::INVALID_REQUEST, text));
         }
     }
     let is_asked = |name: Option<&str>| {

@@ -77,7 +77,7 @@ macro_rules! field {
     };
     (tag $to:ident, $tags:ident, $field:expr, $value:expr, $versions:expr, $tag:literal) => {
         if ($versions).contains(&$to.version) {
-            $to.tagged($tags, $tag, &$field, &$value);
+            $to.tagged($tags, $tag, &$field, &$value, super::Wire::write);
         }
     };
     ($($not_applicable:tt)*) => {};
@@ -91,6 +91,23 @@ macro_rules! api {
             const VERSIONS: std::ops::RangeInclusive<i16> = $versions;
             const FLEXIBLE_FROM: i16 = $flexible;
             type Response = $response;
+        }
+    };
+}
+
+/// Implements a structure that may be null, which a leading byte of -1 marks.
+macro_rules! nullable {
+    ($type:ty) => {
+        impl super::Wire for Option<$type> {
+            fn read(&mut self, from: &mut super::Reader) -> Result<(), super::Malformed> {
+                *self = if from.value::<i8>()? < 0 { None } else { Some(from.value()?) };
+                Ok(())
+            }
+
+            fn write(&self, to: &mut super::Writer) {
+                to.put(&[if self.is_some() { 1 } else { 0xff }]);
+                self.iter().for_each(|value| super::Wire::write(value, to));
+            }
         }
     };
 }

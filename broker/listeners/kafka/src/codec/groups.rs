@@ -370,3 +370,5 @@ messages! {
         partitions: Vec<i32>,
     }
 }
+
+nullable!(Assignment);

@@ -26,7 +26,7 @@ pub use partitions::*;
 pub use reader::{Malformed, Reader};
 pub use replicas::*;
 pub use users::*;
-pub use values::{Records, Text, Uuid};
+pub use values::{Records, Text, Uuid, Wire};
 pub use writer::{Frame, Writer};
 
 use bytes::Bytes;
@@ -76,15 +76,6 @@ macro_rules! with_all_apis {
     };
 }
 
-/// A value that has an encoding in each version.
-pub trait Wire: Default {
-    /// Reads a value over the default.
-    fn read(&mut self, from: &mut Reader) -> Result<(), Malformed>;
-
-    /// Appends the value.
-    fn write(&self, to: &mut Writer);
-}
-
 /// The request of an API.
 pub trait Request: Wire {
     /// Key of the API.
@@ -122,12 +113,14 @@ pub struct Decoded<R> {
 /// Decodes a frame without its length. As Kafka does, it ignores bytes after the request.
 pub fn decode_request<R: Request>(frame: Bytes) -> Result<Decoded<R>, Malformed> {
     let mut from = Reader::new(frame, 0);
-    let (key, version): (i16, i16) = (from.value()?, from.value()?);
+    let key: i16 = from.value()?;
+    let version: i16 = from.value()?;
     if key != R::KEY || !R::VERSIONS.contains(&version) {
         return Err(Malformed("the key or the version is unknown"));
     }
     let header = Header { version, correlation_id: from.value()?, client_id: from.value()? };
-    (from.version, from.is_flexible) = (version, version >= R::FLEXIBLE_FROM);
+    from.version = version;
+    from.is_flexible = version >= R::FLEXIBLE_FROM;
     from.skip_tags()?;
     Ok(Decoded { header, request: from.value()?, allocated_bytes: from.allocated_bytes() })
 }

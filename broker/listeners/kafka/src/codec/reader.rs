@@ -1,7 +1,6 @@
 //! Reads a frame within bounds. No length or count is believed beyond the bytes that are left, and
-//! all arrays of a frame share one allowance of memory.
+//! all arrays of a frame share one limit of memory.
 
-use super::Wire;
 use bytes::{Buf as _, Bytes};
 
 /// Decoded arrays may take this multiple of their frame's size.
@@ -41,11 +40,6 @@ impl Reader {
         self.allocated_bytes
     }
 
-    pub(super) fn value<T: Wire>(&mut self) -> Result<T, Malformed> {
-        let mut value = T::default();
-        value.read(self).map(|()| value)
-    }
-
     pub(super) fn fixed<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
         let bytes = *self.rest.first_chunk().ok_or(TRUNCATED)?;
         self.rest.advance(N);
@@ -81,7 +75,7 @@ impl Reader {
         }
     }
 
-    /// Takes the memory of an array from the allowance.
+    /// Counts the memory of an array against that limit.
     pub(super) fn allocate(&mut self, count: usize, each_bytes: usize) -> Result<(), Malformed> {
         let total = self.allocated_bytes.saturating_add(count.saturating_mul(each_bytes));
         if total > self.allocated_bytes_max {
@@ -96,7 +90,8 @@ impl Reader {
     }
 
     pub(super) fn begin_tag(&mut self) -> Result<Tagged, Malformed> {
-        let (tag, bytes) = (self.varint()?, self.varint()? as usize);
+        let tag = self.varint()?;
+        let bytes = self.varint()? as usize;
         Ok(Tagged { tag, bytes_after: self.rest.len().checked_sub(bytes).ok_or(TRUNCATED)? })
     }
 

@@ -157,3 +157,5 @@ messages! {
         error_message: Option<Text>,
     }
 }
+
+nullable!(Cursor);

@@ -1,13 +1,30 @@
 //! The types of fields, and their encodings.
 
 use super::code::Code;
-use super::{Malformed, Reader, Wire, Writer};
+use super::reader::{Malformed, Reader};
+use super::writer::Writer;
 use bytes::Bytes;
 use std::fmt::{self, Debug, Display, Formatter};
 
 /// Longest string in all versions, in bytes.
 const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 const NULL: Malformed = Malformed("a field is null that must not be");
+
+/// A value that has an encoding in each version.
+pub trait Wire: Default {
+    /// Reads a value over the default.
+    fn read(&mut self, from: &mut Reader) -> Result<(), Malformed>;
+
+    /// Appends the value.
+    fn write(&self, to: &mut Writer);
+}
+
+impl Reader {
+    pub(super) fn value<T: Wire>(&mut self) -> Result<T, Malformed> {
+        let mut value = T::default();
+        value.read(self).map(|()| value)
+    }
+}
 
 /// A string. One that was read is a slice of its frame, so copy it to keep it beyond the request.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -211,22 +228,3 @@ impl<T: Wire> Wire for Vec<T> {
         }
     }
 }
-
-/// Implements structures that may be null, which a leading byte of -1 marks.
-macro_rules! nullable {
-    ($($type:ty),*) => {$(
-        impl Wire for Option<$type> {
-            fn read(&mut self, from: &mut Reader) -> Result<(), Malformed> {
-                *self = if from.value::<i8>()? < 0 { None } else { Some(from.value()?) };
-                Ok(())
-            }
-
-            fn write(&self, to: &mut Writer) {
-                to.put(&[if self.is_some() { 1 } else { 0xff }]);
-                self.iter().for_each(|value| value.write(to));
-            }
-        }
-    )*};
-}
-
-nullable!(super::Cursor, super::Assignment);

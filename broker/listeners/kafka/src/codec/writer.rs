@@ -1,6 +1,5 @@
 //! Writes a frame. Large byte strings are not copied: they become parts of their own.
 
-use super::Wire;
 use bytes::Bytes;
 
 /// Byte strings of this size are shared. Copying a smaller one is cheaper than another part.
@@ -37,7 +36,8 @@ impl Frame {
 
     /// The bytes to send, in order. No part is empty.
     pub fn parts(&self) -> impl Iterator<Item = &[u8]> {
-        let (mut from, last) = (0, self.shared.last().map_or(0, |(at, _)| *at));
+        let mut from = 0;
+        let last = self.shared.last().map_or(0, |(at, _)| *at);
         let pairs = self.shared.iter().flat_map(move |(at, shared)| {
             [&self.own[std::mem::replace(&mut from, *at)..*at], &shared[..]]
         });
@@ -104,16 +104,17 @@ impl Writer {
     }
 
     /// Writes a tagged field unless it has its default. A structure has fewer than 128 of them.
-    pub(super) fn tagged<T: Wire + PartialEq>(
+    pub(super) fn tagged<T: PartialEq>(
         &mut self,
         count_at: usize,
         tag: usize,
         value: &T,
         default: &T,
+        write: fn(&T, &mut Self),
     ) {
         if value != default {
             let mut inner = Self { is_flexible: true, ..Self::new(self.version) };
-            value.write(&mut inner);
+            write(value, &mut inner);
             let bytes = &inner.finish().to_vec()[4..];
             self.own[count_at] += 1;
             self.varint(tag);

@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat and ConsumerGroupDescribe, the APIs of the consumer protocol (KIP-848).
 
 use super::members::{caller, client_host};
-use super::{ANSWER_BYTES_MAX, code, describe_all, name};
+use super::{RESPONSE_BYTES_MAX, code, describe_all, name};
 use crate::codec::*;
 use crate::context::{RequestContext, is_topic_name};
 use crate::limits::Close;
@@ -72,9 +72,11 @@ pub(crate) async fn beat(
 /// Returns why a heartbeat is invalid in any group.
 fn defect(cx: &RequestContext, request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {
     let ConsumerGroupHeartbeatRequest { member_id, instance_id, rack_id, .. } = request;
-    let (names, pattern) = (&request.subscribed_topic_names, &request.subscribed_topic_regex);
+    let names = &request.subscribed_topic_names;
+    let pattern = &request.subscribed_topic_regex;
     let owned = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len());
-    let (owned, is_join) = (owned.sum::<usize>(), request.member_epoch == JOIN_EPOCH);
+    let owned: usize = owned.sum();
+    let is_join = request.member_epoch == JOIN_EPOCH;
     let mut ids = [member_id].into_iter().chain(instance_id).chain(rack_id);
     Some(if member_id.is_empty() && (cx.version >= 1 || !is_join) {
         "the member id is empty"
@@ -136,7 +138,7 @@ pub(crate) async fn describe_consumers(
 ) -> Result<ConsumerGroupDescribeResponse, Close> {
     let described = |group_id: Text, found: Result<Membership, _>, bytes: &mut usize| {
         let error_code = match found {
-            Ok(_) if *bytes >= ANSWER_BYTES_MAX => Code::INVALID_REQUEST,
+            Ok(_) if *bytes >= RESPONSE_BYTES_MAX => Code::INVALID_REQUEST,
             Ok(group) => {
                 let phase = group.phase();
                 let member = |record| member(cx, record, phase, bytes);
@@ -178,7 +180,8 @@ fn member(
         };
         DescribedAssignment { topic_partitions: topics.into_iter().filter_map(topic).collect() }
     };
-    let (groups, session) = (&cx.broker.groups, &cx.session);
+    let groups = &cx.broker.groups;
+    let session = &cx.session;
     let text = |text: String| (!text.is_empty()).then(|| text.into());
     // The target of a member that is away waits for it, once no other member holds a part of it.
     let is_reserved = state.epoch == AWAY_EPOCH && phase == GroupPhase::Stable;

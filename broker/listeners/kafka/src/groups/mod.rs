@@ -23,7 +23,7 @@ use weir_engine::groups::{GroupFailure, GroupName, GroupSummary};
 /// Limit of the groups of one request that are handled at one time.
 const CONCURRENT_MAX: usize = 16;
 /// Limit of what one response contains of stored groups, in bytes. Further groups are refused.
-const ANSWER_BYTES_MAX: usize = 32 << 20;
+const RESPONSE_BYTES_MAX: usize = 32 << 20;
 
 /// Returns the code of a failure, and counts it unless it is a step of the protocol.
 fn code(cx: &RequestContext, failure: &GroupFailure) -> Code {
@@ -128,7 +128,9 @@ async fn collect<T>(
     cx: &RequestContext,
     parts: impl Stream<Item = (T, usize)>,
 ) -> Result<Vec<T>, Close> {
-    let (mut parts, mut all, mut held) = (std::pin::pin!(parts), Vec::new(), None);
+    let mut parts = std::pin::pin!(parts);
+    let mut all = Vec::new();
+    let mut held = None;
     while let Some((part, bytes)) = parts.next().await {
         tokio::task::coop::consume_budget().await;
         all.push(part);
@@ -229,7 +231,7 @@ pub(crate) async fn describe(
 ) -> Result<DescribeGroupsResponse, Close> {
     let described = |group_id: Text, found: Result<Membership, _>, bytes: &mut usize| {
         let error_code = match found {
-            Ok(membership) if *bytes < ANSWER_BYTES_MAX => {
+            Ok(membership) if *bytes < RESPONSE_BYTES_MAX => {
                 *bytes += membership.members.iter().map(MemberRecord::bytes).sum::<usize>();
                 return described(group_id, membership);
             }

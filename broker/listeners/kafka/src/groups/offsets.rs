@@ -1,7 +1,7 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete.
 
 use super::members::caller;
-use super::{ANSWER_BYTES_MAX, ask, code, collect, each, name_once, outcome};
+use super::{RESPONSE_BYTES_MAX, ask, code, collect, each, name_once, outcome};
 use crate::codec::*;
 use crate::context::RequestContext;
 use crate::limits::{Close, check_elements, check_partitions};
@@ -55,13 +55,15 @@ pub(crate) async fn commit(
                     Code::OFFSET_METADATA_TOO_LARGE
                 }
                 Ok(key @ (topic, partition)) => {
-                    let (offset, leader_epoch) =
-                        (wanted.committed_offset, wanted.committed_leader_epoch);
-                    let (metadata, committed_ms) = (metadata.to_owned(), 0);
-                    offsets.insert(
-                        key,
-                        Offset { topic, partition, offset, leader_epoch, metadata, committed_ms },
-                    );
+                    let offset = Offset {
+                        topic,
+                        partition,
+                        offset: wanted.committed_offset,
+                        leader_epoch: wanted.committed_leader_epoch,
+                        metadata: metadata.to_owned(),
+                        committed_ms: 0,
+                    };
+                    offsets.insert(key, offset);
                     Code::NONE
                 }
             };
@@ -73,9 +75,8 @@ pub(crate) async fn commit(
         }
     };
     let mut topics: Vec<_> = request.topics.into_iter().map(check).collect();
-    let (instance_id, generation) =
-        (request.group_instance_id, request.generation_id_or_member_epoch);
-    let by = caller(&request.member_id, instance_id.as_deref(), generation);
+    let generation = request.generation_id_or_member_epoch;
+    let by = caller(&request.member_id, request.group_instance_id.as_deref(), generation);
     let commit = GroupRequest::Commit(by, offsets.into_values().collect());
     let error_code = outcome(cx, &ask(cx, &request.group_id, commit).await);
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -120,7 +121,7 @@ fn fetched(
     bytes: &mut usize,
 ) -> OffsetFetchResponseGroup {
     let error_code =
-        if *bytes < ANSWER_BYTES_MAX { outcome(cx, &stored) } else { Code::INVALID_REQUEST };
+        if *bytes < RESPONSE_BYTES_MAX { outcome(cx, &stored) } else { Code::INVALID_REQUEST };
     // Version 1 has no code for the group, so each partition carries it.
     if error_code != Code::NONE && cx.version >= 2 {
         return OffsetFetchResponseGroup { group_id, error_code, topics: Vec::new() };
@@ -143,8 +144,8 @@ fn fetched(
         let partition = |partition_index: i32| {
             let at =
                 offsets.binary_search_by_key(&i64::from(partition_index), |o| o.partition.into());
-            let has_room = *bytes < ANSWER_BYTES_MAX;
-            let found = at.ok().filter(|_| has_room).map(|at| &offsets[at]);
+            let fits = *bytes < RESPONSE_BYTES_MAX;
+            let found = at.ok().filter(|_| fits).map(|at| &offsets[at]);
             *bytes += OFFSET_BYTES + found.map_or(0, |offset| offset.metadata.len());
             OffsetFetchResponsePartition {
                 partition_index,
@@ -153,7 +154,7 @@ fn fetched(
                 metadata: Some(
                     found.map(|offset| offset.metadata.as_str().into()).unwrap_or_default(),
                 ),
-                error_code: if has_room { error_code } else { Code::INVALID_REQUEST },
+                error_code: if fits { error_code } else { Code::INVALID_REQUEST },
             }
         };
         OffsetFetchResponseTopic {
@@ -175,7 +176,8 @@ pub(crate) async fn delete_offsets(
     request: OffsetDeleteRequest,
 ) -> Result<OffsetDeleteResponse, Close> {
     check_partitions(cx, request.topics.iter().map(|topic| topic.partitions.len().max(1)))?;
-    let (mut wanted, mut topics) = (Vec::new(), Vec::new());
+    let mut wanted = Vec::new();
+    let mut topics = Vec::new();
     for OffsetDeleteRequestTopic { name, partitions } in request.topics {
         let found = resolve(cx, &name);
         let places =

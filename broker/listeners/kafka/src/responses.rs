@@ -1,4 +1,4 @@
-//! The writing half of a connection. Answers are written in the order of their requests, and those
+//! The writing half of a connection. Responses are written in the order of their requests, and those
 //! that are ready together share one system call.
 
 use crate::codec::Frame;
@@ -15,25 +15,25 @@ use weir_engine::runtime::calls::OpenCall;
 
 /// Limit of the parts in one write.
 const PARTS_MAX: usize = 256;
-/// Time within which a client must take further bytes of an answer.
+/// Time within which a client must take further bytes of a response.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
 
-/// What a request holds until its answer is written.
+/// What a request holds until its response is written.
 pub(crate) struct Holdings {
     pub(crate) _turn: OwnedSemaphorePermit,
     pub(crate) _call: Option<OpenCall>,
     pub(crate) _request: RequestMemory,
-    pub(crate) _answer: Vec<Charge>,
+    pub(crate) _response: Vec<Charge>,
 }
 
 /// The reply to a request. The turns of the connection bound the queue of them.
-pub(crate) type QueuedAnswer = (Reply<Frame>, Holdings);
+pub(crate) type QueuedResponse = (Reply<Frame>, Holdings);
 
-/// Writes answers until the queue ends, a reply closes the connection, or the client fails.
+/// Writes responses until the queue ends, a reply closes the connection, or the client fails.
 pub(crate) async fn write_all(
     broker: &Broker,
     output: &mut (impl AsyncWrite + Unpin),
-    mut queue: mpsc::UnboundedReceiver<QueuedAnswer>,
+    mut queue: mpsc::UnboundedReceiver<QueuedResponse>,
 ) -> io::Result<()> {
     let mut ready = Vec::new();
     loop {

@@ -51,7 +51,7 @@ async fn delivered(pull: &mut Open<v1::PullResponse>) -> (u64, u32) {
     }
 }
 
-/// `WEIR_RENEW_SECONDS` prolongs the time with renewals.
+/// `WEIR_RENEWAL_SECONDS` prolongs the time with renewals.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewed_stream_outlives_its_tokens_and_ends_once_it_is_not_renewed() {
     let (broker, channel) = start(&[Mechanism::ServiceAccount]).await;
@@ -65,7 +65,7 @@ async fn a_renewed_stream_outlives_its_tokens_and_ends_once_it_is_not_renewed() 
     let first = short(&channel);
     let (mut pull, requests) = attach(|| first.clone(), "first").await;
     assert_eq!(pull.renew(&other).await, Err("OTHER_PRINCIPAL".into()));
-    let seconds = setting("WEIR_RENEW_SECONDS", 0);
+    let seconds = setting("WEIR_RENEWAL_SECONDS", 0);
     let (begun, mut renewed_after_expiry) = (Instant::now(), 0);
     while renewed_after_expiry < 8 || begun.elapsed().as_secs() < seconds {
         assert_eq!(pull.renew(&short(&renewals)).await, Ok(true));

@@ -1,10 +1,15 @@
 //! Limits of the backlog of a subscription, and their defaults in a cluster.
 
+use crate::wire::{Invalid, bytes, millis};
 use crate::{DURATION_SET_PATTERN, SIZE_PATTERN, VALUE_CHARS_MAX, quantity};
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_proto::limits::{self, Limit};
+use weir_proto::v1;
 
+/// Shortest `expireAfter` of a resource, one hour.
+const EXPIRE_AFTER_MS_MIN: u64 = 3_600_000;
 /// CEL rule for a duration of at least one hour. CEL's own durations have neither days nor weeks.
 /// The operator checks the spellings with words, spaces or fractions.
 pub(crate) const HOUR_RULE: &str = "!self.matches('^([0-9]+(ms|s|m|h|d|w))+$') || \
@@ -19,12 +24,12 @@ const LIMIT_RULE: &str = "has(self.messages) || has(self.bytes)";
 pub struct BacklogQuota {
     /// Unacknowledged messages, including those that consumers hold.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 1_000_000_000_000_u64))]
+    #[schemars(range(min = limits::BACKLOG_MESSAGES.min, max = limits::BACKLOG_MESSAGES.max))]
     pub messages: Option<u64>,
     /// Size of the log from the oldest unacknowledged message on, `1Mi` to `1024Ti`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
-    #[x_kube(validation = Rule::new(quantity::rule("1Mi", "1024Ti")).message("bytes must be 1Mi to 1024Ti"))]
+    #[x_kube(validation = quantity::rule(limits::BACKLOG_BYTES, "bytes", ""))]
     #[serde(default, deserialize_with = "quantity::deserialize")]
     pub bytes: Option<String>,
     /// `dropOldest` (the default) moves the oldest messages to the dead-letter topic, or drops
@@ -63,7 +68,28 @@ pub struct SubscriptionDefaults {
     pub expire_after: Option<String>,
 }
 
-#[cfg(all(test, feature = "wire"))]
+impl SubscriptionDefaults {
+    /// Validates the limits. Returns a spec that has nothing else.
+    pub(crate) fn to_wire(&self) -> Result<v1::SubscriptionSpec, Invalid> {
+        let unused = Limit { min: EXPIRE_AFTER_MS_MIN, ..limits::EXPIRE_AFTER };
+        let mut spec = v1::SubscriptionSpec {
+            message_ttl_ms: millis(limits::MESSAGE_TTL, &self.message_ttl)?,
+            expire_after_ms: millis(unused, &self.expire_after)?,
+            ..Default::default()
+        };
+        if let Some(quota) = &self.backlog_quota {
+            spec.backlog_quota = Some(v1::BacklogQuota {
+                messages: quota.messages,
+                bytes: bytes(limits::BACKLOG_BYTES, &quota.bytes)?,
+                refuse_publish: quota.when_full == WhenFull::RefusePublish,
+            });
+        }
+        limits::check_subscription(&spec)?;
+        Ok(spec)
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use crate::{StreamClusterSpec, Subscription};
 

@@ -1,9 +1,11 @@
 //! The cleanup policy of a topic, and the source of its timestamps.
 
+use crate::wire::{Invalid, millis};
 use crate::{DURATION_PATTERN, DURATION_SET_PATTERN, VALUE_CHARS_MAX};
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_proto::{limits, v1};
 
 /// CEL rule of a topic's spec.
 pub(crate) const RETENTION_RULE: &str = "!has(self.retention) || !has(self.cleanup) || \
@@ -36,7 +38,7 @@ pub struct Cleanup {
     pub delete_retention: Option<String>,
     /// Percentage of uncompacted bytes at which a partition is compacted again. Default: 50.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 100))]
+    #[schemars(range(min = limits::DIRTY.min, max = limits::DIRTY.max))]
     pub dirty_percent: Option<u32>,
 }
 
@@ -63,9 +65,19 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-impl crate::TopicSpec {
-    /// Returns true if the cleanup policy allows a retention.
-    pub fn has_retention(&self) -> bool {
-        self.cleanup.as_ref().is_none_or(|cleanup| cleanup.policy != CleanupPolicy::Compact)
+impl Cleanup {
+    pub(crate) fn to_wire(&self) -> Result<v1::Cleanup, Invalid> {
+        let policy = match self.policy {
+            CleanupPolicy::Delete => v1::CleanupPolicy::Delete,
+            CleanupPolicy::Compact => v1::CleanupPolicy::Compact,
+            CleanupPolicy::CompactAndDelete => v1::CleanupPolicy::CompactAndDelete,
+        };
+        Ok(v1::Cleanup {
+            policy: policy.into(),
+            min_lag_ms: millis(limits::MIN_LAG, &self.min_lag)?,
+            max_lag_ms: millis(limits::MAX_LAG, &self.max_lag)?,
+            delete_retention_ms: millis(limits::DELETE_RETENTION, &self.delete_retention)?,
+            dirty_percent: self.dirty_percent,
+        })
     }
 }

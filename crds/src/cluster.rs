@@ -14,10 +14,7 @@ use kube::{CustomResource, KubeSchema, ResourceExt as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// Pattern of log filters; the chart uses it, too.
-const LOG_FILTER_PATTERN: &str =
-    r"(?i)^(([a-z0-9_]+(::[a-z0-9_]+)*=)?(off|error|warn|info|debug|trace)(,\b|$))+$";
+use weir_proto::{limits, log_filter};
 
 /// A cluster of brokers that hold topics.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -79,8 +76,8 @@ pub struct StreamClusterSpec {
     #[serde(default)]
     pub storage: Storage,
     /// CPU and memory of each broker. Default: requests of 250m and 512Mi, and a memory limit of
-    /// 2Gi. Under full load the fixed budgets of a broker need 1,376 MiB; a broker with a lower
-    /// memory limit logs a warning.
+    /// 2Gi. A broker divides its memory limit among its pools; with less than 512Mi it logs a
+    /// warning.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
     /// Nodes on which brokers run, and how brokers are spread over them.
@@ -170,7 +167,8 @@ pub struct StreamClusterSpec {
     /// Log filter of the brokers, such as `info` or `info,weir_core=debug`. The levels are `off`,
     /// `error`, `warn`, `info`, `debug` and `trace`.
     #[serde(default = "info")]
-    #[schemars(length(min = 1, max = 200), regex(pattern = LOG_FILTER_PATTERN))]
+    #[schemars(length(min = limits::LOG_FILTER.min, max = limits::LOG_FILTER.max))]
+    #[schemars(regex(pattern = log_filter::PATTERN))]
     pub log_level: String,
 }
 
@@ -279,7 +277,7 @@ impl Default for NetworkPolicy {
 pub struct TopicDefaults {
     /// Replicas of each partition: 1, 3, 5 or 7.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 7))]
+    #[schemars(range(min = limits::REPLICAS.min, max = limits::REPLICAS.max))]
     #[x_kube(validation = Rule::new("self % 2 == 1").message("use 1, 3, 5 or 7 replicas: an even number survives no more failures than one less"))]
     pub replicas: Option<u32>,
     /// How long records are kept.

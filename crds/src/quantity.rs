@@ -1,6 +1,8 @@
 //! Sizes in resources: their patterns, their bounds in CEL, and their form as a number.
 
+use kube::core::Rule;
 use serde::de::{Deserializer, Error, Visitor};
+use weir_proto::limits::Limit;
 pub use weir_security::quantity::bytes;
 
 /// Pattern of a size.
@@ -8,15 +10,20 @@ pub(crate) const PATTERN: &str = r"^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?
 /// Pattern of a size that is passed on to Kubernetes.
 pub(crate) const KUBERNETES_PATTERN: &str = r"^[0-9]+((\.[0-9]+)?([KMGT]i|[kMGT]))?$";
 
+/// Remedy for a limit that is out of its bounds.
+pub(crate) const OMIT: &str = "; omit it for no limit";
+
 /// Returns the CEL rule for the bounds of a size, which are quantities. The API server cannot read
 /// a size such as `10 GiB`; the operator checks its bounds.
-pub(crate) fn rule(min: &str, max: &str) -> String {
-    let [least, most] = [min, max].map(|bound| bytes(bound).expect("a bound is a size"));
-    format!(
+pub(crate) fn rule(limit: Limit, field: &str, remedy: &str) -> Rule {
+    let Limit { min: least, max: most, .. } = limit;
+    let [min, max] = [least, most].map(|bound| limit.text(bound));
+    let rule = format!(
         "type(self) == string ? (!isQuantity(self) || \
          (quantity(self).compareTo(quantity('{min}')) >= 0 && \
          quantity(self).compareTo(quantity('{max}')) <= 0)) : (self >= {least} && self <= {most})"
-    )
+    );
+    Rule::new(rule).message(&*format!("{field} must be {min} to {max}{remedy}"))
 }
 
 /// Reads an optional size, which is a text or a number of bytes, as text. It accepts every number,

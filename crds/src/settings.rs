@@ -1,13 +1,19 @@
-//! Validates the security fields of a StreamCluster, and converts them to the brokers' settings.
+//! Validates a StreamCluster, and converts its security fields to the brokers' settings.
 
-use crate::cluster::StreamClusterSpec;
 use crate::cluster::access::{self, Quota, Rate};
 use crate::cluster::listeners::{self, Listener, ORDINAL, Rotation};
-use crate::{Invalid, duration, quantity};
+use crate::cluster::{StreamClusterSpec, TopicDefaults};
+use crate::wire::{Invalid, bytes, check_replicas, invalid, millis};
+use crate::{duration, quantity};
 use std::collections::BTreeSet;
+use weir_proto::limits::{self, Limit};
+use weir_proto::{log_filter, names};
 use weir_security::Action;
 use weir_security::certificate::Mappings;
 use weir_security::settings::{self, Api, Mechanism, Settings, TlsMode};
+
+/// Longest `spec.finalizeAfter`, 30 days.
+const FINALIZE_AFTER_MS_MAX: u64 = 30 * 86_400_000;
 
 fn at(field: &'static str) -> impl Fn(String) -> Invalid + Copy {
     move |message| Invalid { field, message }
@@ -23,11 +29,36 @@ fn is_unique<T: Ord>(mut all: impl Iterator<Item = T>) -> bool {
 }
 
 fn millis_within(text: &str, min: &str, max: &str) -> Result<u64, String> {
-    let (ms, bounds) = (duration::millis(text)?, duration::millis(min)?..=duration::millis(max)?);
+    let ms = duration::millis(text)?;
+    let bounds = duration::millis(min)?..=duration::millis(max)?;
     require(bounds.contains(&ms), &format!("must be {min} to {max}, not {text}")).map(|()| ms)
 }
 
 impl StreamClusterSpec {
+    /// Validates the fields whose bounds a resource definition cannot express, and those that older
+    /// definitions do not check.
+    pub fn validate(&self) -> Result<(), Invalid> {
+        self.topic_defaults.validate()?;
+        if let Some(defaults) = &self.subscription_defaults {
+            let rename = |e: Invalid| {
+                invalid("spec.subscriptionDefaults", e.to_string().replace("spec.", ""))
+            };
+            defaults.to_wire().map_err(rename)?;
+        }
+        self.finalize_after_ms()?;
+        self.settings(names::NAMESPACE_DEFAULT)?;
+        self.outage_grace_ms()?;
+        self.validate_issuers()?;
+        log_filter::check(&self.log_level).map_err(|e| invalid("spec.logLevel", e))
+    }
+
+    /// Returns `finalizeAfter` in ms.
+    pub fn finalize_after_ms(&self) -> Result<u64, Invalid> {
+        let path = "spec.finalizeAfter";
+        let limit = Limit { path, min: 0, max: FINALIZE_AFTER_MS_MAX, ..limits::RETENTION };
+        Ok(millis(limit, &Some(self.finalize_after.clone()))?.unwrap_or_default())
+    }
+
     /// Returns the settings of a cluster in `namespace`, without files and addresses.
     pub fn settings(&self, namespace: &str) -> Result<Settings, Invalid> {
         let all = self.listeners_or_default();
@@ -81,7 +112,7 @@ impl StreamClusterSpec {
     /// values are reported by [`Self::validate`], and must not delay the renewal of certificates.
     fn defaults_for_brokers(&self) -> settings::TopicDefaults {
         let creates_topics = |listener: &Listener| {
-            listener.protocol == settings::Protocol::Kafka
+            listener.protocol.row().creates_topics
                 || listener.apis.iter().any(|api| *api != Api::Weir)
         };
         if !self.listeners.iter().any(creates_topics) {
@@ -104,7 +135,8 @@ impl StreamClusterSpec {
 
     /// Validates `tokenIssuers`.
     pub fn validate_issuers(&self) -> Result<(), Invalid> {
-        let (all, field) = (&self.token_issuers, at("spec.tokenIssuers"));
+        let all = &self.token_issuers;
+        let field = at("spec.tokenIssuers");
         require(is_unique(all.iter().map(|i| &i.name)), access::SAME_ISSUER).map_err(field)?;
         for access::TokenIssuer { name, jwks, .. } in all {
             let is_https = jwks.uri.as_ref().is_none_or(|uri| uri.starts_with("https://"));
@@ -112,6 +144,21 @@ impl StreamClusterSpec {
                 .and(require(is_https, "uri must begin with https://"))
                 .map_err(|why| field(format!("{name}: jwks: {why}")))?;
         }
+        Ok(())
+    }
+}
+
+impl TopicDefaults {
+    /// Validates every field. An error names the field of the StreamCluster.
+    pub fn validate(&self) -> Result<(), Invalid> {
+        if let Some(replicas) = self.replicas {
+            check_replicas("spec.topicDefaults.replicas", replicas)?;
+        }
+        let retention = self.retention.clone().unwrap_or_default();
+        let path = "spec.topicDefaults.retention.time";
+        millis(Limit { path, ..limits::RETENTION }, &retention.time)?;
+        let path = "spec.topicDefaults.retention.bytes";
+        bytes(Limit { path, ..limits::RETENTION_BYTES }, &retention.bytes)?;
         Ok(())
     }
 }
@@ -165,13 +212,9 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
 }
 
 fn is_host(host: &str) -> bool {
-    let is_label = |label: &str| {
-        (1..64).contains(&label.len())
-            && label.trim_matches('-') == label
-            && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-    };
     let is_numeric = |label: &str| label.chars().all(|c| c.is_ascii_digit());
-    host.split('.').all(is_label) && !host.rsplit('.').next().is_some_and(is_numeric)
+    host.to_ascii_lowercase().split('.').all(names::is_label)
+        && !host.rsplit('.').next().is_some_and(is_numeric)
 }
 
 fn quotas(quotas: &access::Quotas, namespace: &str) -> Result<settings::Quotas, String> {
@@ -180,8 +223,8 @@ fn quotas(quotas: &access::Quotas, namespace: &str) -> Result<settings::Quotas, 
         declared: quotas.declared,
         ..Default::default()
     };
-    for (name, limits) in &quotas.namespaces {
-        out.namespaces.insert(name.clone(), quota(limits)?);
+    for (name, of_namespace) in &quotas.namespaces {
+        out.namespaces.insert(name.clone(), quota(of_namespace)?);
     }
     for entry in &quotas.overrides {
         out.overrides.push((entry.subject.resolve(namespace)?, quota(&entry.quota)?));
@@ -288,6 +331,35 @@ mod tests {
         ] {
             let refusal = spec(text).validate().unwrap_err().to_string();
             assert!(refusal.contains(expected), "{text}: {refusal}");
+        }
+    }
+
+    #[test]
+    fn a_value_out_of_bounds_is_refused_with_the_name_of_its_field_in_the_cluster() {
+        let refusal = |spec: &str| {
+            let spec: StreamClusterSpec = serde_yaml_ng::from_str(spec).unwrap();
+            spec.validate().map_err(|e| e.to_string())
+        };
+        let defaults = "{topicDefaults: {replicas: 3, retention: {time: 36500d, bytes: 1Gi}}}";
+        assert_eq!(refusal(defaults), Ok(()));
+        for (spec, error) in [
+            (
+                "{topicDefaults: {retention: {time: 40000d}}}",
+                "spec.topicDefaults.retention.time: must be 1s to 36500d, not 40000d",
+            ),
+            (
+                "{topicDefaults: {retention: {bytes: 2048Ti}}}",
+                "spec.topicDefaults.retention.bytes: must be 1 to 1024Ti, not 2048Ti",
+            ),
+            (
+                "{topicDefaults: {replicas: 2}}",
+                "spec.topicDefaults.replicas: must be 1, 3, 5 or 7, not 2",
+            ),
+            ("{finalizeAfter: 40d}", "spec.finalizeAfter: must be 0ms to 30d, not 40d"),
+            ("{logLevel: inof}", "spec.logLevel: 'inof' is not a log level; use off, error, "),
+        ] {
+            let refused = refusal(spec).unwrap_err();
+            assert!(refused.starts_with(error), "{refused}");
         }
     }
 }

@@ -35,27 +35,27 @@ struct Options {
     #[arg(value_parser = ["Always", "IfNotPresent", "Never"])]
     image_pull_policy: String,
     /// Namespace of the operator and of its Lease, which elects the leader.
-    #[arg(long, env = "WEIR_NAMESPACE", default_value = "default", value_parser = name)]
+    #[arg(long, env = "WEIR_NAMESPACE", default_value = "default", value_parser = names::part)]
     namespace: String,
     /// Namespaces whose resources are reconciled, separated by commas. Default: all.
-    #[arg(long, env = "WEIR_WATCH_NAMESPACES", value_delimiter = ',', value_parser = name)]
+    #[arg(long, env = "WEIR_WATCH_NAMESPACES", value_delimiter = ',', value_parser = names::part)]
     watch_namespaces: Vec<String>,
     /// Identity of this replica in the Lease.
-    #[arg(long, env = "WEIR_POD_NAME", default_value = "weir-operator", value_parser = name)]
+    #[arg(long, env = "WEIR_POD_NAME", default_value = "weir-operator", value_parser = names::part)]
     name: String,
     /// ServiceAccount of the operator, for messages that say how to give it access to Secrets.
     #[arg(long, env = "WEIR_SERVICE_ACCOUNT", default_value = "weir-operator")]
-    #[arg(value_parser = name)]
+    #[arg(value_parser = names::part)]
     service_account: String,
     /// DNS domain of the Kubernetes cluster.
-    #[arg(long, env = "WEIR_DOMAIN", default_value = "cluster.local", value_parser = name)]
+    #[arg(long, env = "WEIR_DOMAIN", default_value = "cluster.local", value_parser = names::part)]
     domain: String,
     /// Whether the platform assigns users to pods, as OpenShift does; `auto` detects OpenShift.
     #[arg(long, env = "WEIR_OPENSHIFT", default_value = "auto")]
     openshift: OpenShift,
     /// Prepare the removal of the operator: scale this Deployment to zero, remove all finalizers,
     /// and exit.
-    #[arg(long, value_parser = name)]
+    #[arg(long, value_parser = names::part)]
     retire: Option<String>,
     /// Create or update the resource definitions of this version, and exit.
     #[arg(long, conflicts_with = "retire")]
@@ -78,11 +78,6 @@ fn image(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     Err("use a reference such as registry.example.com/weir:0.1.0".to_owned())
-}
-
-/// Parses a name of Kubernetes or DNS. The rules are those of Weir's names.
-fn name(text: &str) -> Result<String, String> {
-    if names::is_part(text) { Ok(text.to_owned()) } else { Err(names::refusal(text)) }
 }
 
 fn address(text: &str) -> Result<SocketAddr, String> {

@@ -279,7 +279,7 @@ impl Default for Rotation {
 }
 
 fn client_port() -> i32 {
-    7420
+    Protocol::Grpc.row().port.into()
 }
 
 fn mechanisms() -> Vec<Mechanism> {

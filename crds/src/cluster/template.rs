@@ -1,9 +1,10 @@
 //! The pod template of a StreamCluster. The definition has no schema for its spec, which would be
 //! larger than all the rest, so the operator checks it.
 
+use k8s_openapi::api::core::v1::PodSpec;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
 /// Name of the broker's container in its pod.
@@ -40,51 +41,45 @@ fn any_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
 }
 
-#[cfg(feature = "wire")]
-mod validation {
-    use super::{CONTAINER, PodTemplate};
-    use k8s_openapi::api::core::v1::PodSpec;
-    use serde_json::{Value, json};
+const PATH: &str = "spec.template.spec";
 
-    const PATH: &str = "spec.template.spec";
-
-    impl PodTemplate {
-        /// Checks the names and types of all fields. An error begins with the path of the field.
-        pub fn validate(&self) -> Result<(), String> {
-            let given = Value::Object(self.spec.clone());
-            let pod: PodSpec = serde_path_to_error::deserialize(&given)
-                .map_err(|error| format!("{PATH}.{}: {}", error.path(), error.inner()))?;
-            if let Some(path) = unknown_field(&given, &json!(pod)) {
-                return Err(format!("{PATH}{path}: a pod has no such field; check its spelling"));
-            }
-            let others = pod.containers.iter().filter(|container| container.name != CONTAINER);
-            let mut added = others.chain(pod.init_containers.iter().flatten());
-            match added.find(|container| container.name.is_empty() || container.image.is_none()) {
-                Some(container) => Err(format!(
-                    "{PATH}: the new container '{}' needs a name and an image; the broker's \
-                     container is named {CONTAINER}",
-                    container.name
-                )),
-                None => Ok(()),
-            }
+impl PodTemplate {
+    /// Checks the names and types of all fields. An error begins with the path of the field.
+    pub fn validate(&self) -> Result<(), String> {
+        let given = Value::Object(self.spec.clone());
+        let pod: PodSpec = serde_path_to_error::deserialize(&given)
+            .map_err(|error| format!("{PATH}.{}: {}", error.path(), error.inner()))?;
+        if let Some(path) = unknown_field(&given, &json!(pod)) {
+            return Err(format!("{PATH}{path}: a pod has no such field; check its spelling"));
+        }
+        let others = pod.containers.iter().filter(|container| container.name != CONTAINER);
+        let mut added = others.chain(pod.init_containers.iter().flatten());
+        match added.find(|container| container.name.is_empty() || container.image.is_none()) {
+            Some(container) => Err(format!(
+                "{PATH}: the new container '{}' needs a name and an image; the broker's \
+                 container is named {CONTAINER}",
+                container.name
+            )),
+            None => Ok(()),
         }
     }
+}
 
-    /// Returns the path of a field that was lost when `given` was parsed.
-    fn unknown_field(given: &Value, parsed: &Value) -> Option<String> {
-        match given {
-            Value::Object(fields) => fields.iter().find_map(|(name, value)| {
-                let rest = match parsed.get(name) {
-                    Some(known) => unknown_field(value, known)?,
-                    None if value.is_null() => return None,
-                    None => String::new(),
-                };
-                Some(format!(".{name}{rest}"))
-            }),
-            Value::Array(items) => items.iter().enumerate().find_map(|(at, item)| {
-                Some(format!("[{at}]{}", unknown_field(item, &parsed[at])?))
-            }),
-            _ => None,
-        }
+/// Returns the path of a field that was lost when `given` was parsed.
+fn unknown_field(given: &Value, parsed: &Value) -> Option<String> {
+    match given {
+        Value::Object(fields) => fields.iter().find_map(|(name, value)| {
+            let rest = match parsed.get(name) {
+                Some(known) => unknown_field(value, known)?,
+                None if value.is_null() => return None,
+                None => String::new(),
+            };
+            Some(format!(".{name}{rest}"))
+        }),
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .find_map(|(at, item)| Some(format!("[{at}]{}", unknown_field(item, &parsed[at])?))),
+        _ => None,
     }
 }

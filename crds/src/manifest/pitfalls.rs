@@ -1,7 +1,7 @@
 //! Finds what YAML reads otherwise than its author meant, and the fields outside of `spec`, which
 //! the types of Kubernetes would ignore.
 
-use super::line_of_field;
+use super::lines::line_of_field;
 use crate::wording::InvalidValue;
 use serde_yaml_ng::Value;
 use weir_security::decimal::shown;

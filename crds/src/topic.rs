@@ -1,0 +1,198 @@
+//! Topic: its fields, their validation, and their conversion to `weir.v1`.
+
+use crate::cleanup::{self, Cleanup, CleanupPolicy, RETENTION_MESSAGE, TimestampType};
+use crate::common::{ClusterRef, DeletionPolicy, NAME_PATTERN, VALUE_CHARS_MAX};
+use crate::quantity::{self, OMIT};
+use crate::status::TopicStatus;
+use crate::wire::{Invalid, bytes, check_replicas, invalid, millis, object_name};
+use crate::{DURATION_SET_PATTERN, SIZE_PATTERN};
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use weir_proto::{limits, v1};
+
+/// When a publish is acknowledged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Durability {
+    /// After a majority of the replicas has synced it to disk.
+    #[default]
+    QuorumSync,
+    /// After a majority of the replicas has it in memory. This is faster, but records are lost if a
+    /// majority loses power at the same time.
+    QuorumMemory,
+}
+
+/// How long records are kept. Records that a subscription has not acknowledged are always kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Retention {
+    /// Age after which records may be deleted, such as `7d` or `12h`; `1s` to `36500d`. Default: no
+    /// limit by age.
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_SET_PATTERN))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
+    /// Size above which a partition loses its oldest records, such as `10Gi`; at most `1024Ti`.
+    /// Default: no limit by size.
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = quantity::rule(limits::RETENTION_BYTES, "retention.bytes", OMIT))]
+    #[serde(default, deserialize_with = "quantity::deserialize")]
+    pub bytes: Option<String>,
+}
+
+/// Limits of a topic's throughput.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct TopicLimits {
+    /// Bytes that all clients together may publish each second, such as `100Mi`; at most `1Ti`.
+    /// Faster publishers are slowed down. Default: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
+    #[x_kube(validation = quantity::rule(limits::PUBLISH_RATE, "limits.publishBytesPerSecond", OMIT))]
+    #[serde(default, deserialize_with = "quantity::deserialize")]
+    pub publish_bytes_per_second: Option<String>,
+}
+
+/// A stream of records in partitions, each replicated on several brokers.
+///
+/// Publish to it as `namespace/name`, or by its name alone in the namespace `default`.
+#[derive(
+    CustomResource, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema,
+)]
+#[kube(
+    group = "weir.dev",
+    version = "v1alpha1",
+    kind = "Topic",
+    namespaced,
+    shortname = "wt",
+    category = "weir",
+    status = "TopicStatus",
+    doc = "A stream of records in partitions, each replicated on several brokers. Services publish to it over gRPC; Subscriptions read it.",
+    printcolumn(name = "Partitions", type_ = "integer", json_path = ".spec.partitions"),
+    printcolumn(name = "Replicas", type_ = "integer", json_path = ".status.replicas"),
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status"
+    ),
+    printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
+    ),
+    printcolumn(name = "Size", type_ = "string", json_path = ".status.size"),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
+)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)").message("clusterRef cannot change: create a new topic and move its consumers"))]
+#[x_kube(validation = Rule::new(
+    "has(self.topicName) == has(oldSelf.topicName) && \
+     (!has(self.topicName) || self.topicName == oldSelf.topicName)"
+).message("topicName cannot change: create a new topic"))]
+#[x_kube(validation = Rule::new(cleanup::RETENTION_RULE).message(RETENTION_MESSAGE))]
+pub struct TopicSpec {
+    /// Name of the topic in the brokers, for clients, policies and metrics: any text of up to 255
+    /// bytes, with `/ % * # @` written as `%XX`. Default: `metadata.name`. Cannot change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255), regex(pattern = NAME_PATTERN))]
+    pub topic_name: Option<String>,
+    /// Number of partitions, 1 to 10000. It can grow, but not shrink. The records of a key keep
+    /// their order only while this number stays the same.
+    #[serde(default = "partitions")]
+    #[schemars(range(min = limits::PARTITIONS.min, max = limits::PARTITIONS.max))]
+    #[x_kube(validation = Rule::new("self >= oldSelf").message("partitions can grow, never shrink: records would be lost"))]
+    pub partitions: u32,
+    /// Replicas of each partition, on different brokers: 1, 3, 5 or 7. With 3 replicas a partition
+    /// stays available when one broker fails. Default: `topicDefaults` of the cluster, or else 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = limits::REPLICAS.min, max = limits::REPLICAS.max))]
+    #[x_kube(validation = Rule::new("self % 2 == 1").message("use 1, 3, 5 or 7 replicas: an even number survives no more failures than one less"))]
+    pub replicas: Option<u32>,
+    /// How long records are kept. Default: `topicDefaults` of the cluster, or else without limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<Retention>,
+    /// When a publish is acknowledged. `quorumSync` (the default): after a majority of the replicas
+    /// has synced it to disk. `quorumMemory`: after a majority has it in memory, which is faster,
+    /// but loses records if a majority loses power at the same time.
+    #[serde(default)]
+    pub durability: Durability,
+    /// Source of the timestamps of records. The default is `createTime`, their publisher.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timestamp_type: Option<TimestampType>,
+    /// Largest record batch that is accepted, `64` to `32Mi`. Default: 1 MiB and 12 bytes, as in
+    /// Kafka.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
+    #[x_kube(validation = quantity::rule(limits::BATCH_BYTES, "maxMessageBytes", ""))]
+    #[serde(default, deserialize_with = "quantity::deserialize")]
+    pub max_message_bytes: Option<String>,
+    /// How records are removed: by retention (the default), by compaction, or by both.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cleanup: Option<Cleanup>,
+    /// Limits of the topic's throughput, in addition to the quotas of its clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limits: Option<TopicLimits>,
+    /// StreamCluster that holds the topic. Default: the one named `default` in the topic's
+    /// namespace. Cannot change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_ref: Option<ClusterRef>,
+    /// What happens to the records when the Topic is deleted. `Retain` (the default) keeps them,
+    /// and a new Topic of the same name takes them over. `Delete` deletes them and the positions of
+    /// the topic's Subscriptions, which start anew if a Topic of the same name is created.
+    #[serde(default)]
+    pub deletion_policy: DeletionPolicy,
+}
+
+fn partitions() -> u32 {
+    limits::PARTITIONS.default as u32
+}
+
+impl TopicSpec {
+    /// Returns true if the cleanup policy allows a retention.
+    pub fn has_retention(&self) -> bool {
+        self.cleanup.as_ref().is_none_or(|cleanup| cleanup.policy != CleanupPolicy::Compact)
+    }
+}
+
+/// A topic whose fields are valid.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ValidatedTopic {
+    /// Full name, `namespace/name`.
+    pub name: String,
+    /// Spec in the form of the brokers' API.
+    pub spec: v1::TopicSpec,
+    /// The resource sets its number of replicas. Otherwise the spec has the default.
+    pub has_explicit_replicas: bool,
+}
+
+impl Topic {
+    /// Validates every field and converts the spec for the brokers.
+    pub fn validate(&self) -> Result<ValidatedTopic, Invalid> {
+        let replicas = self.spec.replicas.unwrap_or(limits::REPLICAS.default as u32);
+        check_replicas(limits::REPLICAS.path, replicas)?;
+        if self.spec.retention.is_some() && !self.spec.has_retention() {
+            return Err(invalid("spec.retention", RETENTION_MESSAGE));
+        }
+        let retention = self.spec.retention.clone().unwrap_or_default();
+        let largest = bytes(limits::BATCH_BYTES, &self.spec.max_message_bytes)?;
+        let rate = self.spec.limits.clone().unwrap_or_default().publish_bytes_per_second;
+        let spec = v1::TopicSpec {
+            partitions: self.spec.partitions,
+            replicas,
+            retention_ms: millis(limits::RETENTION, &retention.time)?,
+            retention_bytes: bytes(limits::RETENTION_BYTES, &retention.bytes)?,
+            message_bytes_max: largest.map(|bytes| bytes as u32), // the limit fits into 32 bits
+            quorum_memory: self.spec.durability == Durability::QuorumMemory,
+            log_append_time: self.spec.timestamp_type == Some(TimestampType::LogAppendTime),
+            publish_bytes_per_second: bytes(limits::PUBLISH_RATE, &rate)?,
+            cleanup: self.spec.cleanup.as_ref().map(Cleanup::to_wire).transpose()?,
+        };
+        limits::check_topic(&spec)?;
+        Ok(ValidatedTopic {
+            name: object_name(&self.metadata, "spec.topicName", &self.spec.topic_name)?,
+            spec,
+            has_explicit_replicas: self.spec.replicas.is_some(),
+        })
+    }
+}

@@ -9,6 +9,7 @@ use weir_client::consumer::From;
 use weir_crds::{duration, quantity, time};
 use weir_proto::limits::DELAY_MS_MAX;
 use weir_proto::names;
+pub(crate) use weir_proto::names::part;
 
 /// Largest message that is read from a file or a line, in bytes: the largest batch that a topic can
 /// accept.
@@ -36,11 +37,6 @@ pub(crate) fn resource(text: &str) -> Result<String, String> {
 /// Parses the name of a snapshot.
 pub(crate) fn snapshot(text: &str) -> Result<String, String> {
     names::check_object(text).map(|()| text.to_owned())
-}
-
-/// Parses a DNS name, such as that of a broker.
-pub(crate) fn part(text: &str) -> Result<String, String> {
-    if names::is_part(text) { Ok(text.to_owned()) } else { Err(names::refusal(text)) }
 }
 
 /// Parses `namespace/name`.

@@ -434,10 +434,13 @@ async fn print(
     let id = |name: &str| ids.iter().find(|(n, _)| n == name).map_or(0, |(_, id)| *id);
     let text = if report.output == Output::Json {
         let broker = |(at, a): (usize, &Addresses)| {
-            serde_json::json!({"id": id(&a.name), "name": a.name, "pid": pid(at),
+            let mut json = serde_json::json!({"id": id(&a.name), "name": a.name, "pid": pid(at),
                 "client": clients[at], "peer": a.peer.to_string(), "admin": a.admin.to_string(),
-                "metrics": a.metrics.to_string(), "http": a.http.map(|at| at.to_string()),
-                "kafka": a.kafka.map(|at| at.to_string())})
+                "metrics": a.metrics.to_string()});
+            for protocol in weir_security::settings::Protocol::optional() {
+                json[protocol.row().name] = serde_json::json!(a.of(protocol));
+            }
+            json
         };
         let brokers: Vec<_> = list.iter().enumerate().map(broker).collect();
         let mut json = serde_json::json!({"brokers": brokers});
@@ -451,10 +454,10 @@ async fn print(
         let broker = |(at, a): (usize, &Addresses)| {
             let Addresses { name, admin, metrics, .. } = a;
             let (id, pid, client) = (id(name), pid(at), &clients[at]);
-            let http = a.http.map_or(String::new(), |at| format!(" HTTP {at},"));
-            let kafka = a.kafka.map_or(String::new(), |at| format!(" Kafka {at},"));
+            let further = a.further.iter().map(|(of, at)| format!(" {} {at},", of.row().title));
+            let further = further.collect::<Vec<_>>().concat();
             format!(
-                "broker {id} ({name}, pid {pid}): clients {client},{http}{kafka} admin {admin}, \
+                "broker {id} ({name}, pid {pid}): clients {client},{further} admin {admin}, \
                  metrics http://{metrics}/metrics"
             )
         };

@@ -36,7 +36,7 @@ pub const EXAMPLE: &str = "Example for the first of three brokers on one machine
 #[command(mut_args(|arg| arg.allow_negative_numbers(true)))]
 pub struct Config {
     /// Name of this broker, as in --peers.
-    #[arg(long, env = "WEIR_NAME", default_value = "weir-0", value_parser = name)]
+    #[arg(long, env = "WEIR_NAME", default_value = "weir-0", value_parser = names::part)]
     pub name: String,
     /// Folder of the data; created with mode 0700 if missing.
     #[arg(long, env = "WEIR_DATA")]
@@ -176,16 +176,12 @@ fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     one.port() != 0 && one.port() == other.port() && (everywhere || one.ip() == other.ip())
 }
 
-fn name(text: &str) -> Result<String, String> {
-    if names::is_part(text) { Ok(text.to_owned()) } else { Err(names::refusal(text)) }
-}
-
 /// The parts of `name=host:port`.
 fn name_and_address(text: &str) -> Result<(&str, &str), String> {
     let form = || "use name=host:port, such as b1=192.0.2.7:7421".to_owned();
     let (of, address) = text.split_once('=').ok_or_else(form)?;
     let (at, port) = address.rsplit_once(':').ok_or_else(form)?;
-    name(of)?;
+    names::part(of)?;
     host(at)?;
     match port.parse::<u16>() {
         Ok(1..) => Ok((of, address)),

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use weir_net::{Callers, Transport};
 use weir_security::settings::{
-    CertificateFiles, Internal, InternalMode, Listener, METRICS_LISTENER, Mechanism, Protocol,
-    Settings, TlsMode,
+    CertificateFiles, Internal, InternalMode, Listener, METRICS_LISTENER, Mechanism, Settings,
+    TlsMode,
 };
 use weir_tls::internal::{Admits, MemberIdentity, Role};
 use weir_tls::{Certificate, Identity};
@@ -225,13 +225,10 @@ impl Loader<'_> {
             let hosts = [host.trim_matches(['[', ']']).to_owned()];
             let own = self.check(&listener.name, files, &hosts).context("certificate")?;
             let mut tls = weir_tls::config::server(&own.identity, transport.verifier.clone())?;
-            if listener.name == METRICS_LISTENER {
-                tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-            } else if listener.protocol == Protocol::Http {
-                tls.alpn_protocols.push(b"http/1.1".to_vec());
-            } else if listener.protocol == Protocol::Kafka {
-                tls.alpn_protocols.clear();
-            }
+            let is_metrics = listener.name == METRICS_LISTENER;
+            let alpn: &[&str] =
+                if is_metrics { &["http/1.1"] } else { listener.protocol.row().alpn };
+            tls.alpn_protocols = alpn.iter().map(|name| name.as_bytes().to_vec()).collect();
             transport.tls = Some(Arc::new(tls));
         }
         self.loaded.listeners.push(transport);

@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::time::{Duration, Instant};
+use weir_security::settings::{Protocol, ProtocolRow};
 
 /// Range of the ports that are chosen for port 0. It lies below the ephemeral ports, so that no
 /// outgoing connection takes the port of a broker while it is restarted.
@@ -26,8 +27,14 @@ pub(super) struct Addresses {
     pub(super) peer: SocketAddr,
     pub(super) admin: SocketAddr,
     pub(super) metrics: SocketAddr,
-    pub(super) http: Option<SocketAddr>,
-    pub(super) kafka: Option<SocketAddr>,
+    /// Those of the protocols beside gRPC.
+    pub(super) further: Vec<(Protocol, SocketAddr)>,
+}
+
+impl Addresses {
+    pub(super) fn of(&self, protocol: Protocol) -> Option<SocketAddr> {
+        self.further.iter().find(|(own, _)| *own == protocol).map(|(_, at)| *at)
+    }
 }
 
 /// Calls `take`, and repeats the call until `end` if it fails because the resource is in use.
@@ -127,14 +134,14 @@ pub(super) fn addresses(serve: &Serve, end: Instant) -> anyhow::Result<Vec<Addre
         );
         let metrics =
             ports.take("--metrics-listen", metrics, i, &format!("metrics of weir-{i}"))?;
-        let mut further = |flag, port: Option<u16>, of: &str| {
-            let base = port.map(|port| SocketAddr::new(serve.listen.ip(), port));
-            let what = format!("{of} clients of weir-{i}");
-            base.map(|base| ports.take(flag, base, i * 10, &what)).transpose()
-        };
-        let http = further("--http-port", serve.listeners.http_port, "HTTP")?;
-        let kafka = further("--kafka", serve.listeners.kafka, "Kafka")?;
-        Ok(Addresses { name: format!("weir-{i}"), client, peer, admin, metrics, http, kafka })
+        let mut further = Vec::new();
+        for &(protocol, port) in &serve.listeners.ports.0 {
+            let ProtocolRow { flag, title, .. } = protocol.row();
+            let base = SocketAddr::new(serve.listen.ip(), port);
+            let what = format!("{title} clients of weir-{i}");
+            further.push((protocol, ports.take(&format!("--{flag}"), base, i * 10, &what)?));
+        }
+        Ok(Addresses { name: format!("weir-{i}"), client, peer, admin, metrics, further })
     };
     (0..serve.brokers).map(broker).collect()
 }

@@ -2,9 +2,8 @@
 
 use super::addresses::Addresses;
 use crate::args;
-use clap::Args;
-use std::net::SocketAddr;
-use weir_security::settings::{Api, Cors, Listener, Mechanism, Protocol};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use weir_security::settings::{Api, Listener, Mechanism, Protocol, ProtocolRow};
 
 #[derive(Args, Clone)]
 pub(super) struct Flags {
@@ -12,19 +11,51 @@ pub(super) struct Flags {
     /// rocketmq, that address also accepts TLS.
     #[arg(long, value_delimiter = ',', value_parser = api)]
     apis: Vec<Api>,
-    /// Port at which the first broker serves HTTP clients and browsers, such as 7423. The port of
-    /// each further broker is higher by ten. With 0, free ports are chosen.
-    #[arg(long, value_name = "PORT", value_parser = args::number::<u16>(0..=65_535))]
-    pub(super) http_port: Option<u16>,
+    #[command(flatten)]
+    pub(super) ports: PortFlags,
     /// Origin of web pages that may use --http-port, such as `http://localhost:3000`. Can be
     /// repeated.
-    #[arg(long, value_name = "ORIGIN", requires = "http_port")]
+    #[arg(long, value_name = "ORIGIN", requires = "http-port")]
     cors_origin: Vec<String>,
-    /// Port at which the first broker serves Kafka's clients, 9092 unless a value is given. The
-    /// port of each further broker is higher by ten. With 0, free ports are chosen.
-    #[arg(long, value_name = "PORT", value_parser = args::number::<u16>(0..=65_535))]
-    #[arg(num_args = 0..=1, default_missing_value = "9092")]
-    pub(super) kafka: Option<u16>,
+}
+
+/// The port of the first broker for each protocol whose flag is given.
+#[derive(Clone)]
+pub(super) struct PortFlags(pub(super) Vec<(Protocol, u16)>);
+
+fn port_flag(ProtocolRow { name, clients, flag, port, .. }: ProtocolRow) -> Arg {
+    let mut arg = Arg::new(flag).long(flag).value_name("PORT");
+    let mut usual = format!("such as {port}");
+    if flag == name {
+        // clap takes only static texts
+        arg = arg.num_args(0..=1).default_missing_value(&*port.to_string().leak());
+        usual = format!("{port} unless a value is given");
+    }
+    arg.value_parser(args::number::<u16>(0..=65_535)).help(format!(
+        "Port at which the first broker serves {clients}, {usual}. The port of each further \
+         broker is higher by ten. With 0, free ports are chosen"
+    ))
+}
+
+impl Args for PortFlags {
+    fn augment_args(command: Command) -> Command {
+        command.args(Protocol::optional().map(|protocol| port_flag(protocol.row())))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for PortFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let given = |of: Protocol| Some((of, *matches.get_one::<u16>(of.row().flag)?));
+        Ok(Self(Protocol::optional().filter_map(given).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|given| *self = given)
+    }
 }
 
 fn api(name: &str) -> Result<Api, String> {
@@ -34,7 +65,7 @@ fn api(name: &str) -> Result<Api, String> {
 
 impl Flags {
     pub(super) fn are_set(&self) -> bool {
-        !self.apis.is_empty() || self.http_port.is_some() || self.kafka.is_some()
+        !self.apis.is_empty() || !self.ports.0.is_empty()
     }
 
     /// Returns true if some clients of an API use TLS by default.
@@ -50,34 +81,28 @@ impl Flags {
         list: &[Addresses],
         adds_basic: bool,
     ) {
-        let ports = |of: fn(&Addresses) -> Option<SocketAddr>| {
-            list.iter().filter_map(|at| Some((at.name.clone(), of(at)?.port()))).collect()
-        };
         let main = &mut listeners[0];
         if !self.apis.is_empty() {
             let is_wanted = |api: &Api| main.serves(*api) || self.apis.contains(api);
             main.apis = Api::ALL.into_iter().filter(is_wanted).collect();
         }
-        let basic = adds_basic.then_some(Mechanism::Plain);
-        let http = self.http_port.map(|port| Listener {
-            name: "http".to_owned(),
-            protocol: Protocol::Http,
-            apis: Vec::new(),
-            cors: Cors { origins: self.cors_origin.clone() },
-            port: Some(port),
-            ports: ports(|at| at.http),
-            authentication: main.authentication.iter().copied().chain(basic).collect(),
-            ..main.clone()
-        });
-        let kafka = self.kafka.map(|port| Listener {
-            name: "kafka".to_owned(),
-            protocol: Protocol::Kafka,
-            apis: Vec::new(),
-            auto_create_topics: true,
-            port: Some(port),
-            ports: ports(|at| at.kafka),
-            ..main.clone()
-        });
-        listeners.extend(http.into_iter().chain(kafka));
+        let main = main.clone();
+        for &(protocol, port) in &self.ports.0 {
+            let port_of = |at: &Addresses| Some((at.name.clone(), at.of(protocol)?.port()));
+            let mut listener = Listener {
+                name: protocol.row().name.to_owned(),
+                protocol,
+                apis: Vec::new(),
+                auto_create_topics: protocol == Protocol::Kafka,
+                port: Some(port),
+                ports: list.iter().filter_map(port_of).collect(),
+                ..main.clone()
+            };
+            if protocol == Protocol::Http {
+                listener.cors.origins.clone_from(&self.cors_origin);
+                listener.authentication.extend(adds_basic.then_some(Mechanism::Plain));
+            }
+            listeners.push(listener);
+        }
     }
 }

@@ -7,7 +7,7 @@ use weir_crds::StreamCluster;
 pub use weir_crds::cluster::template::CONTAINER;
 
 /// Port for clients.
-pub const CLIENT_PORT: i32 = 7420;
+pub const CLIENT_PORT: i32 = weir_security::settings::Protocol::Grpc.row().port as i32;
 /// Port for other brokers.
 pub const PEER_PORT: i32 = 7421;
 /// Port for the operator and other administrators.

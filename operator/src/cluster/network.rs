@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use tonic::transport::Uri;
 use weir_crds::StreamCluster;
 use weir_crds::cluster::listeners::{Exposure, ExposureKind, ExternalAddress, Listener, ORDINAL};
-use weir_security::settings::{Protocol, TlsMode};
+use weir_security::settings::TlsMode;
 
 /// All addresses, except the link-local ones and those of the metadata services of clouds. AWS has
 /// its services for IPv6 in a private range.
@@ -142,11 +142,8 @@ fn service_port(name: &str, port: i32, protocol: &str) -> ServicePort {
 }
 
 fn listener_port(listener: &Listener) -> ServicePort {
-    let protocol = match (listener.tls.mode, listener.protocol) {
-        (TlsMode::Off, Protocol::Grpc) => "kubernetes.io/h2c",
-        (TlsMode::Off, Protocol::Http) => "http",
-        _ => "tcp",
-    };
+    let is_plain = listener.tls.mode == TlsMode::Off;
+    let protocol = if is_plain { listener.protocol.row().app_protocol } else { "tcp" };
     service_port(&listener.name, listener.port, protocol)
 }
 

@@ -72,7 +72,9 @@ fn explain_refusal(mut error: Error) -> Error {
     if let Error::Refused { reason, message, .. } = &mut error
         && reason == "TOO_LARGE"
     {
-        message.push_str("; `spec.maxMessageBytes` of the topic sets this limit, up to 32Mi");
+        let limit = weir_proto::limits::BATCH_BYTES;
+        let most = limit.text(limit.max);
+        message.push_str(&format!("; `{}` of the topic sets this limit, up to {most}", limit.path));
     }
     error
 }

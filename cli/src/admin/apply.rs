@@ -1,6 +1,6 @@
 //! Applies files of manifests.
 
-use super::{DEAD_MISSING, is_missing};
+use super::common::{DEAD_MISSING, is_missing};
 use crate::Output;
 use serde_json::json;
 use std::path::{Path, PathBuf};

@@ -1,14 +1,14 @@
 //! `weir subscription`.
 
 use super::apply::{Apply, apply_files};
-use super::{DEAD_MISSING, Listed, is_missing};
+use super::common::{DEAD_MISSING, Listed, is_missing, with_numbers};
 use crate::{Output, args, counted, group};
 use clap::Subcommand;
 use serde_json::json;
 use weir_client::consumer::From;
 use weir_client::{Client, Error, subscriber};
 use weir_crds::duration::text as time;
-use weir_proto::v1;
+use weir_proto::{limits, v1};
 use weir_stderr::outln;
 
 /// Argument for an existing subscription.
@@ -252,26 +252,17 @@ async fn list_snapshots(client: &Client, name: &str, output: Output) -> anyhow::
 }
 
 /// Returns the fields of a subscription's spec except the names of topics.
-fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
-    let (push, quota) = (spec.push.as_ref(), spec.backlog_quota);
-    json!({
+pub(super) fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
+    let others = json!({
         "mode": mode_of(spec), "priorities": spec.priorities,
         "groupId": (!spec.group_id.is_empty()).then_some(&spec.group_id),
         "holdRetention": spec.hold_retention,
         "filter": (!spec.filter.is_empty()).then_some(&spec.filter),
         "selector": (!spec.selector.is_empty()).then_some(&spec.selector),
-        "routingKeys": spec.routing_keys,
-        "messagesPerSecond": spec.messages_per_second, "bytesPerSecond": spec.bytes_per_second,
-        "burst": spec.burst_messages, "ackDeadlineMs": spec.ack_deadline_ms,
-        "minBackoffMs": spec.backoff_min_ms, "maxBackoffMs": spec.backoff_max_ms,
-        "maxInFlight": spec.in_flight_max, "maxInFlightPerConsumer": spec.in_flight_consumer_max,
-        "maxDeliveries": spec.deliveries_max, "pushEndpoint": push.map(|p| &p.endpoint),
-        "pushConcurrency": push.and_then(|p| p.concurrency),
-        "pushTimeoutMs": push.and_then(|p| p.timeout_ms),
-        "messageTtlMs": spec.message_ttl_ms, "expireAfterMs": spec.expire_after_ms,
-        "maxBacklog": quota.and_then(|q| q.messages),
-        "maxBacklogBytes": quota.and_then(|q| q.bytes), "whenFull": quota.map(when_full),
-    })
+        "routingKeys": spec.routing_keys, "pushEndpoint": spec.push.as_ref().map(|p| &p.endpoint),
+        "whenFull": spec.backlog_quota.map(when_full),
+    });
+    with_numbers(others, &limits::of_subscription(spec))
 }
 
 fn when_full(quota: v1::BacklogQuota) -> &'static str {
@@ -378,7 +369,23 @@ fn spec_lines(spec: &v1::SubscriptionSpec) -> Vec<(&'static str, String)> {
         ),
         ("push", push),
     ];
-    lines.into_iter().filter(|(_, text)| !text.is_empty()).collect()
+    lines.into_iter().chain(other_numbers(spec)).filter(|(_, text)| !text.is_empty()).collect()
+}
+
+/// Returns a line with the value or the default of each number that is part of no sentence.
+fn other_numbers(spec: &v1::SubscriptionSpec) -> impl Iterator<Item = (&'static str, String)> {
+    use limits::*;
+    #[rustfmt::skip]
+    const IN_SENTENCES: &[Limit] = &[
+        ACK_DEADLINE, BACKOFF_MIN, BACKOFF_MAX, IN_FLIGHT, IN_FLIGHT_CONSUMER, DELIVERIES,
+        MESSAGE_TTL, BACKLOG_MESSAGES, BACKLOG_BYTES, EXPIRE_AFTER, MESSAGE_RATE, BYTE_RATE, BURST,
+        PUSH_CONCURRENCY, PUSH_TIMEOUT,
+    ];
+    of_subscription(spec).into_iter().filter_map(|(limit, value)| {
+        let value = value.or((limit.default > 0).then_some(limit.default))?;
+        let is_printed = !limit.json.is_empty() && !IN_SENTENCES.contains(&limit);
+        is_printed.then(|| (limit.json, limit.text(value)))
+    })
 }
 
 /// Returns the partitions that a subscription reads, with its position in each.
@@ -423,10 +430,8 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
             "filterWarning": filter_warning, "filterFailures": filter_failures,
             "deadLetterTopic": (!dead.is_empty()).then_some(dead),
             "deadLetterTopicExists": (!dead.is_empty()).then_some(!dead_missing)});
-        if let (Some(json), serde_json::Value::Object(spec)) =
-            (json.as_object_mut(), spec_json(&spec))
-        {
-            json.extend(spec);
+        for (name, value) in spec_json(&spec).as_object().into_iter().flatten() {
+            json[name] = value.clone();
         }
         outln!("{json}")?;
         return Ok(());

@@ -1,7 +1,7 @@
 //! `weir topic`.
 
-use super::Listed;
 use super::apply::{Apply, apply_files};
+use super::common::{Listed, with_numbers};
 use crate::{Output, args, consume, scheduled};
 use clap::Subcommand;
 use serde_json::json;
@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::os::unix::ffi::OsStringExt as _;
 use weir_client::{Client, Error, consumer};
-use weir_proto::v1;
+use weir_proto::{limits, v1};
 use weir_stderr::outln;
 
 /// Argument for an existing topic.
@@ -53,7 +53,6 @@ pub(crate) enum Topic {
 
 fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json::Value {
     let spec = topic.spec.unwrap_or_default();
-    let partitions = topic.partitions.iter();
     let partition = |p: &v1::Partition| {
         let mut json = json!({"partition": p.partition, "leader": p.leader, "replicas": p.replicas,
             "settled": p.settled});
@@ -66,23 +65,26 @@ fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json
         }
         json
     };
-    json!({"name": topic.name, "partitions": spec.partitions, "replicas": spec.replicas,
-        "retentionMs": spec.retention_ms, "retentionBytes": spec.retention_bytes,
-        "cleanup": spec.cleanup.map(cleanup_json),
-        "publishBytesPerSecond": spec.publish_bytes_per_second,
-        "durability": if spec.quorum_memory { "quorumMemory" } else { "quorumSync" },
-        "timestampType": if spec.log_append_time { "logAppendTime" } else { "createTime" },
-        "assignment": partitions.map(partition).collect::<Vec<_>>()})
+    let mut json = spec_json(&spec);
+    json["name"] = topic.name.clone().into();
+    json["assignment"] = topic.partitions.iter().map(partition).collect();
+    json
 }
 
-fn cleanup_json(cleanup: v1::Cleanup) -> serde_json::Value {
-    let policy = match cleanup.policy() {
+pub(super) fn spec_json(spec: &v1::TopicSpec) -> serde_json::Value {
+    let (of_cleanup, numbers): (Vec<_>, Vec<_>) =
+        limits::of_topic(spec).into_iter().partition(|(of, _)| of.wire.starts_with("cleanup."));
+    let policy = spec.cleanup.map(|cleanup| match cleanup.policy() {
         v1::CleanupPolicy::Delete => "delete",
         v1::CleanupPolicy::Compact => "compact",
         v1::CleanupPolicy::CompactAndDelete => "compactAndDelete",
-    };
-    json!({"policy": policy, "minLagMs": cleanup.min_lag_ms, "maxLagMs": cleanup.max_lag_ms,
-        "deleteRetentionMs": cleanup.delete_retention_ms, "dirtyPercent": cleanup.dirty_percent})
+    });
+    let others = json!({
+        "cleanup": policy.map(|policy| with_numbers(json!({"policy": policy}), &of_cleanup)),
+        "durability": if spec.quorum_memory { "quorumMemory" } else { "quorumSync" },
+        "timestampType": if spec.log_append_time { "logAppendTime" } else { "createTime" },
+    });
+    with_numbers(others, &numbers)
 }
 
 fn heading(topic: &v1::Topic) -> String {

@@ -1,4 +1,4 @@
-//! `make bench`: duration and allocations of each hot path.
+//! `make bench WHAT=paths`: duration and allocations of each hot path.
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use std::cell::LazyCell;
@@ -33,8 +33,7 @@ fn paths(criterion: &mut Criterion) {
     }
 }
 
-/// The goals are 5 ns for a batch, 100 ns for a warm call, 5 µs for a cold one, 200 ms for the
-/// compilation, and 1 µs for putting its result in force.
+/// Decisions with 1,000 policies of ten rules, and a change of 10,000.
 fn authorization(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("authorization");
     group.bench_function("batch", |bencher| bencher.iter(grants::decide_batch()));

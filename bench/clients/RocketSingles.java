@@ -1,7 +1,6 @@
 import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
-import java.util.function.ToDoubleFunction;
 import java.util.stream.Stream;
 import org.apache.rocketmq.client.apis.*;
 import org.apache.rocketmq.client.apis.producer.Producer;
@@ -17,13 +16,13 @@ public class RocketSingles {
     /** Messages per second, and microseconds of processor time for each. */
     record Turn(double rate, double servers, double client) {}
 
-    record Target(String name, Producer producer, ProcessHandle process, List<Turn> turns) {
+    record Target(String name, Producer producer, ProcessHandle process) {
         static Target open(String name, String address, String pid) throws Exception {
             var configuration = ClientConfiguration.newBuilder().setEndpoints(address)
                 .enableSsl(false).setRequestTimeout(Duration.ofSeconds(30)).build();
             var producer = LIBRARY.newProducerBuilder().setClientConfiguration(configuration);
             var process = ProcessHandle.of(Long.parseLong(pid)).orElseThrow();
-            return new Target(name, producer.setTopics("singles").build(), process, new ArrayList<>());
+            return new Target(name, producer.setTopics("singles").build(), process);
         }
 
         Turn run(double seconds) throws Exception {
@@ -39,10 +38,6 @@ public class RocketSingles {
             return new Turn(count * 1e9 / (System.nanoTime() - begun), (cpu(process) - servers) / count,
                 (cpu(ProcessHandle.current()) - client) / count);
         }
-
-        double median(ToDoubleFunction<Turn> figure) {
-            return turns.stream().mapToDouble(figure).sorted().toArray()[turns.size() / 2];
-        }
     }
 
     static double cpu(ProcessHandle process) {
@@ -57,14 +52,11 @@ public class RocketSingles {
         weir.run(15 * scale); // warms up the compilers of the JVMs
         rocket.run(45 * scale);
         for (int round = Integer.parseInt(args[0]); round > 0; round--) {
-            for (Target target : List.of(weir, rocket)) target.turns.add(target.run(4 * scale));
+            for (Target target : List.of(weir, rocket)) {
+                Turn turn = target.run(4 * scale);
+                System.out.printf(Locale.ROOT, "%s: rate %f servers %f client %f%n", target.name, turn.rate, turn.servers, turn.client);
+            }
         }
-        for (Target target : List.of(weir, rocket)) {
-            System.out.printf("figure: %s: %.0f messages/s (turns %s); CPU for each: servers %.0f us, client %.0f us%n",
-                target.name, target.median(Turn::rate), target.turns.stream().map(turn -> (int) turn.rate).toList(),
-                target.median(Turn::servers), target.median(Turn::client));
-        }
-        System.out.printf("figure: Weir / RocketMQ: %.2f%n", weir.median(Turn::rate) / rocket.median(Turn::rate));
     }
 
     public static void main(String[] args) {

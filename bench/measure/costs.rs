@@ -1,196 +1,133 @@
-//! Cost per record for varied loads, and cost of idle clusters, each measured once.
+//! The cost of records for varied loads, of many partitions, and of a restart.
 
-use crate::report::spread;
-use crate::run::{cpu_seconds, resident_mib};
-use crate::weir::{Weir, start, start_in, topic};
-use anyhow::Context as _;
+use crate::load::Load;
+use crate::table::{Figures, Table, in_turns, once, written};
+use crate::weir::{Weir, brokers, cpu_seconds, largest, number, rate, topic};
 use serde_json::Value;
-use std::path::Path;
 use std::time::{Duration, Instant};
-
-/// Throughput and processor time of some work.
-pub(crate) struct Row {
-    /// The varied quantity with its value.
-    pub(crate) what: String,
-    /// Records per second.
-    pub(crate) rate: f64,
-    /// Processor time of clients and brokers for each record, µs.
-    pub(crate) cpu_us: f64,
-    /// Bytes that the brokers wrote to files and sockets, for each byte of values.
-    pub(crate) handed: f64,
-    /// Write calls for a thousand records.
-    pub(crate) calls: f64,
-    /// Syncs of the brokers' logs for a thousand records.
-    pub(crate) syncs: f64,
-}
-
-/// All measured costs.
-#[derive(Default)]
-pub(crate) struct Costs {
-    pub(crate) rows: Vec<Row>,
-    /// Figures by name, like those of a round.
-    pub(crate) figures: crate::Figures,
-}
+use weir_harness::Process;
 
 /// Bytes of data with which the start of a broker is measured.
-const KEPT_BYTES: f64 = 10.0 * 1024.0 * 1024.0 * 1024.0;
+const KEPT_BYTES: u64 = 10 << 30;
 
-pub(crate) fn measure(program: &Path, scale: f64) -> anyhow::Result<Costs> {
-    let mut costs = Costs::default();
-    let count = |n: f64| (n * scale) as u64;
-    publishing(program, count, &mut costs)?;
-    backlogs(program, count, &mut costs)?;
-    many_partitions(program, count, &mut costs)?;
-    idle(program, &mut costs)?;
-    restart(program, &mut costs)?;
-    Ok(costs)
-}
-
-impl Costs {
-    fn add(
-        &mut self,
-        weir: &Weir<'_>,
-        what: String,
-        records: u64,
-        work: impl FnOnce() -> anyhow::Result<Value>,
-    ) -> anyhow::Result<()> {
-        let now = || -> anyhow::Result<_> {
-            Ok((
-                weir.stage.cpu_seconds(),
-                weir.stage.handed(),
-                weir.metric("weir_sync_seconds_count")?,
-            ))
-        };
-        let (cpu, (bytes, calls), syncs) = now()?;
-        let done = work()?;
-        let (cpu_then, (bytes_then, calls_then), syncs_then) = now()?;
-        let number = |name: &str| done[name].as_f64().with_context(|| format!("{name} in {done}"));
-        let a_record = |n: f64| n / records as f64;
-        let row = Row {
-            what,
-            rate: number("records_per_second")?,
-            cpu_us: a_record((cpu_then - cpu + number("cpu_seconds")?) * 1e6),
-            handed: (bytes_then - bytes) / number("bytes")?,
-            calls: a_record((calls_then - calls) * 1e3),
-            syncs: a_record((syncs_then - syncs) * 1e3),
-        };
-        let Row { what, rate, cpu_us, handed, calls, syncs } = &row;
-        eprintln!(
-            "    {what}: {rate:.0}/s, {cpu_us:.2} µs, {handed:.2} bytes a byte, \
-             of 1,000: {calls:.1} calls, {syncs:.2} syncs"
-        );
-        self.rows.push(row);
-        Ok(())
-    }
-}
-
-/// Varies one quantity at a time, from 6 partitions, one producer and 100 bytes, on one broker.
-fn publishing(program: &Path, count: impl Fn(f64) -> u64, costs: &mut Costs) -> anyhow::Result<()> {
-    let partitions = [1, 10, 100, 1_000];
-    let topics: Vec<String> =
-        partitions.iter().map(|n| topic(&format!("of-{n}"), *n, 1, "")).collect();
-    let large = topic("large", 6, 1, ", maxMessageBytes: 8Mi");
-    let weir = start(program, 1, &[], topics.concat() + &topic("load", 6, 1, "") + &large)?;
-    let produce = |topic: &str, bytes: usize, records: u64, producers: u32| {
-        let producers = producers.to_string();
-        weir.produce(topic, bytes, records, &["--producers", &producers])
-    };
-    for n in partitions {
-        costs.add(&weir, format!("{n} partitions"), count(5e6), || {
-            produce(&format!("of-{n}"), 100, count(5e6), 1)
-        })?;
+/// Varies one quantity at a time on one broker, from 6 partitions, one producer and 100 bytes.
+///
+/// Records per second times processor time is the number of processors in use. If some are idle,
+/// the limit is the disk (large records), the one task of a partition, or the start of a short run.
+/// If all are busy and a record takes longer, batches are smaller, as writes and syncs show.
+pub(crate) fn of_records(load: &Load) -> anyhow::Result<Table> {
+    let head = "load | records/s | processor time of client and broker for a record, µs | bytes \
+                written for a byte of values | writes for 1,000 records | syncs for 1,000 records";
+    let mut table = vec![head.to_owned()];
+    let usual = load.scaled(5_000_000);
+    let topics = [1, 6, 10, 100, 1_000].map(|n| topic(&format!("of-{n}"), n, 1, "")).concat();
+    let weir =
+        Weir::start(brokers(1), &(topics + &topic("large", 6, 1, ", maxMessageBytes: 8Mi")))?;
+    for n in [1, 10, 100, 1_000] {
+        let work = || weir.produce(&format!("of-{n}"), 100, usual, "");
+        table.push(row(&weir, &format!("{n} partitions"), usual, work)?);
     }
     for n in [1, 10, 100] {
-        costs.add(&weir, format!("{n} producers"), count(5e6), || {
-            produce("load", 100, count(5e6), n)
-        })?;
+        let work = || weir.produce("of-6", 100, usual, &format!("--producers {n}"));
+        table.push(row(&weir, &format!("{n} producers"), usual, work)?);
     }
-    for (bytes, name) in [
-        (100, "100 B"),
-        (1 << 10, "1 KiB"),
-        (10 << 10, "10 KiB"),
-        (100 << 10, "100 KiB"),
-        (1 << 20, "1 MiB"),
-    ] {
-        let records = count((2e9 / bytes as f64).min(5e6)).max(100);
-        costs.add(&weir, format!("records of {name}"), records, || {
-            produce("large", bytes, records, 1)
-        })?;
+    for bytes in [100, 1 << 10, 10 << 10, 100 << 10, 1 << 20] {
+        let records = load.scaled(2_000_000_000 / bytes).min(usual).max(100);
+        let work = || weir.produce("large", bytes as usize, records, "");
+        table.push(row(&weir, &format!("records of {bytes} bytes"), records, work)?);
     }
-    Ok(())
+    drop(weir);
+    let backlogs = [1_000_000, 3_000_000, 10_000_000].map(|records| load.scaled(records));
+    let topics = backlogs.map(|records| topic(&format!("of-{records}"), 6, 1, ""));
+    let weir = Weir::start(brokers(1), &topics.concat())?;
+    for records in backlogs {
+        let topic = format!("of-{records}");
+        weir.produce(&topic, 100, records, "")?;
+        let work = || weir.consume(&topic, records);
+        table.push(row(&weir, &format!("reading {records} records"), records, work)?);
+    }
+    Ok(table)
 }
 
-/// Measures reading backlogs of 1, 3 and 10 million records.
-fn backlogs(program: &Path, count: impl Fn(f64) -> u64, costs: &mut Costs) -> anyhow::Result<()> {
-    let millions = [1.0, 3.0, 10.0];
-    let topics: Vec<String> =
-        millions.iter().map(|n| topic(&format!("of-{n}"), 6, 1, "")).collect();
-    let weir = start(program, 1, &[], topics.concat())?;
-    for n in millions {
-        let (name, records) = (format!("of-{n}"), count(n * 1e6));
-        weir.produce(&name, 100, records, &[])?;
-        costs.add(&weir, format!("a backlog of {n} million, read"), records, || {
-            weir.consume_all(&name, records)
-        })?;
-    }
-    Ok(())
+/// Measures some work on one broker. Its writes are those to files and sockets.
+fn row(
+    weir: &Weir,
+    name: &str,
+    records: u64,
+    work: impl FnOnce() -> anyhow::Result<Value>,
+) -> anyhow::Result<String> {
+    let counters = || {
+        let io = |counter| weir.cluster.serve().io(counter) as f64;
+        let syncs = weir.metric("weir_sync_seconds_count")?;
+        anyhow::Ok([cpu_seconds(weir.processes()), io("wchar"), io("syscw"), syncs])
+    };
+    let before = counters()?;
+    let done = work()?;
+    let after = counters()?;
+    let [cpu, bytes, writes, syncs] = std::array::from_fn(|at| after[at] - before[at]);
+    let cells = [
+        number(&done, "/records_per_second")?,
+        (cpu + number(&done, "/cpu_seconds")?) * 1e6 / records as f64,
+        bytes / number(&done, "/bytes")?,
+        writes * 1e3 / records as f64,
+        syncs * 1e3 / records as f64,
+    ];
+    Ok(format!("{name} | {}", cells.map(written).join(" | ")))
 }
 
-/// Compares a thousand busy partitions with six on three brokers, in alternating runs.
-fn many_partitions(
-    program: &Path,
-    count: impl Fn(f64) -> u64,
-    costs: &mut Costs,
-) -> anyhow::Result<()> {
-    let weir = start(program, 3, &[], topic("few", 6, 3, "") + &topic("many", 1_000, 3, ""))?;
-    let mut rates = [Vec::new(), Vec::new()];
-    for _ in 0..3 {
-        for (topic, rates) in ["few", "many"].into_iter().zip(&mut rates) {
-            let done = weir.produce(topic, 100, count(5e6), &[])?;
-            rates.push(done["records_per_second"].as_f64().context("a rate")?);
-        }
-    }
-    let [few, many] = rates.map(|of| spread(of).map_or(0.0, |(median, ..)| median));
-    costs.figures.put("1,000 busy partitions, % of six", many / few * 100.0);
-    Ok(())
+/// Each run includes opening a stream for each partition, so short runs favour few partitions.
+pub(crate) fn of_busy_partitions(load: &Load) -> anyhow::Result<Table> {
+    let weir = Weir::start(brokers(3), &(topic("many", 1_000, 3, "") + &topic("few", 6, 3, "")))?;
+    in_turns(load.rounds, &["1,000 partitions", "6 partitions"], |at| {
+        let mut out = Figures::default();
+        let done = weir.produce(["many", "few"][at], 100, load.scaled(5_000_000), "")?;
+        out.put("three brokers take 100 B, records/s", rate(done)?);
+        Ok(out)
+    })
 }
 
-/// Measures three brokers with ten thousand idle partitions.
-fn idle(program: &Path, costs: &mut Costs) -> anyhow::Result<()> {
-    let topics: Vec<String> = (0..20).map(|n| topic(&format!("idle-{n}"), 500, 3, "")).collect();
-    let weir = start(program, 3, &[], topics.concat())?;
+pub(crate) fn of_idle_partitions() -> anyhow::Result<Table> {
+    let topics = String::from_iter((0..20).map(|n| topic(&format!("idle-{n}"), 500, 3, "")));
+    let weir = Weir::start(brokers(3), &topics)?;
+    let busiest = || {
+        let percents = percents_of_a_core(&weir, || {
+            std::thread::sleep(Duration::from_secs(10));
+            Ok(())
+        });
+        anyhow::Ok(percents?.into_iter().fold(0.0, f64::max))
+    };
     // Placement, leader balancing and quiescence take half a minute. Then wait until the usage no
     // longer falls, for two minutes at most.
-    let (window, begun) = (Duration::from_secs(10), Instant::now());
-    let used = || {
-        let before: Vec<f64> = weir.pids().map(cpu_seconds).collect();
-        std::thread::sleep(window);
-        let used = weir.pids().map(cpu_seconds).zip(before).map(|(now, before)| now - before);
-        used.fold(0.0, f64::max) / window.as_secs_f64() * 100.0
-    };
-    let mut last = used();
+    let begun = Instant::now();
+    let mut percent = busiest()?;
     loop {
-        let next = used();
-        let settled = begun.elapsed() > Duration::from_secs(30) && next >= last * 0.9;
-        last = next;
-        if settled || begun.elapsed() > Duration::from_secs(120) {
+        let before = std::mem::replace(&mut percent, busiest()?);
+        let seconds = begun.elapsed().as_secs();
+        if seconds > 120 || (seconds > 30 && percent >= before * 0.9) {
             break;
         }
     }
-    costs.figures.put("10,000 idle partitions, % of a core", last);
-    costs
-        .figures
-        .put("10,000 idle partitions MiB", weir.pids().map(resident_mib).fold(0.0, f64::max));
-    Ok(())
+    Ok(once([
+        ("memory of a broker, MiB", largest(weir.processes(), Process::resident_mib)),
+        ("processor time of a broker, % of a core", percent),
+    ]))
 }
 
-/// Measures the time from the start of a broker with 10 GiB of data until it accepts a publish.
-fn restart(program: &Path, costs: &mut Costs) -> anyhow::Result<()> {
-    let data = tempfile::tempdir()?;
-    let start = || start_in(Some(data.path()), program, 1, &[], topic("kept", 6, 1, ""));
-    let weir = start()?;
-    weir.produce("kept", 1_024, (KEPT_BYTES / 1_090.0) as u64, &[])?;
-    drop(weir); // which kills it
-    costs.figures.put("start with 10 GiB ms", start()?.came_up.as_secs_f64() * 1e3);
-    Ok(())
+/// Returns the percent of a core that each broker uses during some work.
+pub(crate) fn percents_of_a_core(
+    weir: &Weir,
+    work: impl FnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<Vec<f64>> {
+    let before = Vec::from_iter(weir.processes().into_iter().map(|p| (p, p.cpu_time())));
+    let begun = Instant::now();
+    work()?;
+    let took = begun.elapsed();
+    let share = |(broker, before): (Process, Duration)| broker.cpu_time().saturating_sub(before);
+    Ok(before.into_iter().map(|one| share(one).div_duration_f64(took) * 100.0).collect())
+}
+
+pub(crate) fn of_restart() -> anyhow::Result<Table> {
+    let weir = Weir::start(brokers(1), &topic("kept", 6, 1, ""))?;
+    weir.produce("kept", 1_024, KEPT_BYTES / 1_090, "")?;
+    Ok(once([("start after a kill, ms", weir.restart().as_secs_f64() * 1e3)]))
 }

@@ -8,14 +8,13 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use weir_bench::produce_request;
+use weir_harness::{PATIENCE, try_eventually};
 use weir_kafka::codec::*;
 
 /// Batches that a generator has in flight on each connection.
 pub(crate) const IN_FLIGHT: usize = 16;
 /// Default of `max.partition.fetch.bytes` in Java's consumer.
 const PARTITION_BYTES: i32 = 1 << 20;
-/// Time within which a new topic must have leaders.
-const CREATED_WITHIN: Duration = Duration::from_secs(60);
 /// Highest version that is sent. Later ones name topics by their ids.
 const VERSION_MAX: i16 = 12;
 
@@ -79,12 +78,8 @@ pub(crate) async fn create_topic(
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
     let response = Connection::open(servers).await?.call(&request).await?;
     check(response.topics.first().context("an outcome")?.error_code, "CreateTopics")?;
-    let begun = Instant::now();
     for server in servers.split(',') {
-        while let Err(error) = describe(server, name).await {
-            ensure!(begun.elapsed() < CREATED_WITHIN, error);
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        try_eventually(PATIENCE, async || describe(server, name).await).await?;
     }
     Ok(())
 }
@@ -119,8 +114,9 @@ pub(crate) async fn leader(servers: &str, topic: &str) -> anyhow::Result<u64> {
 /// Returns a connection to each leader of a topic, with its partitions.
 async fn leaders(servers: &str, topic: &str) -> anyhow::Result<Vec<(Connection, Vec<i32>)>> {
     let metadata = describe(servers, topic).await?;
-    let (found, mut leaders) = (&metadata.topics[0], Vec::new());
-    for MetadataResponseBroker { node_id, host, port, .. } in &metadata.brokers {
+    let found = &metadata.topics[0];
+    let mut leaders = Vec::new();
+    for NodeEndpoint { node_id, host, port, .. } in &metadata.brokers {
         let led = found.partitions.iter().filter(|partition| partition.leader_id == *node_id);
         let led: Vec<i32> = led.map(|partition| partition.partition_index).collect();
         if !led.is_empty() {
@@ -140,7 +136,8 @@ pub(crate) async fn produce(
 ) -> anyhow::Result<u64> {
     let end = Instant::now() + time;
     let at_leader = async |(mut connection, partitions): (Connection, Vec<i32>)| {
-        let (mut sent, mut acknowledged) = (0, 0);
+        let mut sent = 0;
+        let mut acknowledged = 0;
         loop {
             while sent < acknowledged + IN_FLIGHT && Instant::now() < end {
                 let partition = partitions[sent % partitions.len()];
@@ -172,7 +169,7 @@ pub(crate) fn fetching(topic: &str, offsets: impl Iterator<Item = (i32, i64)>) -
     FetchRequest { max_wait_ms: 500, min_bytes: 1, topics, ..Default::default() }
 }
 
-/// Returns the offset after the last whole batch. Kafka may end an answer within a batch.
+/// Returns the offset after the last whole batch. Kafka may end a response within a batch.
 fn end_offset(mut batches: &[u8]) -> Option<i64> {
     let mut end = None;
     while let Some(head) = batches.first_chunk::<27>() {

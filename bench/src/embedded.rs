@@ -1,7 +1,6 @@
 //! Brokers in this process, and a client that reaches them without a socket.
 
 use anyhow::Context as _;
-use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -11,6 +10,7 @@ use weir_broker::config::Config;
 use weir_client::consumer::{From, Message, read_partition};
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Error, Record, proto as v1};
+use weir_harness::{Addresses, PATIENCE, eventually};
 
 /// One or three brokers, which end when this is dropped.
 pub struct Embedded {
@@ -26,42 +26,18 @@ impl Embedded {
     pub fn start(name: &str, brokers: usize) -> anyhow::Result<Self> {
         let runtime = weir_broker::runtime()?;
         let folder = tempfile::tempdir()?;
-        let free = || -> anyhow::Result<SocketAddr> {
-            Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
-        };
-        let ports: Vec<SocketAddr> = (0..brokers).map(|_| free()).collect::<anyhow::Result<_>>()?;
         let names: Vec<String> = (0..brokers).map(|at| format!("{name}-{at}")).collect();
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let peers: Vec<String> =
-            names.iter().zip(&ports).map(|(name, at)| format!("{name}={at}")).collect();
-        let config = |(name, peer_listen): (&String, &SocketAddr)| Config {
-            name: name.clone(),
-            data: folder.path().join(name),
-            client_listen: any,
-            client_socket: None,
-            inproc: true,
-            deadlines: Default::default(),
-            settings: None,
-            reload_every: weir_broker::config::RELOAD_EVERY,
-            key_fetch_interval: weir_broker::config::KEY_FETCH_INTERVAL,
-            peer_listen: *peer_listen,
-            admin_listen: any,
-            metrics_listen: any,
-            advertise_host: None,
-            peers: peers.clone(),
-            cluster_id: String::new(),
-            connections_max: 1_000,
-            accept_loss: None,
-            feature_level_max: weir_broker::config::FEATURE_LEVEL_MAX,
-            rack: String::new(),
-        };
-        let configs: Vec<Config> = names.iter().zip(&ports).map(config).collect();
+        let all = Vec::from_iter(names.iter().map(|name| (name, Addresses::free())));
+        let peers = Vec::from_iter(all.iter().map(|(name, at)| format!("{name}={}", at.peer)));
+        let configs = all.iter().map(|(name, at)| {
+            let flags = ["--name", name, "--peers", &peers.join(",")];
+            Config { inproc: true, ..at.config(&folder.path().join(name), &flags) }
+        });
         let seeds: Vec<String> = names.iter().map(|name| format!("inproc:{name}")).collect();
         let (running, client) = runtime.block_on(async {
-            let running =
-                futures::future::try_join_all(configs.into_iter().map(weir_broker::start)).await?;
+            let running = futures::future::try_join_all(configs.map(weir_broker::start)).await?;
             let client = Client::new(&seeds.join(","))?;
-            client.connect(Duration::from_secs(20)).await?;
+            client.connect(PATIENCE).await?;
             for (name, quorum_memory) in [("synced", false), ("memory", true)] {
                 let spec = v1::TopicSpec {
                     partitions: 1,
@@ -74,19 +50,12 @@ impl Embedded {
                     spec: Some(spec),
                     ..Default::default()
                 };
-                let end = Instant::now() + Duration::from_secs(20);
-                // three brokers answer before they have elected a leader
-                while let Err(status) = client.admin().await?.apply_topic(request.clone()).await {
-                    anyhow::ensure!(
-                        weir_client::is_transient(&status) && Instant::now() < end,
-                        status
-                    );
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
-                while client.refresh().await?.leader(name, 0).is_none() {
-                    anyhow::ensure!(Instant::now() < end, "topic {name} has no leader");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
+                // three brokers respond before they have elected a leader
+                eventually("the topic has a leader", async || {
+                    client.admin().await?.apply_topic(request.clone()).await?;
+                    client.refresh().await?.leader(name, 0).context("it has none")
+                })
+                .await;
             }
             anyhow::Ok((running, client))
         })?;

@@ -26,7 +26,8 @@ pub fn policies(count: usize) -> Vec<Policy> {
 
 /// The authorization of a broker with 1,000 policies.
 pub fn access() -> Access {
-    let (store, report) = (Arc::new(MemStore::default()), Arc::new(|_, _| {}));
+    let store = Arc::new(MemStore::default());
+    let report = Arc::new(|_, _| {});
     let view = BrokerView::new(BrokerId(1), store, report, Clock::new(), Default::default());
     let access = Access::new(view.into(), Arc::default(), &Settings::default());
     access.set_policies(compile(policies(1_000).iter()).into());
@@ -41,7 +42,8 @@ fn caller(rule: usize) -> (Session, String) {
 
 /// Decides one call. Up to 10,000 callers take turns.
 pub fn decide_call(callers: usize) -> impl FnMut() {
-    let (access, mut turns) = (access(), (0..callers).cycle());
+    let access = access();
+    let mut turns = (0..callers).cycle();
     let callers: Vec<_> = (0..callers).map(caller).collect();
     move || {
         let (session, topic) = black_box(&callers[turns.next().unwrap_or(0)]);
@@ -51,6 +53,8 @@ pub fn decide_call(callers: usize) -> impl FnMut() {
 
 /// Decides one batch of a stream.
 pub fn decide_batch() -> impl FnMut() {
-    let (access, (session, topic), mut last) = (access(), caller(0), LastTopic::default());
+    let access = access();
+    let (session, topic) = caller(0);
+    let mut last = LastTopic::default();
     move || assert!(access.authorize_batch(&session, black_box(&topic), &mut last).is_ok())
 }

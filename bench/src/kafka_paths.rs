@@ -2,7 +2,7 @@
 //! response. Sockets, sessions and budgets are left out, because their instructions depend on
 //! timing. The paths of the core count the replication.
 
-use crate::{RECORDS, batch};
+use crate::records::{RECORDS, batch};
 use bytes::Bytes;
 use std::hint::black_box;
 use weir_core::batch::BatchHeader;
@@ -41,7 +41,9 @@ pub(crate) fn produce() -> Box<dyn FnMut()> {
 
 /// Decodes a request, reads a batch from memory, and encodes the response. The batch is not copied.
 pub(crate) fn fetch() -> Box<dyn FnMut()> {
-    let (kind, count, tail) = (EntryKind::Batch, RECORDS as u32, Tail::default());
+    let count = RECORDS as u32;
+    let tail = Tail::default();
+    let kind = EntryKind::Batch;
     let context = EntryContext { kind, base_offset: 0, count, append_time_ms: 1 }.encode();
     tail.append(&[Entry { context, data: batch(RECORDS), ..Default::default() }]);
     tail.set_high_watermark(count.into());

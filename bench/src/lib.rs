@@ -1,27 +1,24 @@
-//! Hot paths of the broker as repeatable steps: for `make bench` (time and allocations) and for the
+//! Hot paths of the broker as repeatable steps: for criterion (time and allocations) and for the
 //! test that limits their instructions.
 
 mod embedded;
 pub mod grants;
 mod kafka_paths;
 pub mod metadata;
+mod records;
 mod trio;
 
-use bytes::Bytes;
 pub use embedded::Embedded;
 pub use kafka_paths::produce_request;
+use records::some_records;
+pub use records::{RECORDS, VALUE_BYTES, batch};
 use std::hint::black_box;
 use std::sync::Arc;
 use trio::Trio;
 use weir_core::batch::BatchHeader;
-use weir_records::{self as records, Compression, Record, Stamp};
+use weir_records::Compression;
 use weir_store::mem::MemStore;
 use weir_store::rocks::RocksStore;
-
-/// Default number of records in a batch.
-pub const RECORDS: usize = 1_000;
-/// Size of a record's value in bytes.
-pub const VALUE_BYTES: usize = 100;
 
 /// A hot path.
 pub struct Path {
@@ -55,23 +52,11 @@ pub const PATHS: [Path; 10] = [
     Path { name: "metadata-10000-topics", bytes: 0, prepare: || metadata::add_topic(10_000) },
 ];
 
-fn some_records(count: usize) -> Vec<Record> {
-    let value = Bytes::from(vec![b'x'; VALUE_BYTES]);
-    vec![
-        Record { value: Some(value), timestamp_ms: 1_700_000_000_000, ..Default::default() };
-        count
-    ]
-}
-
-/// Returns a batch of `records` records.
-pub fn batch(records: usize) -> Bytes {
-    let stamp = Some(Stamp { id: -1, epoch: -1, sequence: -1 });
-    records::encode(&some_records(records), Compression::None, stamp).expect("they are right")
-}
-
 fn encode() -> Box<dyn FnMut()> {
     let list = some_records(RECORDS);
-    Box::new(move || drop(black_box(records::encode(black_box(&list), Compression::None, None))))
+    Box::new(move || {
+        drop(black_box(weir_records::encode(black_box(&list), Compression::None, None)))
+    })
 }
 
 fn validate() -> Box<dyn FnMut()> {
@@ -81,7 +66,7 @@ fn validate() -> Box<dyn FnMut()> {
 
 fn decode() -> Box<dyn FnMut()> {
     let batch = batch(RECORDS);
-    Box::new(move || drop(black_box(records::decode(black_box(&batch)))))
+    Box::new(move || drop(black_box(weir_records::decode(black_box(&batch)))))
 }
 
 /// Publishes a batch through the cores of `brokers` brokers with logs in memory, up to the reply.

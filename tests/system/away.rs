@@ -2,31 +2,21 @@
 //! until it is in sync again under that load, and the disk space that all brokers use meanwhile.
 //! `make away` runs this test. It takes minutes and up to 15 GB.
 
-use crate::cluster;
-use crate::cluster::{Cluster, Down, disk_bytes, in_sync, make_topic_of};
-use std::process::{Child, Command, Stdio};
+use crate::cluster::{in_sync, launch, make_topic_of};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use weir_client::{Client, proto as v1};
+use weir_harness::{Cluster, MEMORY_LIMIT, Spawned, disk_bytes, setting};
 
 /// Size limit of each partition, in bytes.
 const KEPT: u64 = 512 << 20;
 const PARTITIONS: u32 = 3;
 /// Limit for the data folders of all brokers together, in bytes.
 const DISK_BYTES_MAX: u64 = 15_000_000_000;
-/// Limit for the time until all replicas are in sync again. Replicas that shared what the disk
-/// leaves did not catch up at all.
+/// Limit for the time until all replicas are in sync again. A replica that got only what the disk
+/// leaves would never catch up.
 const IN_SYNC_WITHIN: Duration = Duration::from_secs(600);
 const GONE: &str = "weir-2";
-
-/// A process that is killed at the end of the test.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Returns whether all replicas are in sync, the disk usage in bytes, and a description of both.
 async fn look(cluster: &Cluster, client: &Client) -> (bool, u64, String) {
@@ -61,12 +51,8 @@ async fn end(client: &Client) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes, a processor and gigabytes: make away"]
 async fn a_broker_that_was_stopped_under_full_load_is_in_sync_again_while_the_load_continues() {
-    let away =
-        Duration::from_secs(std::env::var("AWAY").map_or(90, |seconds| seconds.parse().unwrap()));
-    let cluster = Down::new().start(|serve| {
-        serve.arg("--no-restart");
-    });
-    let client = Client::new(&cluster.servers).unwrap();
+    let away = Duration::from_secs(setting("AWAY", 90));
+    let (cluster, client) = launch(Cluster::builder().brokers(3).arg("--no-restart"));
     let spec = v1::TopicSpec {
         partitions: PARTITIONS,
         replicas: 3,
@@ -75,15 +61,12 @@ async fn a_broker_that_was_stopped_under_full_load_is_in_sync_again_while_the_lo
     };
     make_topic_of(&client, "load", spec).await;
     in_sync(&client, "load", 3).await;
-    let mut load = Command::new(cluster::program());
+    let mut load = cluster.weir();
     load.args(["bench", "produce", "--topic", "load", "--size", "1024", "--records", "1000000000"]);
-    load.env("WEIR_SERVER", &cluster.servers).stdout(Stdio::null()).stderr(Stdio::null());
-    let _load = Process(load.spawn().unwrap());
+    let _load = Spawned::new(load.stdout(Stdio::null()).stderr(Stdio::null()));
     tokio::time::sleep(Duration::from_secs(20)).await;
     // its command line, with which it is started again
-    let pid = cluster.pid(GONE).unwrap();
-    let line = String::from_utf8(std::fs::read(format!("/proc/{pid}/cmdline")).unwrap()).unwrap();
-    let line: Vec<&str> = line.trim_end_matches('\0').split('\0').collect();
+    let line = cluster.process(GONE).unwrap().arguments();
     cluster.kill(GONE);
     let (begun, before) = (Instant::now(), end(&client).await);
     let mut most = 0;
@@ -96,8 +79,9 @@ async fn a_broker_that_was_stopped_under_full_load_is_in_sync_again_while_the_lo
     let published = end(&client).await;
     let rate = published.saturating_sub(before) as f64 / begun.elapsed().as_secs_f64();
     // a broker exits when the pipe at its standard input is closed
-    let back = Command::new(line[0]).args(&line[1..]).stdin(Stdio::piped()).spawn().unwrap();
-    let _back = Process(back);
+    let mut back = Command::new(&line[0]);
+    back.args(&line[1..]).env("WEIR_MEMORY_LIMIT", MEMORY_LIMIT.to_string());
+    let _back = Spawned::new(back.stdin(Stdio::piped()));
     let begun = Instant::now();
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;

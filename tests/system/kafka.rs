@@ -69,7 +69,9 @@ fn adapters(needed: &[Skill]) -> Vec<PathBuf> {
 /// Runs `tests/clients/kafka-probe-go`, and returns its output.
 async fn probe(args: &[&str]) -> String {
     static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| built("kafka-probe-go"));
-    let child = Command::new(&*PROGRAM).args(args).stdout(Stdio::piped()).spawn().unwrap();
+    let jars = (args[0] == "tools").then(|| ("KAFKA_JARS", weir_harness::foreign::Kafka::jars()));
+    let child =
+        Command::new(&*PROGRAM).args(args).envs(jars).stdout(Stdio::piped()).spawn().unwrap();
     let output = child.wait_with_output().await.unwrap();
     assert!(
         output.status.success(),

@@ -22,7 +22,6 @@ mod prefetch;
 mod processes;
 mod queues;
 mod quotas;
-mod reach;
 mod records;
 mod replicas;
 mod routes;

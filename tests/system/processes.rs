@@ -38,8 +38,8 @@ async fn no_acknowledged_record_is_lost_when_brokers_are_killed_one_after_the_ot
     assert!(seen.acknowledged() > 1_000);
     check(&client, "t", 6, &seen).await;
     let gaps = || gaps.iter().map(|gap| gap.as_secs_f64() * 1e3);
-    println!("figure: longest pause, median | {:.0} ms", median(gaps()).unwrap());
-    println!("figure: longest pause, worst | {:.0} ms", gaps().fold(0.0, f64::max));
+    println!("figure: longest pause after a kill, median | {:.0} ms", median(gaps()).unwrap());
+    println!("figure: longest pause after a kill, worst | {:.0} ms", gaps().fold(0.0, f64::max));
     println!("figure: acknowledged records | {}", seen.acknowledged());
 }
 

@@ -8,7 +8,7 @@
 use crate::cluster;
 use crate::cluster::power::Power;
 use crate::cluster::writer::{Writer, check};
-use crate::cluster::{Cluster, Down, disk_bytes, in_sync, pid_of, spec, subscribe, until};
+use crate::cluster::{in_sync, launch, spec, subscribe};
 use fastrand::Rng;
 use plotters::prelude::*;
 use std::fmt::Write as _;
@@ -18,6 +18,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use weir_client::subscriber::{self, Subscriber};
 use weir_client::{Client, proto as v1};
+use weir_harness::stats::median;
+use weir_harness::{Cluster, Process, Signal, disk_bytes, eventually, setting};
 
 const NAMES: [&str; 3] = ["weir-0", "weir-1", "weir-2"];
 /// Retention of the topic `standing`, in bytes per partition.
@@ -42,16 +44,13 @@ const CURVES: [Curve; 3] = [
 ];
 
 fn sample(folder: &Path, seconds: f64) -> Sample {
-    let Some(pid) = pid_of(folder) else { return Sample { seconds, ..Default::default() } };
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let kib = status
-        .lines()
-        .find_map(|l| l.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB")?.parse::<f64>().ok());
-    let files = std::fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
+    let Some(broker) = Process::with_argument(folder) else {
+        return Sample { seconds, ..Default::default() };
+    };
     Sample {
         seconds,
-        rss_mib: kib.unwrap_or(0.0) / 1024.0,
-        files: files as f64,
+        rss_mib: broker.resident_mib(),
+        files: broker.open_files() as f64,
         disk_mib: disk_bytes(folder) as f64 / f64::from(1 << 20),
     }
 }
@@ -67,7 +66,7 @@ struct Watch {
 /// Injects a random fault and returns its description.
 async fn fault(cluster: &Cluster, client: &Client, topic: &str, draw: &mut Rng) -> String {
     let name = NAMES[draw.usize(..3)];
-    let alive = |name: &str| cluster.pid(name).is_some();
+    let alive = |name: &str| cluster.process(name).is_some();
     if !NAMES.iter().all(|n| alive(n)) {
         return "none: one is down already".into();
     }
@@ -77,13 +76,13 @@ async fn fault(cluster: &Cluster, client: &Client, topic: &str, draw: &mut Rng) 
             format!("kill {name}")
         }
         5 | 6 => {
-            cluster.signal(name, "-STOP");
+            cluster.signal(name, Signal::STOP);
             tokio::time::sleep(Duration::from_secs(3)).await;
-            cluster.signal(name, "-CONT");
+            cluster.signal(name, Signal::CONT);
             format!("stop {name} for 3 s")
         }
         7 => {
-            cluster.signal(name, "-TERM");
+            cluster.signal(name, Signal::TERM);
             format!("end {name}")
         }
         8 => {
@@ -99,13 +98,8 @@ async fn fault(cluster: &Cluster, client: &Client, topic: &str, draw: &mut Rng) 
             while folder.exists() {
                 let _ = std::fs::remove_dir_all(&folder);
             }
-            until("its replicas are elsewhere", async || {
-                let seen = client.refresh().await.map_err(|e| e.to_string())?;
-                if seen.metadata.brokers.len() == 3 {
-                    Ok(())
-                } else {
-                    Err(format!("{:?}", seen.metadata.brokers))
-                }
+            eventually("its replicas are elsewhere", async || {
+                client.refresh().await.is_ok_and(|seen| seen.metadata.brokers.len() == 3)
             })
             .await;
             in_sync(client, topic, 3).await;
@@ -155,12 +149,8 @@ async fn round(
         v1::TopicSpec { partitions: 6, replicas: 3, ..Default::default() },
     )
     .await;
-    until("the subscription is taken", async || {
-        subscribe(client, &topic, spec(&topic, v1::SubscriptionMode::KeyShared))
-            .await
-            .map_err(|e| e.to_string())
-    })
-    .await;
+    let wanted = spec(&topic, v1::SubscriptionMode::KeyShared);
+    eventually("it is subscribed", async || subscribe(client, &topic, wanted.clone()).await).await;
     let (stop, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let reader = tokio::spawn(consume(client.clone(), topic.clone(), stop.clone(), count.clone()));
     let writer = Writer::start_paced(client, &topic, Duration::from_millis(60)).await;
@@ -175,7 +165,7 @@ async fn round(
     let (seen, _) = writer.finish().await;
     in_sync(client, &topic, 3).await;
     check(client, &topic, 6, &seen).await;
-    until("the subscription has read everything", async || {
+    eventually("the subscription has read everything", async || {
         let status =
             client.describe(std::slice::from_ref(&topic)).await.map_err(|e| e.to_string())?;
         let left: u64 = status.iter().flat_map(|p| &p.subscriptions).map(|s| s.backlog).sum();
@@ -188,38 +178,25 @@ async fn round(
     .await;
     stop.store(true, Ordering::Relaxed);
     reader.await.unwrap();
-    until("it is deleted", async || {
-        let mut admin = client.admin().await.map_err(|e| e.to_string())?;
-        let name = topic.clone();
-        let gone = admin
-            .delete_subscription(v1::DeleteRequest { name: name.clone(), ..Default::default() })
-            .await;
-        gone.map_err(|e| e.to_string()).map(drop)?;
-        admin
-            .delete_topic(v1::DeleteRequest { name, ..Default::default() })
-            .await
-            .map_err(|e| e.to_string())
-            .map(drop)
-    })
-    .await;
+    cluster::delete_subscription(client, &topic).await;
+    cluster::delete_topic(client, &topic).await;
     (seen.acknowledged(), count.load(Ordering::Relaxed))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make soak MINUTES=n"]
+#[ignore = "runs for MINUTES: make soak"]
 async fn soak() {
-    let minutes: f64 = std::env::var("MINUTES").ok().and_then(|m| m.parse().ok()).unwrap_or(2.0);
-    let seed = std::env::var("SEED").ok().and_then(|s| s.parse().ok()).unwrap_or(1);
+    let minutes: f64 = setting("MINUTES", 2.0);
+    let seed = setting("SEED", 1);
     let power = Power::new();
-    let mut down = Down::new();
+    let mut down = power.preload(Cluster::builder().brokers(3));
     let folder = down.data.path().to_owned();
     let begun = Instant::now();
     let watch = Arc::new(Mutex::new(Watch::default()));
     let (mut draw, mut rounds, mut acknowledged, mut delivered, mut cuts) =
         (Rng::with_seed(seed), 0, 0, 0, 0);
     while begun.elapsed().as_secs_f64() < minutes * 60.0 {
-        let cluster = down.start(|serve| power.preload(serve, &folder));
-        let client = Client::new(&cluster.servers).unwrap();
+        let (cluster, client) = launch(down);
         let spec = v1::TopicSpec {
             partitions: 3,
             replicas: 3,
@@ -266,7 +243,7 @@ async fn soak() {
         cuts += 1;
         watch.lock().unwrap().faults.push((begun.elapsed().as_secs_f64(), "all lose power".into()));
     }
-    let out = PathBuf::from(std::env::var("OUT").unwrap_or_else(|_| "soak".into()));
+    let out = setting("OUT", PathBuf::from("soak"));
     std::fs::create_dir_all(&out).unwrap();
     let watch = watch.lock().unwrap();
     draw_picture(&watch, &out.join("soak.svg"));
@@ -286,8 +263,8 @@ async fn soak() {
     for (what, value) in CURVES {
         for (name, samples) in NAMES.iter().zip(&watch.samples) {
             let values: Vec<f64> = samples.iter().map(value).filter(|v| *v > 0.0).collect();
-            let (first, last) =
-                (median(&values[..values.len() / 2]), median(&values[values.len() / 2..]));
+            let halves: [&[f64]; 2] = values.split_at(values.len() / 2).into();
+            let [first, last] = halves.map(|half| median(half.iter().copied()).unwrap());
             let most = values.iter().copied().fold(0.0, f64::max);
             println!(
                 "{name}: {what}: median of the first half {first:.0}, \
@@ -296,12 +273,6 @@ async fn soak() {
             assert!(last < first * 1.5 + 64.0, "{name}: {what} grows");
         }
     }
-}
-
-fn median(values: &[f64]) -> f64 {
-    let mut sorted = values.to_vec();
-    sorted.sort_by(f64::total_cmp);
-    sorted.get(sorted.len() / 2).copied().unwrap_or(0.0)
 }
 
 fn write_samples(watch: &Watch, path: &Path) {

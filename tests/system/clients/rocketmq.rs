@@ -1,6 +1,5 @@
 //! What only RocketMQ's clients have: filters, delays, priorities and push consumers. With
-//! `ROCKETMQ_PROXY=HOST:PORT`, the cases that RocketMQ 5.3 offers run against that proxy instead.
-//! `weir-bench-peers --beside-rocketmq` starts one with the topics and the group that they need.
+//! `AGAINST=rocketmq`, the cases that RocketMQ 5.3 offers run against a new RocketMQ instead.
 
 use super::adapter::{Adapter, Answer, text};
 use crate::cluster::{make_topic, refreshed, spec, subscribe};
@@ -8,7 +7,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use weir_harness::{Cluster, PATIENCE, eventually};
+use weir_harness::foreign::RocketMq;
+use weir_harness::{Cluster, PATIENCE, eventually, free_address, setting};
 use weir_proto::{now_ms, v1};
 
 const TOPICS: [&str; 5] = ["filtered", "delayed", "urgent", "pushed", "ordered"];
@@ -165,8 +165,10 @@ async fn play_common<'a>(adapter: &'a Adapter, address: &'a str) -> Consumer<'a>
 
 async fn play(library: &str) {
     let adapter = &Adapter::process(&super::built(library));
-    if let Ok(proxy) = std::env::var("ROCKETMQ_PROXY") {
-        play_common(adapter, &proxy).await;
+    if setting("AGAINST", String::new()) == "rocketmq" {
+        let proxy = free_address();
+        let _running = RocketMq::start(Some(proxy));
+        play_common(adapter, &proxy.to_string()).await;
         return;
     }
     let (cluster, client) = super::start();

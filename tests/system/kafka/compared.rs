@@ -1,14 +1,14 @@
-//! Weir's answers are those of the Kafka in `KAFKA_SERVERS`, except for the differences in
+//! Weir's responses are those of Kafka, except for the differences in
 //! `tests/clients/kafka-probe-go/differences.txt`.
 
-use super::{Brokers, probe};
+use super::probe;
+use super::system::System;
 
 async fn compare(script: &str) {
-    let kafka = std::env::var("KAFKA_SERVERS").expect("weir-bench-peers --beside-kafka sets it");
-    let (weir, folder) = (Brokers::start().await, tempfile::tempdir().unwrap());
-    let [theirs, ours] =
-        ["kafka", "weir"].map(|name| format!("{}/{name}", folder.path().display()));
-    probe(&[script, &kafka, &theirs]).await;
+    let kafka = System::kafka();
+    let weir = System::weir();
+    let [theirs, ours] = [&kafka, &weir].map(|of| format!("{}/out", of.folder.path().display()));
+    probe(&[script, &kafka.bootstrap, &theirs]).await;
     probe(&[script, &weir.bootstrap, &ours]).await;
     print!("{}", probe(&["compare", &theirs, &ours]).await);
 }

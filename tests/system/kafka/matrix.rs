@@ -1,4 +1,4 @@
-//! Scenarios that all clients play with Weir, or with the Kafka in `KAFKA_SERVERS`.
+//! Scenarios that all clients play with Weir and with Kafka.
 
 use super::Skill::{AllCodecs, Membership, NewProtocol, Recreation};
 use super::system::System;
@@ -159,14 +159,14 @@ async fn a_static_member_is_replaced_without_a_rebalance_and_its_predecessor_is_
 /// In a group of `MEMBERS`, `CHANGES` members join or leave, at most one each second. Returns the
 /// longest time from a change until a partition was assigned and all had owners.
 async fn change_members(system: &System, adapter: &Path, assignor: &str) -> Duration {
-    let count = setting("MEMBERS", 2) as usize;
+    let count = setting::<usize>("MEMBERS", 2);
     let (mut topic, owners) = (system.new_topic(3 * count as u32).await, Owners::new());
     let mut members: VecDeque<_> =
         (0..count).map(|_| topic.join(adapter, assignor, &owners)).collect();
     let owned = async || owners.owned().len();
     eventually_is("all partitions have owners", 3 * count, owned).await;
     let mut longest = Duration::ZERO;
-    for change in 0..size("CHANGES", 4) {
+    for change in 0..setting::<u64>("CHANGES", 4) {
         let (begun, before) = (Instant::now(), owners.text().len());
         match change % 2 {
             0 => members.push_back(topic.join(adapter, assignor, &owners)),

@@ -1,6 +1,6 @@
 //! Kafka's clients sign in with SCRAM over TLS.
 
-use super::system::{System, kafka_file};
+use super::system::{System, is_against_kafka};
 use super::{Brokers, PARTITIONS, Topic, adapters, assert_complete};
 use crate::cluster;
 use std::path::{Path, PathBuf};
@@ -67,16 +67,16 @@ async fn guess(weir: &Brokers, mut topic: Topic, adapter: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the clients of Kafka: make kafka-clients"]
 async fn every_client_is_served_with_each_hash_and_only_with_the_right_password() {
-    let (system, mut topic) = match std::env::var("KAFKA_SCRAM_SERVERS") {
-        Ok(servers) => {
-            let (kafka, ca) = (System::start().await, kafka_file("ca.pem").display().to_string());
-            let name = kafka.new_topic(PARTITIONS).await.name;
-            (kafka, signed_in(servers, name, ca, "secret"))
-        }
-        Err(_) => {
-            let (weir, topic) = start_weir().await;
-            (System::of(weir), topic)
-        }
+    let (system, mut topic) = if is_against_kafka() {
+        let system = System::kafka();
+        let name = system.new_topic(PARTITIONS).await.name;
+        let kafka = system.kafka.as_ref().unwrap();
+        let ca = kafka.servers.path("ca.pem").display().to_string();
+        let topic = signed_in(kafka.scram_bootstrap.clone(), name, ca, "secret");
+        (system, topic)
+    } else {
+        let (weir, topic) = start_weir().await;
+        (System::of(weir), topic)
     };
     let plain = Topic { bootstrap: system.bootstrap.clone(), ..topic.clone() };
     let mut count = 0;

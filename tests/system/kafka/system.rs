@@ -1,16 +1,17 @@
-//! The brokers of a test: a new Weir, or the Kafka that `weir-bench-peers --beside-kafka` runs.
+//! The brokers of a test: a new Weir, or with `AGAINST=kafka` a new Kafka.
 //! Both are administered and read through Kafka's protocol, by `tests/clients/kafka-probe-go`.
 
 use super::{Brokers, Topic, probe};
 use crate::cluster;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use weir_harness::{Cluster, Process, Signal, eventually};
+use weir_harness::foreign::Kafka;
+use weir_harness::{Cluster, eventually, setting};
 
 /// Three brokers, which are started again after they are killed.
 pub(super) struct System {
-    /// It is absent if Kafka is tested.
+    /// Exactly one of the two is present.
     pub(super) weir: Option<Brokers>,
+    pub(super) kafka: Option<Kafka>,
     pub(super) bootstrap: String,
     /// For the files of applications.
     pub(super) folder: tempfile::TempDir,
@@ -25,9 +26,8 @@ pub(super) struct Stored {
     pub(super) value: String,
 }
 
-/// Returns the path of a file of the Kafka that is tested.
-pub(super) fn kafka_file(name: &str) -> PathBuf {
-    Path::new(&std::env::var_os("KAFKA_FOLDER").unwrap()).join(name)
+pub(super) fn is_against_kafka() -> bool {
+    setting("AGAINST", String::new()) == "kafka"
 }
 
 /// Returns the records of a topic by partition, once it exists.
@@ -47,17 +47,23 @@ pub(super) async fn read(bootstrap: &str, topic: &str) -> Vec<Stored> {
 }
 
 impl System {
-    /// Starts Weir, unless `KAFKA_SERVERS` names a Kafka.
     pub(super) async fn start() -> Self {
-        let Ok(bootstrap) = std::env::var("KAFKA_SERVERS") else {
-            return Self::of(Brokers::start(Cluster::builder().brokers(3).kafka()));
-        };
-        Self { weir: None, bootstrap, folder: tempfile::tempdir().unwrap() }
+        if is_against_kafka() { Self::kafka() } else { Self::weir() }
+    }
+
+    pub(super) fn weir() -> Self {
+        Self::of(Brokers::start(Cluster::builder().brokers(3).kafka()))
+    }
+
+    pub(super) fn kafka() -> Self {
+        let kafka = Kafka::for_tests();
+        let folder = tempfile::tempdir().unwrap();
+        Self { bootstrap: kafka.bootstrap.clone(), weir: None, kafka: Some(kafka), folder }
     }
 
     pub(super) fn of(weir: Brokers) -> Self {
-        let (bootstrap, folder) = (weir.bootstrap.clone(), tempfile::tempdir().unwrap());
-        Self { weir: Some(weir), bootstrap, folder }
+        let folder = tempfile::tempdir().unwrap();
+        Self { bootstrap: weir.bootstrap.clone(), weir: Some(weir), kafka: None, folder }
     }
 
     pub(super) async fn create(&self, topic: &str, partitions: u32) {
@@ -89,22 +95,15 @@ impl System {
         probe(&["leaders", &self.bootstrap]).await.lines().map(parse).collect()
     }
 
-    /// Returns the process of a broker.
-    fn process(&self, broker: u32) -> Option<Process> {
-        match &self.weir {
-            Some(weir) => weir.cluster.process(&format!("weir-{}", broker - 1)),
-            None => {
-                Process::with_argument(&kafka_file(&format!("server-{}.properties", broker - 1)))
-            }
-        }
-    }
-
     /// Kills a broker at the first poll, and waits until it has a new process.
     pub(super) async fn kill(&self, broker: u32) {
-        let before = self.process(broker).expect("the broker runs");
-        before.signal(Signal::KILL);
-        let is_new = async || self.process(broker).is_some_and(|now| now != before);
-        eventually("the broker has a new process", is_new).await;
+        let Some(Brokers { cluster, .. }) = &self.weir else {
+            return self.kafka.as_ref().unwrap().restart(broker);
+        };
+        let name = format!("weir-{}", broker - 1);
+        let before = cluster.process(&name);
+        cluster.kill(&name);
+        cluster.started_again(&name, before).await;
     }
 
     /// Kills the leader of a partition, and waits until it is in sync again.

@@ -56,7 +56,7 @@ const IMPORTS: &[(&str, &str)] = &[
         "core crds engine gateway http kafka proto pubsub records rocketmq rpc security sim \
          store webhook",
     ),
-    ("bench", "broker client core engine kafka proto records security store tls"),
+    ("bench", "broker client core engine harness kafka proto records security store tls"),
 ];
 
 /// Prefixes of libraries on which a crate does not depend, not even through others.

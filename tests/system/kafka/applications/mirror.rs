@@ -2,7 +2,6 @@
 //! configuration and the steps of the book.
 
 use super::{Application, System, java};
-use crate::kafka::Brokers;
 use std::ops::Range;
 use std::path::Path;
 use std::process::Stdio;
@@ -149,9 +148,9 @@ impl Move<'_> {
 #[ignore = "needs Java and Kafka: make kafka-clients"]
 async fn mirror_maker_moves_topics_and_groups_from_kafka_and_back_while_both_are_written() {
     let java = java();
-    let kafka = std::env::var("KAFKA_SERVERS").expect("weir-bench-peers --beside-kafka sets it");
-    let (weir, clients) = (System::of(Brokers::start().await), &Clients::start(&java));
-    let (source, target) = (kafka.as_str(), weir.bootstrap.as_str());
+    let kafka = System::kafka();
+    let (weir, clients) = (System::weir(), &Clients::start(&java));
+    let (source, target) = (kafka.bootstrap.as_str(), weir.bootstrap.as_str());
     let there = Move { clients, source, target, topic: "orders", group: "billing" };
     let back = Move { clients, source: target, target: source, topic: "returns", group: "refunds" };
     tokio::join!(there.prepare(), back.prepare());

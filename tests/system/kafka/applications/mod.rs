@@ -6,7 +6,7 @@ mod mirror;
 mod registry;
 mod streams;
 
-use super::system::System;
+use super::system::{System, is_against_kafka};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -29,7 +29,7 @@ struct Application {
 
 impl Application {
     fn start(name: &str, command: &mut Command) -> Self {
-        let run = if std::env::var_os("KAFKA_SERVERS").is_some() { "kafka" } else { "weir" };
+        let run = if is_against_kafka() { "kafka" } else { "weir" };
         let log = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{run}-{name}.log"));
         println!("{name} logs to {}", log.display());
         std::fs::create_dir_all(log.parent().unwrap()).unwrap();

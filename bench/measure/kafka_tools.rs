@@ -1,0 +1,88 @@
+//! Kafka's tools with Weir and with Kafka, in turns. The tools can need more processor time than
+//! the brokers, so the raw client of [`wire`] does the same work.
+
+use crate::load::{Load, block_on};
+use crate::peers::kafka::{BATCH_BYTES, Tools};
+use crate::table::{Figures, Table, in_turns, written};
+use crate::weir::{Weir, brokers, cpu_seconds};
+use crate::wire;
+use anyhow::Context as _;
+use std::process::Command;
+use std::time::{Duration, Instant};
+use weir_harness::Process;
+use weir_harness::foreign::{Kafka, run};
+use weir_harness::stats::median;
+
+/// Time for which the raw client produces.
+const RAW_RUN: Duration = Duration::from_secs(3);
+/// Time for brokers to remove the data of their turn.
+const CLEANUP: Duration = Duration::from_secs(2);
+/// Leaders of Weir that are killed. Kafka loses one, because nothing starts it again.
+const KILLS: usize = 7;
+
+pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
+    let weir = Weir::start(brokers(3).kafka(), "")?;
+    let kafka = Kafka::for_measurements();
+    let tools = [weir.kafka_servers(), kafka.bootstrap.clone()].map(|servers| Tools { servers });
+    let processes = [weir.processes(), kafka.servers.processes()];
+    let mut table = Table::new();
+    for size in load.sizes() {
+        let mut number = 0;
+        let mut turn = |at: usize| {
+            number += 1;
+            turn(&tools[at], &processes[at], size, number)
+        };
+        turn(0)?;
+        turn(1)?; // warms up Kafka's JVMs
+        let rows = in_turns(load.rounds, &["Weir", &format!("Kafka {}", Kafka::VERSION)], turn)?;
+        table.extend(rows.into_iter().skip(table.len().min(1)));
+    }
+    tools.iter().try_for_each(|tools| tools.topic("failover", 1, 3))?;
+    let process_of = |id| weir.until_whole().and_then(|_| weir.process_of(id));
+    let ours = tools[0].failovers("failover", KILLS, process_of)?;
+    let theirs = written(tools[1].failover("failover", &kafka)?);
+    let worst = written(ours.iter().copied().fold(0.0, f64::max));
+    let middle = written(median(ours).context("a kill")?);
+    table.push(format!("pause after a leader's kill, median ms | {middle} | {theirs} |"));
+    table.push(format!("pause after a leader's kill, worst ms | {worst} | {theirs} |"));
+    Ok(table)
+}
+
+/// Produces and consumes on new topics, with the tools and with the raw client.
+fn turn(
+    tools: &Tools,
+    brokers: &[Process],
+    (size, bytes, records): (&str, usize, u64),
+    number: u32,
+) -> anyhow::Result<Figures> {
+    let topics = ["load", "raw"].map(|name| format!("{name}-{bytes}-{number}"));
+    let [topic, raw] = &topics;
+    topics.iter().try_for_each(|topic| tools.topic(topic, 6, 3))?;
+    let (batch, count) = wire::batch(bytes, BATCH_BYTES)?;
+    let mut out = Figures::default();
+    // The work returns its records, and its rate if it measures that itself.
+    let mut measure = |name: &str, work: &dyn Fn() -> anyhow::Result<(u64, Option<f64>)>| {
+        // The client's time includes the start of its JVM.
+        let client = || Process::this().cpu_time_with_children().as_secs_f64();
+        let before = [cpu_seconds(brokers.to_vec()), client()];
+        let begun = Instant::now();
+        let (records, rate) = work()?;
+        let rate = rate.unwrap_or(records as f64 / begun.elapsed().as_secs_f64());
+        let us = |seconds: f64| seconds * 1e6 / records as f64;
+        out.put(format!("{name} {size}, records/s"), rate);
+        let of_brokers = us(cpu_seconds(brokers.to_vec()) - before[0]);
+        out.put(format!("{name} {size}, brokers' µs for a record"), of_brokers);
+        out.put(format!("{name} {size}, client's µs for a record"), us(client() - before[1]));
+        anyhow::Ok(())
+    };
+    let produce = || block_on(wire::produce(&tools.servers, raw, &batch, RAW_RUN));
+    measure("produce", &|| Ok((records, Some(tools.produce(topic, bytes, records)?))))?;
+    measure("consume", &|| Ok((records, Some(tools.consume(topic, records)?))))?;
+    measure("raw produce", &|| Ok((produce()? * count, None)))?;
+    measure("raw consume", &|| Ok((block_on(wire::consume(&tools.servers, raw))?, None)))?;
+    // The data and the writes of this turn must not slow the next.
+    topics.iter().try_for_each(|topic| block_on(wire::delete_topic(&tools.servers, topic)))?;
+    std::thread::sleep(CLEANUP);
+    run(Command::new("sync").arg("-f").arg(std::env::temp_dir()));
+    Ok(out)
+}

@@ -1,0 +1,90 @@
+//! Weir with its own client and default settings: three brokers, one, and one in this process.
+
+use crate::load::Load;
+use crate::table::Figures;
+use crate::weir::{Weir, brokers, largest, number, rate, topic};
+use anyhow::Context as _;
+use std::time::Duration;
+use weir_harness::Process;
+use weir_harness::stats::median;
+
+const IN_MEMORY: &str = ", durability: quorumMemory";
+// Figures that other systems have, too.
+pub(crate) const ACKNOWLEDGED: &str = "three brokers acknowledge one record, p50 µs";
+pub(crate) const DELIVERED: &str = "one broker delivers one record without a sync, p50 µs";
+pub(crate) const PEAK_MEMORY: &str = "peak memory of a server, MiB";
+pub(crate) const FAILOVER: &str = "longest pause after the leader's kill, ms";
+
+pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
+    let mut out = Figures::default();
+    three_brokers(load, &mut out)?;
+    one_broker(load, &mut out)?;
+    let took =
+        weir_bench::Embedded::start("bench", 1)?.one_by_one("memory", load.singles(), true)?;
+    let us = median(took.iter().map(|took| took.as_secs_f64() * 1e6));
+    out.put("the same within a process, p50 µs", us.context("SCALE is too small")?);
+    Ok(out)
+}
+
+fn three_brokers(load: &Load, out: &mut Figures) -> anyhow::Result<()> {
+    let topics =
+        load.sizes().map(|(_, bytes, _)| topic(&format!("load-{bytes}"), 6, 3, "")).concat()
+            + &topic("latency", 1, 3, "")
+            + &topic("memory", 1, 3, IN_MEMORY)
+            + &topic("paced", 6, 3, ", retention: {bytes: 32Mi}");
+    let weir = Weir::start(brokers(3), &topics)?;
+    for (size, bytes, records) in load.sizes() {
+        let topic = format!("load-{bytes}");
+        let taken = rate(weir.produce(&topic, bytes, records, "")?)?;
+        out.put(format!("three brokers take {size}, records/s"), taken);
+        weir.consume(&topic, records)?;
+    }
+    out.put(ACKNOWLEDGED, weir.latency("latency", load.singles(), "acked")?);
+    out.put("the same without a sync, p50 µs", weir.latency("memory", load.singles(), "acked")?);
+    out.put(PEAK_MEMORY, largest(weir.processes(), Process::peak_mib));
+    // while retention deletes and memtables are flushed
+    let mut paced = |name: &str| {
+        let seconds = (30.0 * load.scale).ceil() as u64;
+        let done = weir.produce("paced", 1_024, 10_000 * seconds, "--rate 10000")?;
+        out.put(format!("{name}, p99 µs"), number(&done, "/latency_us/p99")?);
+        out.put(format!("{name}, p99.9 µs"), number(&done, "/latency_us/p999")?);
+        anyhow::Ok(())
+    };
+    paced("10,000 records of 1 KiB a second")?;
+    weir.lose_disk("weir-2")?;
+    paced("the same while a lost disk is rebuilt")?;
+    out.put(FAILOVER, weir.failover("latency", weir.until_whole()?, 3)?);
+    Ok(())
+}
+
+fn one_broker(load: &Load, out: &mut Figures) -> anyhow::Result<()> {
+    let topics =
+        load.sizes().map(|(_, bytes, _)| topic(&format!("load-{bytes}"), 6, 1, "")).concat()
+            + &topic("memory", 1, 1, IN_MEMORY)
+            + &topic("beside", 6, 1, "");
+    let folder = tempfile::tempdir()?;
+    let socket = folder.path().join("weir.sock");
+    let mut weir = Weir::start(brokers(1).arg("--socket").arg(&socket), &topics)?;
+    std::thread::sleep(Duration::from_secs(3)); // the broker's one-time work is done by then
+    out.put("memory of an idle broker, MiB", weir.cluster.serve().resident_mib());
+    for (size, bytes, records) in load.sizes() {
+        let topic = format!("load-{bytes}");
+        let taken = rate(weir.produce(&topic, bytes, records, "")?)?;
+        out.put(format!("one broker takes {size}, records/s"), taken);
+        let served = rate(weir.consume(&topic, records)?)?;
+        out.put(format!("one broker serves {size}, records/s"), served);
+    }
+    let (_, bytes, records) = load.sizes()[1];
+    let publish = || rate(weir.produce("beside", bytes, records, "")?);
+    let alone = publish()?;
+    let beside = std::thread::scope(|scope| {
+        let reader = scope.spawn(|| weir.consume("load-1024", records));
+        let beside = publish();
+        reader.join().map_err(|_| anyhow::anyhow!("the reader has panicked"))?.and(beside)
+    })?;
+    out.put("publishing beside a reader of a backlog, % of alone", beside / alone * 100.0);
+    out.put(DELIVERED, weir.latency("memory", load.singles(), "read")?);
+    weir.cluster.servers = format!("unix:{}", socket.display());
+    out.put("the same over a Unix socket, p50 µs", weir.latency("memory", load.singles(), "read")?);
+    Ok(())
+}

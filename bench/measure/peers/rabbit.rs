@@ -1,0 +1,120 @@
+//! RabbitMQ: one node of Debian's package, driven by its PerfTest. Eight publishers fill a quorum
+//! queue with 500 outstanding confirms each. The delivered record passes a transient queue.
+
+use super::output::{number_after, number_before};
+use crate::load::Load;
+use crate::native::{DELIVERED, PEAK_MEMORY};
+use crate::table::{Figures, Table, in_turns};
+use crate::weir::{Weir, brokers, largest, rate, subscription, topic};
+use anyhow::Context as _;
+use std::net::SocketAddr;
+use std::process::Command;
+use weir_harness::foreign::{Servers, jars, java, run};
+use weir_harness::{PATIENCE, Process, free_address, try_eventually_blocking};
+
+struct Rabbit {
+    servers: Servers,
+    address: SocketAddr,
+}
+
+impl Rabbit {
+    fn start() -> Self {
+        let servers = Servers::default();
+        let address = free_address();
+        let mut server = Command::new("/usr/lib/rabbitmq/bin/rabbitmq-server");
+        server
+            .env("RABBITMQ_NODENAME", format!("bench{}@localhost", address.port()))
+            .env("RABBITMQ_MNESIA_BASE", servers.path("db"))
+            .env("RABBITMQ_LOG_BASE", servers.path("log"))
+            .env("RABBITMQ_NODE_PORT", address.port().to_string())
+            .env("RABBITMQ_DIST_PORT", free_address().port().to_string())
+            .env("ERL_EPMD_PORT", free_address().port().to_string())
+            .env("RABBITMQ_PID_FILE", servers.path("pid"))
+            .env("RABBITMQ_ENABLED_PLUGINS_FILE", servers.file("plugins", "[]."))
+            .env("HOME", servers.path(""));
+        servers.start("rabbitmq", &mut server);
+        servers.until_open("rabbitmq", address);
+        Self { servers, address }
+    }
+
+    fn perf_test(&self, arguments: &str) -> Command {
+        let mut command = java(&jars("com.rabbitmq", &["perf-test"], "2.22.1"), "-Xmx512m");
+        let url = format!("amqp://guest:guest@{}", self.address);
+        command.args(["com.rabbitmq.perf.PerfTest", "-h", &url]).args(arguments.split(' '));
+        command
+    }
+
+    /// Returns the confirmed records per second.
+    fn fill(&self, queue: &str, bytes: usize, records: u64) -> anyhow::Result<f64> {
+        let each = records / 8;
+        let arguments = format!("--quorum-queue -x 8 -y 0 -c 500 -s {bytes} -u {queue} -C {each}");
+        number_after(&run(&mut self.perf_test(&arguments)), "sending rate avg:")
+    }
+}
+
+pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
+    let rabbit = Rabbit::start();
+    let mut out = Figures::default();
+    for (size, bytes, records) in load.sizes() {
+        let rate = rabbit.fill(&format!("load-{bytes}"), bytes, records / 5)?;
+        out.put(format!("one broker takes {size}, records/s"), rate);
+    }
+    let text = run(rabbit.perf_test("-x 1 -y 1 -a -r 1000 -s 100 -z 8 -u transient -f").arg(""));
+    // min/median/75th/95th/99th, first as names and then as values
+    let line = text.lines().rfind(|line| line.contains("consumer latency")).unwrap_or_default();
+    if let Some(Ok(median)) = line.split('/').nth(5).map(|value| value.trim().parse()) {
+        out.put(DELIVERED, median);
+    }
+    out.put(PEAK_MEMORY, largest(rabbit.servers.processes(), Process::peak_mib));
+    Ok(out)
+}
+
+/// 100 consumers process a backlog of messages of 100 bytes on one broker. Each has 200 messages in
+/// flight, and acknowledges every single one.
+pub(crate) fn compare_consumers(load: &Load) -> anyhow::Result<Table> {
+    let records = load.scaled(1_000_000);
+    in_turns(load.rounds, &["Weir", "RabbitMQ"], |at| {
+        let mut out = Figures::default();
+        out.put("messages/s", [drain_weir, drain_rabbit][at](records)?);
+        Ok(out)
+    })
+}
+
+fn drain_weir(records: u64) -> anyhow::Result<f64> {
+    let manifests =
+        topic("work", 4, 1, "") + &subscription("work", "work", ", maxInFlight: 100000");
+    let weir = Weir::start(brokers(1), &manifests)?;
+    weir.produce("work", 100, records, "")?;
+    rate(weir.bench(&format!("share --subscription work --consumers 100 --records {records}"))?)
+}
+
+/// No consumer knows when the queue is empty, so the first nine tenths of the backlog count.
+fn drain_rabbit(records: u64) -> anyhow::Result<f64> {
+    let rabbit = Rabbit::start();
+    rabbit.fill("work", 100, records)?;
+    let arguments = "--quorum-queue -u work -x 0 -y 100 -q 200 -A 1 -i 1";
+    rabbit.servers.start("consumers", &mut rabbit.perf_test(arguments));
+    try_eventually_blocking(PATIENCE, || {
+        let log = rabbit.servers.log("consumers");
+        rate_until(&log, 0.9 * records as f64).with_context(|| format!("a backlog remains: {log}"))
+    })
+}
+
+/// Returns the mean rate up to the first of PerfTest's reports at which `count` were received.
+fn rate_until(log: &str, count: f64) -> Option<f64> {
+    let mut received = 0.0;
+    let mut before = 0.0;
+    log.lines().find_map(|line| {
+        let rate = number_after(line, "received: ").ok()?;
+        let seconds = number_before(line, " s,").ok()?;
+        received += rate * (seconds - std::mem::replace(&mut before, seconds));
+        (received >= count).then_some(received / seconds)
+    })
+}
+
+#[test]
+fn the_reports_of_perf_test_are_added_until_enough_is_received() {
+    let report = |seconds, rate| format!("id: test-1, time {seconds} s, received: {rate} msg/s\n");
+    let log = "id: test-1, starting\n".to_owned() + &report(1.0, 100) + &report(3.0, 250);
+    assert_eq!([rate_until(&log, 500.0), rate_until(&log, 601.0)], [Some(200.0), None]);
+}

@@ -165,7 +165,8 @@ async fn suggest(
     if answers.iter().any(|answer| answer.incomplete) {
         gaps.push("a broker saw more requests than it remembers".to_owned());
     }
-    let (mut wanted, mut others) = (policies::Wanted::default(), std::collections::BTreeSet::new());
+    let mut wanted = policies::Wanted::default();
+    let mut others = std::collections::BTreeSet::new();
     for denial in answers.into_iter().flat_map(|answer| answer.denials) {
         others.extend(wanted.add(denial.principal, denial.permission.unwrap_or_default()).err());
     }

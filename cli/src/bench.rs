@@ -172,9 +172,12 @@ pub(crate) async fn run(client: &Client, bench: Bench, output: Output) -> anyhow
         Bench::Verify(verify) => return crate::verify::run(client, verify, output).await,
     };
     let Measurement { records, bytes, seconds, latency_us: l, gaps } = outcome;
-    let (rate, megabytes) = (records as f64 / seconds, bytes as f64 / 1e6 / seconds);
-    let (p50, p99, p999, max) =
-        (l.value_at_quantile(0.5), l.value_at_quantile(0.99), l.value_at_quantile(0.999), l.max());
+    let rate = records as f64 / seconds;
+    let megabytes = bytes as f64 / 1e6 / seconds;
+    let p50 = l.value_at_quantile(0.5);
+    let p99 = l.value_at_quantile(0.99);
+    let p999 = l.value_at_quantile(0.999);
+    let max = l.max();
     if output == Output::Json {
         let latency = serde_json::json!({"p50": p50, "p99": p99, "p999": p999, "max": max});
         outln!(
@@ -310,7 +313,8 @@ async fn produce_share(
     } else {
         Duration::from_secs_f64(load.producers as f64 / load.rate as f64)
     };
-    let (started, started_ms) = (Instant::now(), now_ms() as i64);
+    let started = Instant::now();
+    let started_ms = now_ms() as i64;
     // With a rate, each receipt is awaited immediately, so that its latency is measured exactly.
     let chunk_records = if load.rate > 0 { 1 } else { CHUNK };
     let mut chunk = Vec::with_capacity(chunk_records);
@@ -356,7 +360,8 @@ async fn consume(client: &Client, load: &Reading) -> anyhow::Result<Measurement>
         ));
     }
     drop(sender);
-    let (mut records, mut bytes) = (0, 0);
+    let mut records = 0;
+    let mut bytes = 0;
     while records < load.records {
         let Some(messages) = receiver.recv().await else { break };
         let messages = messages?;
@@ -389,7 +394,8 @@ async fn latency(client: &Client, load: &Single) -> anyhow::Result<Measurement> 
         Until::Acked => None,
         Until::Read => {
             let (sender, receiver) = mpsc::channel(64);
-            let (client, topic) = (client.clone(), load.topic.clone());
+            let client = client.clone();
+            let topic = load.topic.clone();
             tokio::spawn(read_partition(client, topic, 0, From::Latest, false, sender));
             // The reader starts at the end of the topic, which it must know before the first record
             // is published.

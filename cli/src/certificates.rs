@@ -91,19 +91,22 @@ pub(crate) fn store(folder: &Path, name: &str, identity: &Identity) -> anyhow::R
 /// Reads a CA, which is created first if it does not exist. Its subject begins with `owner`.
 pub(crate) fn authority(folder: &Path, name: &str, owner: &str) -> anyhow::Result<Identity> {
     let files = files(name);
-    let (chain, key) = (folder.join(&files.chain), folder.join(&files.key));
+    let chain = folder.join(&files.chain);
+    let key = folder.join(&files.key);
     if !chain.exists() {
         let new = Identity::authority(&format!("{owner} {name}"), now_ms(), CA_LIFETIME)?;
         store(folder, name, &new)?;
     }
     let read = || {
-        let (chain, key) = (std::fs::read_to_string(&chain)?, std::fs::read_to_string(&key)?);
+        let chain = std::fs::read_to_string(&chain)?;
+        let key = std::fs::read_to_string(&key)?;
         let identity = Identity { chain, key };
         identity.check(&[], now_ms())?;
         anyhow::Ok(identity)
     };
     read().with_context(|| {
-        let (chain, key) = (chain.display(), key.display());
+        let chain = chain.display();
+        let key = key.display();
         format!("cannot use {chain} with {key}; restore them, or delete both to get a new CA")
     })
 }
@@ -126,7 +129,8 @@ pub(crate) fn issue(command: Certificates, output: Output) -> anyhow::Result<()>
     if let Some(both) = client.iter().find(|name| broker.contains(name)) {
         return Err(usage(format!("--client {both}: a broker has this name; use another one")));
     }
-    let (mut lines, mut issued) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut issued = Vec::new();
     for (name, ca, leaf) in wanted {
         let authority = authority(&folder, ca, &trust_domain)?;
         let chain = folder.join(files(name).chain);

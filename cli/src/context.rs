@@ -134,7 +134,8 @@ impl Connection {
         let Contexts { current_context, mut contexts } = Contexts::read(&path)?;
         let Some(name) = self.context.clone().or(current_context) else { return Ok(None) };
         let Some(mut context) = contexts.remove(&name) else {
-            let (path, names) = (path.display(), Vec::from_iter(contexts.into_keys()).join(", "));
+            let path = path.display();
+            let names = Vec::from_iter(contexts.into_keys()).join(", ");
             anyhow::bail!(Error::Setup(format!(
                 "{path} has no context '{name}'; it has [{names}]"
             )));

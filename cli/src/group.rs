@@ -125,7 +125,8 @@ async fn at_coordinator<T, R>(
 where
     R: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
 {
-    let (end, cluster) = (Instant::now() + WITHIN, client.cluster());
+    let end = Instant::now() + WITHIN;
+    let cluster = client.cluster();
     let mut last = "no broker has answered".to_owned();
     while Instant::now() < end {
         for address in
@@ -185,17 +186,22 @@ struct Row {
 
 async fn lag(client: &Client, topic: &str, at: v1::GroupOffset) -> Result<Lag, Error> {
     let log = consumer::offsets(client, topic, at.partition, None).await?;
-    let (end, offset) =
-        (log.high_watermark, u64::try_from(at.offset).unwrap_or(0).max(log.start_offset));
+    let end = log.high_watermark;
+    let offset = u64::try_from(at.offset).unwrap_or(0).max(log.start_offset);
     if offset >= end {
         return Ok(Lag { end, records: 0, seconds: 0 });
     }
     let fetch = |address: String| async move {
         let channel =
             client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
-        let (topic, partition) = (topic.to_owned(), Some(at.partition));
-        let request =
-            v1::FetchRequest { topic, partition, offset, bytes_max: Some(1), ..Default::default() };
+        let topic = topic.to_owned();
+        let request = v1::FetchRequest {
+            topic,
+            partition: Some(at.partition),
+            offset,
+            bytes_max: Some(1),
+            ..Default::default()
+        };
         let mut log = v1::log_client::LogClient::new(channel)
             .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
         Ok(log.fetch(request).await?.into_inner().batches.first().map(|batch| batch.append_time_ms))
@@ -245,7 +251,8 @@ fn summary(group: &v1::Group, rows: &[Row]) -> (String, Value) {
 }
 
 async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
-    let (mut groups, mut request) = (Vec::new(), v1::ListGroupsRequest::default());
+    let mut groups = Vec::new();
+    let mut request = v1::ListGroupsRequest::default();
     loop {
         let next = &request;
         let page =
@@ -282,7 +289,8 @@ async fn describe(client: &Client, name: String, output: Output) -> anyhow::Resu
     let group = found.group.unwrap_or_default();
     let rows = rows(client, &group).await;
     let (mut text, mut object) = summary(&group, &rows);
-    let (mut members, mut partitions) = (Vec::new(), Vec::new());
+    let mut members = Vec::new();
+    let mut partitions = Vec::new();
     for v1::GroupMember { id, instance_id, client_id, host, assignment } in found.members {
         let each = assignment
             .iter()

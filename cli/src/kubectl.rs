@@ -230,7 +230,8 @@ impl Account {
     }
 
     async fn write_context(&self, name: String) -> anyhow::Result<()> {
-        let (path, ca_file) = (Contexts::path(), format!("{name}-ca.crt"));
+        let path = Contexts::path();
+        let ca_file = format!("{name}-ca.crt");
         let mut file = Contexts::read(&path)?;
         let context = Connection {
             server: Some(self.flags.server().await?),

@@ -174,7 +174,9 @@ pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> a
         anyhow::Ok(())
     };
     let receiving = async {
-        let (mut count, mut failed, mut printed) = (0u64, None, Ok(()));
+        let mut count = 0u64;
+        let mut failed = None;
+        let mut printed = Ok(());
         while let Some((number, outcome)) = waiting.recv().await {
             match outcome.await {
                 Ok(Position { partition, offset }) => {
@@ -230,10 +232,14 @@ async fn publish_later(
     output: Output,
 ) -> anyhow::Result<()> {
     client.topic(topic, weir_proto::v1::Action::Publish).await?;
-    let (mut count, mut number, mut ended) = (0u64, 1, false);
-    let (mut next, mut last) = (None, None);
+    let mut count = 0u64;
+    let mut number = 1;
+    let mut ended = false;
+    let mut next = None;
+    let mut last = None;
     while !ended {
-        let (mut list, mut bytes) = (Vec::new(), 0);
+        let mut list = Vec::new();
+        let mut bytes = 0;
         while list.len() < LATER_MAX {
             let record = match next.take() {
                 Some(record) => record,

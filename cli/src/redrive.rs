@@ -134,8 +134,8 @@ fn progress_of(
 ) -> Option<Vec<Progress>> {
     let progress = |p: &proto::PartitionStatus| {
         let own = p.subscriptions.iter().find(|s| s.subscription == subscription)?;
-        let (group, end) = (p.group, p.high_watermark);
-        Some(Progress { group, position: own.position, end, backlog: own.backlog })
+        let end = p.high_watermark;
+        Some(Progress { group: p.group, position: own.position, end, backlog: own.backlog })
     };
     let found: Vec<Progress> = statuses.iter().filter_map(progress).collect();
     (found.len() == partitions).then_some(found)

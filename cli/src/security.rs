@@ -70,7 +70,8 @@ pub(crate) async fn ask_all<T, R>(
 where
     R: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
 {
-    let (mut answers, mut missing) = (Vec::new(), Vec::new());
+    let mut answers = Vec::new();
+    let mut missing = Vec::new();
     let brokers: Vec<_> = weir_proto::running(&client.cluster().metadata).cloned().collect();
     for v1::Broker { name, client_address, .. } in brokers {
         let asked = async { Ok::<_, Error>(call(client.channel(&client_address)?).await?) };
@@ -146,7 +147,8 @@ fn report_lines(report: &v1::SecurityReport) -> Vec<String> {
         format!("  peer and admin: {}", tls(&report.internal_mode, &report.internal_certificate)),
     ];
     for l in &report.listeners {
-        let (tls, accepted) = (tls(&l.tls_mode, &l.certificate), l.authentication.join(", "));
+        let tls = tls(&l.tls_mode, &l.certificate);
+        let accepted = l.authentication.join(", ");
         lines.push(format!("  listener {} (port {}): {tls}; accepts {accepted}", l.name, l.port));
     }
     if !report.reload_error.is_empty() {

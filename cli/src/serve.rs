@@ -330,7 +330,8 @@ impl Brokers<'_> {
                 continue;
             };
             let status = status?;
-            let (name, starts) = (&self.list[at].name, self.running[at].starts + 1);
+            let name = &self.list[at].name;
+            let starts = self.running[at].starts + 1;
             if self.serve.no_restart {
                 note(format_args!("weir: broker {name} ended ({status}); it is not restarted"));
                 continue;
@@ -453,7 +454,9 @@ async fn print(
     } else {
         let broker = |(at, a): (usize, &Addresses)| {
             let Addresses { name, admin, metrics, .. } = a;
-            let (id, pid, client) = (id(name), pid(at), &clients[at]);
+            let id = id(name);
+            let pid = pid(at);
+            let client = &clients[at];
             let further = a.further.iter().map(|(of, at)| format!(" {} {at},", of.row().title));
             let further = further.collect::<Vec<_>>().concat();
             format!(

@@ -89,8 +89,9 @@ async fn verify(
     let stored: usize = logs.iter().map(|l| l.records.len()).sum();
     let acknowledged = seen.history.acknowledged();
     let report = seen.history.check(&logs);
-    let (lost, twice, out_of_order) =
-        (report.count("lost"), report.count("duplicated"), report.count("reordered"));
+    let lost = report.count("lost");
+    let twice = report.count("duplicated");
+    let out_of_order = report.count("reordered");
     let longest = seen.longest.as_millis() as u64;
     if output == Output::Json {
         let ms = |d: Duration| d.as_millis() as u64;
@@ -132,8 +133,10 @@ async fn publish(
     let each = Duration::from_secs_f64(f64::from(args.keys) / f64::from(args.rate));
     let mut tasks = Vec::new();
     for key in 0..args.keys {
-        let (producer, seen, run, args) =
-            (producer.clone(), seen.clone(), run.to_owned(), args.clone());
+        let producer = producer.clone();
+        let seen = seen.clone();
+        let run = run.to_owned();
+        let args = args.clone();
         let mut ended = ended.clone();
         tasks.push(tokio::spawn(async move {
             let mut due = tokio::time::interval(each);

@@ -331,11 +331,13 @@ fn read_object(
 /// Returns the note for a resource that is for Kubernetes or the operator, as in the output of
 /// `helm template`. One of Weir's kinds with a misspelled `apiVersion` is not skipped.
 fn skipped(value: &Value) -> Option<String> {
-    let (api, kind) = (value.get("apiVersion")?.as_str()?, value.get("kind")?.as_str()?);
+    let api = value.get("apiVersion")?.as_str()?;
+    let kind = value.get("kind")?.as_str()?;
     let is_weir = api.to_ascii_lowercase().contains("weir")
         || (!api.contains('/') && KINDS.iter().any(|own| own.eq_ignore_ascii_case(kind)));
     let is_skipped = !is_weir || (api == API_VERSION && kind == "StreamCluster");
-    let (api, kind) = (decimal::shown(api), decimal::shown(kind));
+    let api = decimal::shown(api);
+    let kind = decimal::shown(kind);
     is_skipped.then(|| format!("{kind} of {api} is skipped; apply it with kubectl"))
 }
 
@@ -362,7 +364,8 @@ impl Object<'_> {
         let resource = parse(value, text, fail)?;
         let valid = validate(&resource);
         let valid = valid.map_err(|e| fail(line_of_field(text, e.field), e.to_string())).ok()?;
-        let (name, line) = (format!("{kind} {}", name(&valid)), line_with(text, "kind"));
+        let name = format!("{kind} {}", name(&valid));
+        let line = line_with(text, "kind");
         if let Some((before, at)) = origins.get(&name) {
             fail(line, format!("{name} is already declared in {}:{at}", before.display()));
             return None;
@@ -391,7 +394,8 @@ fn kind_of(value: &Value) -> Result<&str, (&'static str, String)> {
     }
     let field = |name: &str| value.get(name).filter(|value| !value.is_null());
     let kinds = "Topic, Subscription, AccessPolicy, StreamUser, StreamCluster or List";
-    let (api, kind) = (field("apiVersion"), field("kind"));
+    let api = field("apiVersion");
+    let kind = field("kind");
     match api {
         None => {
             let kind = if kind.is_none() {

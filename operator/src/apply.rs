@@ -35,7 +35,8 @@ where
     let Some(found) = found else {
         return api.create(&PostParams { field_manager, dry_run: false }, wanted).await.map(drop);
     };
-    let (before, mut patch) = (json!(found), json!(wanted));
+    let before = json!(found);
+    let mut patch = json!(wanted);
     let is_owned = wanted.owner_references().iter().all(|o| found.owner_references().contains(o));
     if before["data"] == patch["data"] && is_owned {
         return Ok(());

@@ -112,7 +112,8 @@ impl ClusterSnapshot {
         let named = |id: &u64| self.name(*id) == Some(name);
         let lacks = |p: &v1::Partition| {
             // only a leader knows which replicas are in sync
-            let (is_led, in_sync) = (self.statuses.contains_key(&p.group), self.in_sync(p));
+            let is_led = self.statuses.contains_key(&p.group);
+            let in_sync = self.in_sync(p);
             is_led && p.replicas.iter().any(|id| named(id) && !in_sync.contains(id))
         };
         self.answered.iter().any(named)

@@ -266,7 +266,8 @@ async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, Rec
         }
         Err(blocked) => Err(blocked),
     };
-    let (now, before) = (Timestamp::now(), own_status(object));
+    let now = Timestamp::now();
+    let before = own_status(object);
     let (_, known) = before.observed();
     let mut is_withdrawn = false;
     if let Err(Blocked { reason, message }) = &mut outcome
@@ -340,7 +341,8 @@ fn with_recent_figures<S: DeclaredStatus>(before: &S, after: S, now: Timestamp) 
     kept.copy_figures(before);
     let has_same_figures = kept == after;
     kept.set_measured_at(before.measured_at().cloned());
-    let ((_, old), (generation, new)) = (before.observed(), after.observed());
+    let (_, old) = before.observed();
+    let (generation, new) = after.observed();
     let mut rest = kept.clone();
     rest.set_observed(generation, old.to_vec());
     let is_unchanged = rest == *before && alike(old, new);
@@ -356,7 +358,8 @@ async fn apply_to_cluster<K: Declared>(
     located: &Located,
 ) -> Result<(K::Status, Vec<ConditionUpdate>), Blocked> {
     let mut wanted = object.validate_in(&located.cluster)?;
-    let (brokers, address) = (&context.brokers, &*located.address);
+    let brokers = &context.brokers;
+    let address = &*located.address;
     let uid = object.uid().unwrap_or_default();
     let mut snapshot = brokers.snapshot(address).await.map_err(blocked)?;
     if K::GIVES_ACCESS && snapshot.metadata.feature_level < levels::SECURITY {
@@ -376,8 +379,11 @@ async fn apply_to_cluster<K: Declared>(
             if !K::GIVES_ACCESS {
                 check_owner_is_deleted(context, object, &before.owner_uid, &wanted.name).await?;
             }
-            let (name, owner_uid) = (wanted.name.clone(), before.owner_uid);
-            let request = v1::DeleteRequest { name, owner_uid, release: !K::GIVES_ACCESS };
+            let request = v1::DeleteRequest {
+                name: wanted.name.clone(),
+                owner_uid: before.owner_uid,
+                release: !K::GIVES_ACCESS,
+            };
             delete::<K>(brokers, address, request).await.map_err(blocked)?;
         }
         let owner = Owner { uid, generation: object.meta().generation.unwrap_or(0) as u64 };
@@ -424,7 +430,8 @@ async fn withdraw<K: Declared>(object: &K, context: &Context) -> Result<(), Bloc
     let namespace = object.namespace().unwrap_or_default();
     let address = locate_to_delete(context, &namespace, object.cluster_ref(), false)?;
     let Some(address) = &address else { return Ok(()) };
-    let (brokers, request) = (&context.brokers, delete_request(object));
+    let brokers = &context.brokers;
+    let request = delete_request(object);
     let snapshot = brokers.snapshot(address).await.map_err(blocked)?;
     let lookup = Lookup { brokers, address, snapshot: &snapshot, name: &request.name };
     if K::find(lookup).await.map_err(blocked)?.is_some_and(|e| e.owner_uid == request.owner_uid) {
@@ -490,7 +497,8 @@ async fn report_blocked_deletion<K: Declared>(
 ) -> Result<Action, ReconcileError> {
     let message = deletion_blocked(&why.message);
     let updates = vec![ConditionUpdate::new("Ready", false, why.reason, message.clone())];
-    let (before, generation) = (own_status(object), object.meta().generation);
+    let before = own_status(object);
+    let generation = object.meta().generation;
     let conditions = merge_known(before.observed().1, updates, generation, Timestamp::now());
     let mut status = before.clone();
     status.set_observed(generation, conditions);

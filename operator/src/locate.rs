@@ -70,7 +70,8 @@ where
     let Some(owner) = others.find(|other| other.metadata.uid.as_deref() == Some(uid)) else {
         return Ok(());
     };
-    let (kind, owner) = (K::kind(&()), owner.name_any());
+    let kind = K::kind(&());
+    let owner = owner.name_any();
     let message = format!("{kind} {owner} already declares {name}; delete one of the resources");
     Err(Blocked { reason: Reason::Conflict, message })
 }

@@ -20,7 +20,8 @@ pub async fn delete(
     policies: &Store<AccessPolicy>,
     users: &Store<StreamUser>,
 ) -> Result<(), ReconcileError> {
-    let (address, mut page_token) = (admin_address(context, cluster), String::new());
+    let address = admin_address(context, cluster);
+    let mut page_token = String::new();
     loop {
         let request = v1::ListObjectsRequest { page_token };
         let page = context

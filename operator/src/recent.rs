@@ -16,7 +16,8 @@ impl Recent {
     /// Records a key. Returns false if it was recorded within the last 20 seconds.
     pub fn insert(&self, key: &impl Hash) -> bool {
         let mut all = self.0.lock();
-        let (hash, now) = (all.hasher().hash_one(key), Instant::now());
+        let hash = all.hasher().hash_one(key);
+        let now = Instant::now();
         all.retain(|_, at| now - *at < AGE_MAX);
         !all.contains_key(&hash) && all.insert(hash, now).is_none()
     }

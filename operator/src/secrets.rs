@@ -98,7 +98,8 @@ impl Secrets {
 
     /// Watches the namespaces that are in use. It never returns.
     pub async fn watch(&self, client: &Client) {
-        let (mut watches, mut watched) = (FuturesUnordered::new(), BTreeSet::<String>::new());
+        let mut watches = FuturesUnordered::new();
+        let mut watched = BTreeSet::<String>::new();
         loop {
             tokio::select! {
                 () = self.requested.notified() => {

@@ -51,7 +51,8 @@ fn retry_policy<K: Resource<DynamicType = ()>, E: Debug + std::fmt::Display>(
     error: &E,
     _: Arc<Context>,
 ) -> Action {
-    let (kind, name) = (K::kind(&()), object.name_any());
+    let kind = K::kind(&());
+    let name = object.name_any();
     tracing::info!(%kind, name, %error, "reconcile failed; retrying");
     Action::requeue(RETRY_AFTER)
 }
@@ -108,7 +109,8 @@ async fn drive<K, E, R>(
     E: std::error::Error + Send + 'static,
     R: Future<Output = Result<Action, E>> + Send + 'static,
 {
-    let (kind, store) = (measured.kind, measured.store.clone());
+    let kind = measured.kind;
+    let store = measured.store.clone();
     let spawn = move |object: Arc<K>, context: Arc<Context>| {
         // dropping the handle cancels the task
         let (task, handle) = measured.clone().run(reconcile, object, context).remote_handle();
@@ -150,7 +152,8 @@ fn all_on<K: Watchable>(
 
 /// Returns the resources of a store that use a StreamCluster.
 fn affected_by<K: Declared>(store: &Store<K>, cluster: &StreamCluster) -> Vec<ObjectRef<K>> {
-    let (home, name) = (cluster.namespace(), cluster.name_any());
+    let home = cluster.namespace();
+    let name = cluster.name_any();
     let mut out = Vec::new();
     for object in store.state() {
         let wanted = object.cluster_ref();
@@ -165,7 +168,8 @@ fn affected_by<K: Declared>(store: &Store<K>, cluster: &StreamCluster) -> Vec<Ob
 
 /// Runs the controllers of all kinds while the future is polled.
 pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
-    let (client, ours) = (&context.client, watcher::Config::default().labels(&watch_label()));
+    let client = &context.client;
+    let ours = watcher::Config::default().labels(&watch_label());
     let (cluster_store, changed) = context.namespaces.cached::<StreamCluster>(client);
     let measured_clusters = Measured::new("StreamCluster", &health, cluster_store.clone());
     let _ = context.clusters.set(cluster_store.clone());
@@ -246,7 +250,8 @@ fn run_declared<K: Declared>(
     };
     let clusters = context.namespaces.touched(&context.client, &watcher::Config::default());
     triggers.push(clusters.flat_map(affected).boxed());
-    let (reconcile, config) = (declared::reconcile::<K>, Config::default());
+    let reconcile = declared::reconcile::<K>;
+    let config = Config::default();
     (measured.clone(), drive(measured, reconcile, context.clone(), triggers, config))
 }
 
@@ -273,7 +278,8 @@ pub async fn health(listener: TcpListener, health: Arc<Health>, timeout: Duratio
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let permit = permits.clone().acquire_owned().await.expect("never closed");
-        let (http, routes) = (http.clone(), routes.clone());
+        let http = http.clone();
+        let routes = routes.clone();
         match listener.accept().await {
             Ok((stream, _)) => drop(tokio::spawn(async move {
                 let served =

@@ -16,7 +16,7 @@ const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 const KEYS_PATH: &str = "/openid/v1/jwks";
 /// Interval between fetches. Each one shows the brokers that the API server is available.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Interval after a failure, or while brokers see unknown key ids, which strangers can cause.
+/// Interval after a failure, or while brokers see unknown key ids, which any caller can cause.
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// Timeout for the API server, and timeout for a public issuer.
 const FETCH_MAX: Duration = Duration::from_secs(2);

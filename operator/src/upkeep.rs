@@ -33,7 +33,8 @@ struct Upkeep<'a> {
 /// Runs the loops of all clusters that have the feature level for them. It never returns.
 pub async fn run(context: &Context, policies: Store<AccessPolicy>, users: Store<StreamUser>) {
     let upkeep = Upkeep { context, policies, users, deletions: Deletions::default() };
-    let (mut running, mut uids) = (FuturesUnordered::new(), HashSet::new());
+    let mut running = FuturesUnordered::new();
+    let mut uids = HashSet::new();
     let clusters = async {
         context.wait_for_clusters().await;
         loop {
@@ -55,7 +56,8 @@ pub async fn run(context: &Context, policies: Store<AccessPolicy>, users: Store<
 impl Upkeep<'_> {
     /// Runs until the cluster is deleted, and returns its uid.
     async fn run_for(&self, first: Arc<StreamCluster>) -> Option<String> {
-        let (namespace, name) = (first.namespace().unwrap_or_default(), first.name_any());
+        let namespace = first.namespace().unwrap_or_default();
+        let name = first.name_any();
         let current = || self.context.cluster(&namespace, &name).filter(|c| c.uid() == first.uid());
         let address = admin_address(self.context, &first);
         let rounds = async {

@@ -51,7 +51,8 @@ impl Declared for StreamUser {
             }
             blocked
         })?;
-        let (uid, applied) = (self.uid().unwrap_or_default(), applied.map_or(&[][..], |a| a));
+        let uid = self.uid().unwrap_or_default();
+        let applied = applied.map_or(&[][..], |a| a);
         let now_ms = weir_proto::now_ms();
         *wanted = context.verifiers.plan(&self.validate()?, &uid, &password, applied, now_ms);
         Ok(())
@@ -150,8 +151,8 @@ async fn generate(user: &StreamUser, context: &Context) -> Result<Arc<Secret>, B
     check_current(context, user).await?;
     let random = ring::rand::generate::<[u8; 32]>(&ring::rand::SystemRandom::new());
     let random = random.expect("the system has random numbers").expose();
-    let (namespace, SecretKeyRef { name, key }) =
-        (user.namespace().unwrap_or_default(), source(user));
+    let namespace = user.namespace().unwrap_or_default();
+    let SecretKeyRef { name, key } = source(user);
     let data = [
         ("username".to_owned(), format!("{namespace}/{}", user.name_any())),
         (key, random.map(|byte| format!("{byte:02x}")).concat()),

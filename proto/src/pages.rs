@@ -38,7 +38,8 @@ where
     R: Future<Output = Result<v1::GetMetadataResponse, Status>>,
 {
     let mut whole = call(request.clone()).await?;
-    let (mut token, mut pages) = (request.page_token.clone(), 1);
+    let mut token = request.page_token.clone();
+    let mut pages = 1;
     while let Some(page_token) = next(&token, std::mem::take(&mut whole.next_page_token), pages)? {
         let page =
             call(v1::GetMetadataRequest { page_token: page_token.clone(), ..request.clone() })
@@ -75,7 +76,8 @@ where
     R: Future<Output = Result<v1::DescribeResponse, Status>>,
 {
     let mut whole = call(request.clone()).await?;
-    let (mut token, mut pages) = (request.page_token.clone(), 1);
+    let mut token = request.page_token.clone();
+    let mut pages = 1;
     while let Some(page_token) = next(&token, std::mem::take(&mut whole.next_page_token), pages)? {
         let page =
             call(v1::DescribeRequest { page_token: page_token.clone(), ..request.clone() }).await?;

@@ -51,7 +51,8 @@ impl Wanted {
         for (namespace, grants) in self.0 {
             let mut rules = Vec::new();
             for ((principal, action, field), names) in grants {
-                let (from, allow) = (subject(&principal), format!("{action:?}"));
+                let from = subject(&principal);
+                let allow = format!("{action:?}");
                 let rule = |names| json!({"from": [from], "allow": [allow], field: names});
                 let names = Vec::from_iter(names);
                 rules.extend(names.chunks(ITEMS_MAX).map(rule));

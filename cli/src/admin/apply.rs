@@ -27,8 +27,8 @@ pub(crate) fn topic_request(topic: &ValidatedTopic) -> v1::ApplyTopicRequest {
 }
 
 pub(crate) fn subscription_request(of: &ValidatedSubscription) -> v1::ApplySubscriptionRequest {
-    let (name, spec) = (of.name.clone(), Some(of.spec.clone()));
-    v1::ApplySubscriptionRequest { name, spec, ..Default::default() }
+    let ValidatedSubscription { name, spec } = of.clone();
+    v1::ApplySubscriptionRequest { name, spec: Some(spec), ..Default::default() }
 }
 
 /// Applies a validated topic, and returns the version of the metadata that contains it.
@@ -53,15 +53,18 @@ const KNOWN_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Returns the declarations of manifests, and the errors that were found in them.
 pub(crate) fn read(files: &[PathBuf]) -> (manifest::Declared, Vec<String>) {
-    let (mut declared, mut errors, mut wrong) = Default::default();
+    let mut declared = manifest::Declared::default();
+    let mut errors = Vec::new();
+    let mut wrong = Vec::new();
     for file in files {
         if file == Path::new("-") {
-            let (name, input) = (Path::new("standard input"), std::io::stdin());
+            let name = Path::new("standard input");
+            let input = std::io::stdin();
             manifest::read_from(name, input, &mut declared, &mut errors);
         } else if !file.is_dir() {
             manifest::read_file(file, &mut declared, &mut errors);
         } else if let Err(error) = manifest::read_folder(file, &mut declared, &mut errors) {
-            Vec::push(&mut wrong, format!("{}: {error}", file.display()));
+            wrong.push(format!("{}: {error}", file.display()));
         }
     }
     wrong.extend(errors.iter().map(ToString::to_string));
@@ -117,7 +120,8 @@ pub(super) async fn apply_files(
     if wrong.is_empty() && topics.is_empty() && subscriptions.is_empty() {
         anyhow::bail!("the files of -f contain no Topic and no Subscription");
     }
-    let (mut applied, mut version) = (Vec::new(), 0);
+    let mut applied = Vec::new();
+    let mut version = 0;
     let mut took = |kind: &str, name: &str, done: anyhow::Result<&'static str>| match done {
         Ok(result) => {
             applied.push(json!({"kind": kind, "name": name, "result": result}));

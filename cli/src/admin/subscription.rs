@@ -284,7 +284,8 @@ fn limit_lines(
         let full = counted(sum(|s| s.backlog_full.into()), "partition");
         format!("{limits} in each partition, then {}; {full} full", when_full(quota))
     });
-    let (expired, overflowed) = (sum(|s| s.expired), sum(|s| s.overflowed));
+    let expired = sum(|s| s.expired);
+    let overflowed = sum(|s| s.overflowed);
     let removed = format!("{expired} expired, {overflowed} from a full backlog");
     let stalled = |bound: &str, cause: &str| {
         let count = rows.iter().filter(|(_, s)| s.stalled_by == bound).count() as u64;
@@ -403,7 +404,8 @@ async fn positions(
 async fn describe_subscription(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
     let found = &client.subscription(name, v1::Action::Describe).await?;
     let spec = found.spec.clone().unwrap_or_default();
-    let (full, topic) = (&found.name, spec.topic.clone());
+    let full = &found.name;
+    let topic = spec.topic.clone();
     let rows = positions(client, found).await?;
     let many = weir_proto::is_pattern(&topic);
     let now_ms = weir_records::now_ms() as i64;
@@ -463,7 +465,8 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
         "ACKED ABOVE"
     )?;
     for (p, s) in &rows {
-        let (partition, end) = (p.partition, p.high_watermark);
+        let partition = p.partition;
+        let end = p.high_watermark;
         let topic = if many { p.topic.as_str() } else { "" };
         let oldest = indicatif::HumanDuration(std::time::Duration::from_millis(age(s) as u64));
         let oldest = s.oldest_ms.map_or("-".to_owned(), |_| oldest.to_string());

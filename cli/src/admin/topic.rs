@@ -88,7 +88,8 @@ pub(super) fn spec_json(spec: &v1::TopicSpec) -> serde_json::Value {
 }
 
 fn heading(topic: &v1::Topic) -> String {
-    let (spec, mut heading) = (topic.spec.unwrap_or_default(), topic.name.clone());
+    let spec = topic.spec.unwrap_or_default();
+    let mut heading = topic.name.clone();
     if spec.cleanup.is_some_and(|cleanup| cleanup.policy() != v1::CleanupPolicy::Delete) {
         heading += ", compacted";
     }

@@ -47,13 +47,17 @@ pub(super) async fn run(client: &Client, work: &Share) -> anyhow::Result<Measure
         };
         consumers.push(Subscriber::open(client, &work.subscription, options).await?);
     }
-    let (done, bytes) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+    let done = Arc::new(AtomicU64::new(0));
+    let bytes = Arc::new(AtomicU64::new(0));
     let all = tokio::sync::watch::Sender::new(false);
     let mut tasks = tokio::task::JoinSet::new();
     for mut consumer in consumers {
-        let (done, bytes, progress, records) =
-            (done.clone(), bytes.clone(), progress.clone(), work.records);
-        let (all, mut over) = (all.clone(), all.subscribe());
+        let done = done.clone();
+        let bytes = bytes.clone();
+        let progress = progress.clone();
+        let records = work.records;
+        let all = all.clone();
+        let mut over = all.subscribe();
         tasks.spawn(async move {
             loop {
                 let next = tokio::select! {
@@ -94,7 +98,8 @@ pub(super) async fn run(client: &Client, work: &Share) -> anyhow::Result<Measure
     }
     let seconds = started.elapsed().as_secs_f64();
     progress.finish_and_clear();
-    let (records, bytes) = (done.load(Ordering::Relaxed), bytes.load(Ordering::Relaxed));
+    let records = done.load(Ordering::Relaxed);
+    let bytes = bytes.load(Ordering::Relaxed);
     anyhow::ensure!(
         records >= work.records,
         "the subscription delivered {records} messages, {} were requested",

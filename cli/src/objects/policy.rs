@@ -57,7 +57,8 @@ async fn apply_files(broker: &mut Broker, files: &[PathBuf], output: Output) -> 
         !wrong.is_empty() || !declared.policies.is_empty(),
         "the files of -f contain no AccessPolicy"
     );
-    let (mut lines, mut json) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut json = Vec::new();
     for policy in declared.policies {
         match apply(broker, &policy, output).await {
             Ok((line, result)) => {

@@ -119,7 +119,8 @@ impl Ports {
 pub(super) fn addresses(serve: &Serve, end: Instant) -> anyhow::Result<Vec<Addresses>> {
     // Only clients may come from other machines.
     let ip = Some(serve.listen.ip()).filter(IpAddr::is_loopback).unwrap_or(METRICS.ip());
-    let (free, loopback) = (SocketAddr::new(ip, 0), SocketAddr::new(ip, serve.listen.port()));
+    let free = SocketAddr::new(ip, 0);
+    let loopback = SocketAddr::new(ip, serve.listen.port());
     let metrics =
         serve.metrics_listen.unwrap_or(if serve.listen.port() == 0 { free } else { METRICS });
     let mut ports = Ports { taken: Vec::new(), end };
@@ -127,11 +128,9 @@ pub(super) fn addresses(serve: &Serve, end: Instant) -> anyhow::Result<Vec<Addre
         let mut take = |base, plus, what: &str| {
             ports.take("--listen", base, plus, &format!("{what} of weir-{i}"))
         };
-        let (client, peer, admin) = (
-            take(serve.listen, i * 10, "clients")?,
-            take(loopback, i * 10 + 1, "peers")?,
-            take(loopback, i * 10 + 2, "administrators")?,
-        );
+        let client = take(serve.listen, i * 10, "clients")?;
+        let peer = take(loopback, i * 10 + 1, "peers")?;
+        let admin = take(loopback, i * 10 + 2, "administrators")?;
         let metrics =
             ports.take("--metrics-listen", metrics, i, &format!("metrics of weir-{i}"))?;
         let mut further = Vec::new();

@@ -76,7 +76,8 @@ impl Control {
         for broker in self.brokers.iter().cycle() {
             let newer = metadata(broker).await.filter(|answer| answer.version >= known.version);
             known = newer.unwrap_or(known);
-            let (is_led, is_late) = (known.controller != 0, Instant::now() >= end);
+            let is_led = known.controller != 0;
+            let is_late = Instant::now() >= end;
             // A broker whose data is rebuilt joins later, while the others already serve clients.
             if is_led && (is_late || known.brokers.iter().filter(is_named).count() >= brokers.len())
             {

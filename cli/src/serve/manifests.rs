@@ -25,7 +25,8 @@ const OWNER: &str = "weir-serve";
 
 /// Applies the manifests of a folder until the process ends.
 pub(super) async fn follow(control: Control, serve: Serve) {
-    let (passwords, brokers) = (folder::of_security(&serve).join("users"), serve.brokers);
+    let passwords = folder::of_security(&serve).join("users");
+    let brokers = serve.brokers;
     let Some(folder) = serve.manifests else { return };
     let mut manifests = Manifests { control, folder, passwords, brokers, ..Default::default() };
     loop {
@@ -83,8 +84,8 @@ impl Change {
     }
 
     async fn send(self, broker: Channel) -> Result<Response<v1::ApplyResponse>, Status> {
-        let (mut admin, mut security) =
-            (AdminClient::new(broker.clone()), SecurityClient::new(broker));
+        let mut admin = AdminClient::new(broker.clone());
+        let mut security = SecurityClient::new(broker);
         let owner_uid = OWNER.to_owned();
         match self {
             Self::Topic(topic) => admin.apply_topic(topic).await,
@@ -121,7 +122,8 @@ impl Manifests {
     /// each error is reported once.
     async fn apply_changes(&mut self) {
         self.has_listed = self.has_listed || self.list_owned().await.is_ok();
-        let (mut declared, mut errors): (Declared, _) = Default::default();
+        let mut declared = Declared::default();
+        let mut errors = Vec::new();
         let found = match manifest::read_folder(&self.folder, &mut declared, &mut errors) {
             Ok(()) => {
                 let fault = |e: ManifestError| (e.file.clone(), e.line, e.to_string());
@@ -192,7 +194,8 @@ impl Manifests {
         let mut changes: Vec<_> =
             policies.into_iter().map(Change::Policy).chain(deletions).collect();
         for user in users {
-            let (name, mechanisms) = (user.name, user.mechanisms);
+            let name = user.name;
+            let mechanisms = user.mechanisms;
             if user.secret.is_some() {
                 let file = self.passwords.join(format!("{name}.password"));
                 let text = format!("spec.password has no effect here; edit {}", file.display());

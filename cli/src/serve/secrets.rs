@@ -48,8 +48,13 @@ pub(super) fn serving() -> CertificateFiles {
 
 /// Settings of the peer and admin ports.
 pub(super) fn internal() -> Internal {
-    let (bundle, certificate) = (files(INTERNAL_CA).chain, files("{broker}"));
-    Internal { mode: InternalMode::Required, trust_domain: NAME.to_owned(), bundle, certificate }
+    let certificate = files("{broker}");
+    Internal {
+        mode: InternalMode::Required,
+        trust_domain: NAME.to_owned(),
+        bundle: files(INTERNAL_CA).chain,
+        certificate,
+    }
 }
 
 pub(super) fn administrator() -> Subject {

@@ -39,7 +39,8 @@ fn defaults(serve: &Serve) -> Settings {
 
 /// Reads the user's file, and completes it with the defaults.
 fn declared(file: &Path, defaults: Settings) -> anyhow::Result<Settings> {
-    let (file, text) = (std::path::absolute(file)?, std::fs::read_to_string(file)?);
+    let text = std::fs::read_to_string(file)?;
+    let file = std::path::absolute(file)?;
     let text = text.trim_start_matches('\u{feff}');
     // An editor empties the file for a moment, and the defaults may allow more.
     anyhow::ensure!(!text.trim().is_empty(), "the file is empty; write {{}} for the defaults");

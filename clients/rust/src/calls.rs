@@ -3,7 +3,7 @@
 use crate::connection::Client;
 use crate::error::{Error, is_transient};
 use crate::follow::{self, BACKOFF_MAX, Leader, backoff};
-use crate::transport::{Transport, answer_of};
+use crate::transport::{Transport, response_of};
 use futures::FutureExt as _;
 use std::time::Duration;
 use weir_proto::v1::permission::Object;
@@ -29,7 +29,7 @@ impl Client {
             asked.push(async move {
                 let page = |request| {
                     let mut client = client.clone();
-                    async move { answer_of(client.describe(request), DESCRIBE_WITHIN).await }
+                    async move { response_of(client.describe(request), DESCRIBE_WITHIN).await }
                 };
                 let mut partitions = Vec::new();
                 for topics in requested(topics) {
@@ -90,7 +90,7 @@ impl Client {
         let mut access = v1::access_client::AccessClient::new(self.channel(&address)?);
         let permission = Some(v1::Permission { action: action.into(), object: Some(on) });
         let check = access.check(v1::CheckAccessRequest { permission, ..Default::default() });
-        match answer_of(check, CHECK_WITHIN).await.map_err(Error::from) {
+        match response_of(check, CHECK_WITHIN).await.map_err(Error::from) {
             Ok(answer) if !answer.refusal.is_empty() => Err(Error::denied(answer.refusal)),
             Err(error) if error.is_denied() => Err(error),
             _ => Ok(()),

@@ -72,8 +72,11 @@ pub(crate) fn with_known_broker(
     address: &str,
 ) -> v1::GetMetadataResponse {
     if answer.brokers.is_empty() && !answer.cluster_id.is_empty() && answer.answered_by == 0 {
-        let (client_address, phase) = (address.to_owned(), "active".to_owned());
-        answer.brokers.push(v1::Broker { client_address, phase, ..Default::default() });
+        answer.brokers.push(v1::Broker {
+            client_address: address.to_owned(),
+            phase: "active".to_owned(),
+            ..Default::default()
+        });
     }
     answer
 }

@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, is_older, with_known_broker};
 use crate::error::Error;
 use crate::keyring::Keyring;
-use crate::transport::{self, Scheme, Transport, answer_of, diagnosis};
+use crate::transport::{self, Scheme, Transport, diagnosis, response_of};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -109,7 +109,7 @@ impl Client {
 
     /// Records the address at which a broker has answered. If it is that of another broker, a
     /// resolver was out of date, and the next call connects anew.
-    fn note_answer(&self, address: &str, cluster: &Cluster) {
+    fn note_response(&self, address: &str, cluster: &Cluster) {
         let is_other = cluster.answered_by().is_some_and(|own| own != address);
         if is_other && cluster.broker_at(address).is_some() {
             self.0.channels.lock().remove(address);
@@ -175,7 +175,7 @@ impl Client {
                 tokio::time::sleep(ASK_NEXT_AFTER * at as u32).await;
                 let page = |request| {
                     let mut client = client.clone();
-                    async move { answer_of(client.get(request), ANSWER_WITHIN).await }
+                    async move { response_of(client.get(request), ANSWER_WITHIN).await }
                 };
                 (address, pages::metadata(Default::default(), page).await)
             });
@@ -194,7 +194,7 @@ impl Client {
                 Ok(metadata) => {
                     let cluster = Arc::new(Cluster { metadata });
                     self.prefer(&address, &cluster);
-                    self.note_answer(&address, &cluster);
+                    self.note_response(&address, &cluster);
                     *self.0.cluster.lock() = cluster.clone();
                     return Ok(cluster);
                 }
@@ -240,7 +240,8 @@ impl Client {
     /// Returns metadata that is at most `age` old, or the latest known metadata if no broker
     /// answers. Streams that end at the same time share one request.
     pub(crate) async fn refresh_once(&self, age: Duration) -> Arc<Cluster> {
-        let (client, called) = (self.clone(), Instant::now());
+        let client = self.clone();
+        let called = Instant::now();
         // A separate task completes the request even if the caller is cancelled.
         let refresh = tokio::spawn(async move {
             let mut refreshed = client.0.refreshed.lock().await;

@@ -5,7 +5,7 @@ mod pull;
 
 pub use self::pull::Pull;
 
-use crate::transport::answer_of;
+use crate::transport::response_of;
 use crate::{BACKOFF_MAX, Client, Error, backoff, is_transient};
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,7 +110,8 @@ pub enum Read {
 
 /// Returns the messages of a batch, starting at offset `from`.
 fn unpack(
-    (topic, topic_id): (&Arc<str>, u64),
+    topic: &Arc<str>,
+    topic_id: u64,
     partition: u32,
     batch: &v1::Batch,
     from: u64,
@@ -132,8 +133,14 @@ fn unpack(
             Ok(messages)
         }
         Err(why) => {
-            let (first, next) = (batch.base_offset.max(from), end_of(batch));
-            Err(PassedOver { topic: topic.clone(), partition, first, next, why: why.to_string() })
+            let next = end_of(batch);
+            Err(PassedOver {
+                topic: topic.clone(),
+                partition,
+                first: batch.base_offset.max(from),
+                next,
+                why: why.to_string(),
+            })
         }
     }
 }
@@ -197,7 +204,7 @@ pub async fn latest(
             client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
         let mut log = v1::log_client::LogClient::new(channel)
             .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-        answer_of(log.get_latest(request.clone()), LATEST_WITHIN).await
+        response_of(log.get_latest(request.clone()), LATEST_WITHIN).await
     };
     let v1::GetLatestResponse { message, partition, offset, append_time_ms, topic_id } =
         client.anywhere(call).await?;
@@ -319,7 +326,7 @@ async fn read<T>(
                 Err(status) => return Err(Error::from(status).of_reader(topic)),
             };
             for batch in &response.batches {
-                let read = unpack((&name, topic_id), partition, batch, request.offset);
+                let read = unpack(&name, topic_id, partition, batch, request.offset);
                 request.offset = end_of(batch);
                 let read = read.map_or_else(Read::PassedOver, Read::Messages);
                 if out.send(Ok(item(read))).await.is_err() {

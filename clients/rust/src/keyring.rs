@@ -117,7 +117,8 @@ pub(crate) struct Keyring {
 impl Keyring {
     /// Reads all sources. Fails if one of them cannot be used.
     pub(crate) fn load(sources: Sources) -> Result<Arc<Self>, String> {
-        let (mut keys, reloaded) = (Keys::default(), Arc::new(Instant::now().into()));
+        let mut keys = Keys::default();
+        let reloaded = Arc::new(Instant::now().into());
         if let Some(error) = sources.read_into(&mut keys).into_iter().next() {
             return Err(error);
         }
@@ -143,7 +144,8 @@ impl Keyring {
         if !self.sources.has_identity() && self.sources.ca.is_none() {
             return;
         }
-        let (keyring, interval) = (Arc::downgrade(self), self.interval());
+        let keyring = Arc::downgrade(self);
+        let interval = self.interval();
         let follow = async move {
             loop {
                 tokio::time::sleep(interval).await;

@@ -50,7 +50,8 @@ pub async fn schedule(
 ) -> Result<Vec<Scheduled>, Error> {
     client.connect(ANSWER_WITHIN).await?;
     let found = client.topic(topic, v1::Action::Publish).await?;
-    let (partitions, topic_id) = (found.partitions.len() as u32, found.id);
+    let partitions = found.partitions.len() as u32;
+    let topic_id = found.id;
     let mut calls: std::collections::BTreeMap<u32, Vec<(usize, v1::Message)>> = Default::default();
     for (at, (record, when)) in list.into_iter().enumerate() {
         let partition = record.key.as_ref().map_or(0, |key| records::partition_of(key, partitions));
@@ -71,7 +72,8 @@ pub async fn schedule(
     let mut out = Vec::new();
     for (partition, messages) in calls {
         let (places, messages): (Vec<usize>, Vec<v1::Message>) = messages.into_iter().unzip();
-        let (topic_name, partition_wanted) = (topic.to_owned(), Some(partition));
+        let topic_name = topic.to_owned();
+        let partition_wanted = Some(partition);
         let request = v1::PublishRequest {
             topic: topic_name,
             partition: partition_wanted,

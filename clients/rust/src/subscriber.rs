@@ -80,7 +80,8 @@ impl Subscriber {
     ) -> Result<Self, Error> {
         client.connect(Duration::from_secs(10)).await?;
         let found = client.subscription(subscription, weir_proto::v1::Action::Consume).await?;
-        let (cluster, full) = (client.cluster(), &found.name);
+        let cluster = client.cluster();
+        let full = &found.name;
         if found.topics.is_empty() && !found.access_denied.is_empty() {
             return Err(Error::denied(found.access_denied));
         }
@@ -91,7 +92,8 @@ impl Subscriber {
         }
         let (lists, receiver) = mpsc::channel(LISTS_MAX);
         let (task, tasks) = mpsc::channel(1);
-        let (open, quota) = (OpenPartitions::default(), Quota::new(options.max));
+        let open = OpenPartitions::default();
+        let quota = Quota::new(options.max);
         let partition = |topic: &str, partition| SubscriptionPartition {
             client: client.clone(),
             subscription: full.clone(),

@@ -170,7 +170,7 @@ pub(crate) fn open(
 }
 
 /// Returns the answer to a call, or `DEADLINE_EXCEEDED` if it does not arrive in time.
-pub(crate) async fn answer_of<T>(
+pub(crate) async fn response_of<T>(
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     within: Duration,
 ) -> Result<T, tonic::Status> {

@@ -110,7 +110,8 @@ impl PolicyIndex {
         let mut policies: Vec<_> = policies.filter_map(split).collect();
         policies.sort_by_key(|(namespace, ..)| *namespace);
         let mut index = Self::default();
-        let (mut previous, mut first) = ("", 0);
+        let mut previous = "";
+        let mut first = 0;
         for (namespace, name, rules) in policies {
             if namespace != previous {
                 (previous, first) = (namespace, index.rules.len() as u32);
@@ -160,7 +161,8 @@ impl PolicyIndex {
             Some(("namespace", name)) => (&mut self.namespaces, name),
             _ => (&mut self.principals, subject),
         };
-        let (granted, rule) = (map.entry(name.into()).or_default(), self.rules.len() as u32);
+        let granted = map.entry(name.into()).or_default();
+        let rule = self.rules.len() as u32;
         let last = granted.rules.last().copied();
         let total = cost + if last >= Some(first) { granted.cost } else { 0 };
         if last != Some(rule) && total <= NAMES_MAX {

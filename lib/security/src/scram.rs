@@ -175,7 +175,8 @@ impl Server {
         verifiers: &'a [Verifier],
     ) -> Result<(&'a Verifier, String), Refusal> {
         let (last, proof) = text(client_final)?.rsplit_once(",p=").ok_or(Refusal::Malformed)?;
-        let ([header, nonce], proof) = (attributes(last, ["c=", "r="])?, bytes(proof)?);
+        let [header, nonce] = attributes(last, ["c=", "r="])?;
+        let proof = bytes(proof)?;
         if header != self.header {
             return Err(Refusal::Header);
         }
@@ -222,7 +223,8 @@ impl Client {
         password: &[u8],
         server_first: &[u8],
     ) -> Result<(String, ServerProof), Refusal> {
-        let (hash, challenge) = (self.hash, text(server_first)?);
+        let hash = self.hash;
+        let challenge = text(server_first)?;
         let [nonce, salt, iterations] = attributes(challenge, ["r=", "s=", "i="])?;
         if nonce.strip_prefix(&self.nonce).is_none_or(str::is_empty) {
             return Err(Refusal::Nonce);

@@ -316,7 +316,8 @@ const VARIABLES_PATH: &str = "/etc/weir/variables";
 fn variables(names: &Names) -> Volume {
     let items = [("peers", "WEIR_PEERS"), ("clusterId", "WEIR_CLUSTER_ID"), ("log", "WEIR_LOG")]
         .map(|(key, path)| KeyToPath { key: key.into(), path: path.into(), mode: None });
-    let (name, items) = (names.config(), Some(items.into()));
+    let name = names.config();
+    let items = Some(items.into());
     let config_map = Some(ConfigMapVolumeSource { name, items, ..Default::default() });
     Volume { name: "variables".to_owned(), config_map, ..Default::default() }
 }

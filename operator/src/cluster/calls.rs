@@ -2,7 +2,7 @@
 
 use super::ClusterError;
 use super::names::Names;
-use super::plan::{self, Call, Plan};
+use super::plan::{self, AdminCall, Plan};
 use crate::brokers::BrokerError;
 use crate::context::Context;
 use crate::reason::Reason;
@@ -35,7 +35,7 @@ pub(super) async fn call_brokers(
     let mut results = CallResults::default();
     for call in &plan.calls {
         match call.clone() {
-            Call::Add(name) => {
+            AdminCall::Add(name) => {
                 let request = v1::AddBrokerRequest { name: name.clone() };
                 let call = |mut admin: v1::admin_client::AdminClient<_>| async move {
                     admin.add_broker(request).await
@@ -45,8 +45,8 @@ pub(super) async fn call_brokers(
                     .event(&about, Reason::BrokerAdded, "Scale", format!("{name} registered"))
                     .await;
             }
-            Call::Drain { .. } if results.refusal.is_some() => continue, // higher ordinals go first
-            Call::Drain { id, name } => {
+            AdminCall::Drain { .. } if results.refusal.is_some() => continue, // higher ordinals go first
+            AdminCall::Drain { id, name } => {
                 let request = v1::DrainBrokerRequest { id, cancel: false };
                 let call = |mut admin: v1::admin_client::AdminClient<_>| async move {
                     admin.drain_broker(request).await
@@ -66,7 +66,7 @@ pub(super) async fn call_brokers(
                     Err(error) => return Err(brokers("draining a broker")(error)),
                 }
             }
-            Call::Keep { id, name } => {
+            AdminCall::Keep { id, name } => {
                 let request = v1::DrainBrokerRequest { id, cancel: true };
                 let call = |mut admin: v1::admin_client::AdminClient<_>| async move {
                     admin.drain_broker(request).await
@@ -74,7 +74,7 @@ pub(super) async fn call_brokers(
                 context.brokers.call(&address, call).await.map_err(brokers("stopping a drain"))?;
                 context.event(&about, Reason::BrokerKept, "Scale", format!("{name} is kept")).await;
             }
-            Call::SetRack { id, rack } => {
+            AdminCall::SetRack { id, rack } => {
                 let request = v1::SetBrokerRackRequest { id, rack };
                 let call = |mut admin: v1::admin_client::AdminClient<_>| async move {
                     admin.set_broker_rack(request).await

@@ -24,7 +24,8 @@ pub(super) async fn apply_config(
     let before =
         configs.get_opt(&config.name_any()).await.map_err(super::kube("reading the ConfigMap"))?;
     let level = |c: &ConfigMap| c.data.as_ref().and_then(|d| d.get("log").cloned());
-    let (mut config, mut refusal) = (config.clone(), None);
+    let mut config = config.clone();
+    let mut refusal = None;
     if let (Some(old), Some(new)) = (before.as_ref().and_then(level), level(&config))
         && old != new
     {

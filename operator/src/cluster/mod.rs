@@ -135,8 +135,8 @@ async fn reconcile_once(
     if let Err(error) = &executed {
         report_error(&mut plan, error);
     }
-    let (address, snapshot) =
-        (names.admin_address(&context.settings.domain), seen.snapshot.as_deref());
+    let address = names.admin_address(&context.settings.domain);
+    let snapshot = seen.snapshot.as_deref();
     issuers::reconcile(&context, &cluster, &address, snapshot, &mut plan.conditions).await;
     let progresses = plan.conditions.iter().any(|c| c.kind == "Progressing" && c.holds);
     let unwell = plan.conditions.iter().any(|c| c.kind == "Ready" && !c.holds);
@@ -158,7 +158,8 @@ async fn execute_plan(
     if let Err(invalid) = cluster.spec.validate() {
         plan.report_blocked(Reason::Invalid, &invalid.to_string());
     }
-    let (settings, is_open) = (&context.settings, security.is_open());
+    let settings = &context.settings;
+    let is_open = security.is_open();
     let mut children =
         build::children(&security.cluster, names, seen, &plan.wanted, settings, is_open);
     let foreign = Foreign::find(context, names, seen, &children).await?;
@@ -389,7 +390,8 @@ async fn report_halt(
     let before = own_status(cluster);
     let mut status =
         StreamClusterStatus { observed_generation: cluster.metadata.generation, ..rest };
-    let (generation, now) = (cluster.metadata.generation, Timestamp::now());
+    let generation = cluster.metadata.generation;
+    let now = Timestamp::now();
     status.conditions = merge_known(&before.conditions, updates, generation, now);
     status.conditions.retain(|condition| !kstatus::is_summary(condition));
     if !cluster.spec.paused {
@@ -526,7 +528,8 @@ async fn report(
     if status.members.is_empty() {
         status.members = before.members.clone(); // no broker responded: keep the last known ones
     }
-    let (generation, now) = (cluster.metadata.generation, Timestamp::now());
+    let generation = cluster.metadata.generation;
+    let now = Timestamp::now();
     status.conditions = merge(&before.conditions, conditions, generation, now);
     let summary =
         kstatus::summary(&before.conditions, &status.conditions, &outlook, generation, now);

@@ -104,8 +104,13 @@ pub(super) fn external_addresses(
                 ExposureKind::PortForward => true,
             };
             if is_usable {
-                let (listener, broker) = (listener.name.clone(), ordinal.map(|o| names.broker(o)));
-                all.push(ExternalAddress { listener, broker, address, load_balancer });
+                let listener = listener.name.clone();
+                all.push(ExternalAddress {
+                    listener,
+                    broker: ordinal.map(|o| names.broker(o)),
+                    address,
+                    load_balancer,
+                });
             }
         }
     }
@@ -186,7 +191,8 @@ fn bootstrap(
     listener: &Listener,
     exposure: &Exposure,
 ) -> Option<Service> {
-    let (host, mut own) = (exposure.bootstrap_host.as_ref()?, exposure.clone());
+    let host = exposure.bootstrap_host.as_ref()?;
+    let mut own = exposure.clone();
     // an annotation for the DNS name of a broker must not point that name here
     own.annotations.retain(|_, value| {
         *value = value.replace(&exposure.hosts[0], host);
@@ -200,7 +206,8 @@ fn bootstrap(
 }
 
 fn port(protocol: &str, port: i32) -> NetworkPolicyPort {
-    let (port, protocol) = (Some(IntOrString::Int(port)), Some(protocol.to_owned()));
+    let port = Some(IntOrString::Int(port));
+    let protocol = Some(protocol.to_owned());
     NetworkPolicyPort { port, protocol, end_port: None }
 }
 
@@ -209,8 +216,11 @@ fn port(protocol: &str, port: i32) -> NetworkPolicyPort {
 fn namespaces(own: &str, others: &[String]) -> NetworkPolicyPeer {
     let all: BTreeSet<_> = others.iter().cloned().chain([own.to_owned()]).collect();
     let match_expressions = (!all.contains("*")).then(|| {
-        let (key, values) = ("kubernetes.io/metadata.name".into(), Some(Vec::from_iter(all)));
-        vec![LabelSelectorRequirement { key, operator: "In".into(), values }]
+        vec![LabelSelectorRequirement {
+            key: "kubernetes.io/metadata.name".into(),
+            operator: "In".into(),
+            values: Some(Vec::from_iter(all)),
+        }]
     });
     let selector = LabelSelector { match_expressions, match_labels: None };
     NetworkPolicyPeer { namespace_selector: Some(selector), ..Default::default() }

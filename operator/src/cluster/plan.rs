@@ -60,7 +60,7 @@ pub struct Disruption {
 
 /// A call to the brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Call {
+pub enum AdminCall {
     /// Registers a broker, so that it may join.
     Add(String),
     /// Drains a broker.
@@ -77,7 +77,7 @@ pub struct Plan {
     /// Decisions that determine the child objects.
     pub wanted: Wanted,
     /// Calls to the brokers, in this order.
-    pub calls: Vec<Call>,
+    pub calls: Vec<AdminCall>,
     /// Next steps for the volume claims.
     pub claims: Claims,
     /// Pod to replace now.
@@ -143,7 +143,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     }
     let claims = claims::plan(spec.brokers, names, seen);
     for ordinal in &claims.occupied {
-        calls.retain(|call| *call != Call::Add(names.broker(*ordinal)));
+        calls.retain(|call| *call != AdminCall::Add(names.broker(*ordinal)));
     }
     let wanted = Wanted {
         pods,
@@ -248,13 +248,13 @@ fn scale(
     had: i32,
     names: &Names,
     snapshot: &ClusterSnapshot,
-    calls: &mut Vec<Call>,
+    calls: &mut Vec<AdminCall>,
 ) -> i32 {
     for ordinal in 0..wanted {
         let name = names.broker(ordinal);
         match broker_named(snapshot, &name) {
-            None => calls.push(Call::Add(name)),
-            Some(b) if b.phase == "draining" => calls.push(Call::Keep { id: b.id, name }),
+            None => calls.push(AdminCall::Add(name)),
+            Some(b) if b.phase == "draining" => calls.push(AdminCall::Keep { id: b.id, name }),
             Some(_) => {}
         }
     }
@@ -269,7 +269,7 @@ fn scale(
         if let Some(b) = snapshot.metadata.brokers.iter().find(|b| b.name == name) {
             keep = keep.max(ordinal + 1);
             if b.phase == "active" || b.phase == "expected" {
-                calls.push(Call::Drain { id: b.id, name });
+                calls.push(AdminCall::Drain { id: b.id, name });
             }
         }
     }
@@ -285,12 +285,12 @@ pub fn drain_refused(wanted: i32, names: &Names, broker: &str, why: &str) -> Str
     )
 }
 
-fn racks(seen: &Seen, snapshot: &ClusterSnapshot) -> Vec<Call> {
+fn racks(seen: &Seen, snapshot: &ClusterSnapshot) -> Vec<AdminCall> {
     let set = |pod: &PodSeen| {
         let zone = pod.zone.clone().filter(|z| !z.is_empty())?;
         let broker = broker_named(snapshot, &pod.name)
             .filter(|b| b.rack != zone && b.phase != "expected")?;
-        Some(Call::SetRack { id: broker.id, rack: zone })
+        Some(AdminCall::SetRack { id: broker.id, rack: zone })
     };
     seen.pods.iter().filter_map(set).collect()
 }
@@ -333,8 +333,16 @@ impl Health {
         let all_there =
             ready == pods && seen.pods.len() as i32 == pods && active.count() as i32 == pods;
         let complete = all_there && leaderless == 0 && snapshot.under_replicated(all()) == 0;
-        let (draining, joining) = (in_phase("draining"), in_phase("expected"));
-        Self { formed: true, ready, leaderless, under_replicated, complete, draining, joining }
+        let draining = in_phase("draining");
+        Self {
+            formed: true,
+            ready,
+            leaderless,
+            under_replicated,
+            complete,
+            draining,
+            joining: in_phase("expected"),
+        }
     }
 }
 
@@ -660,7 +668,10 @@ mod tests {
     fn brokers_are_registered_before_their_pods_start() {
         let plan = decide(5, &seen(3, snapshot(3)));
         assert_eq!(plan.wanted.pods, 5);
-        assert_eq!(plan.calls, vec![Call::Add(NAMES().broker(3)), Call::Add(NAMES().broker(4))]);
+        assert_eq!(
+            plan.calls,
+            vec![AdminCall::Add(NAMES().broker(3)), AdminCall::Add(NAMES().broker(4))]
+        );
     }
 
     #[test]
@@ -668,7 +679,7 @@ mod tests {
         let mut s = seen(5, snapshot(5));
         let first = decide(3, &s);
         assert_eq!(first.wanted.pods, 5);
-        let drain = |o: i32| Call::Drain { id: 10 + o as u64, name: NAMES().broker(o) };
+        let drain = |o: i32| AdminCall::Drain { id: 10 + o as u64, name: NAMES().broker(o) };
         assert_eq!(first.calls, vec![drain(4), drain(3)]);
         let mut later = snapshot(5);
         later.metadata.brokers[3].phase = "draining".into();
@@ -700,7 +711,7 @@ mod tests {
         let mut state = snapshot(4);
         state.metadata.brokers[3].phase = "expected".into();
         let plan = decide(3, &seen(4, state));
-        assert_eq!(plan.calls, vec![Call::Drain { id: 13, name: NAMES().broker(3) }]);
+        assert_eq!(plan.calls, vec![AdminCall::Drain { id: 13, name: NAMES().broker(3) }]);
     }
 
     #[test]
@@ -715,7 +726,7 @@ mod tests {
         let mut state = snapshot(5);
         state.metadata.brokers[4].phase = "draining".into();
         let plan = decide(5, &seen(5, state));
-        assert_eq!(plan.calls, vec![Call::Keep { id: 14, name: NAMES().broker(4) }]);
+        assert_eq!(plan.calls, vec![AdminCall::Keep { id: 14, name: NAMES().broker(4) }]);
     }
 
     #[test]
@@ -928,7 +939,7 @@ mod tests {
         state.metadata.brokers[1].rack.clear();
         assert_eq!(
             decide(3, &seen(3, state)).calls,
-            vec![Call::SetRack { id: 11, rack: "z1".into() }]
+            vec![AdminCall::SetRack { id: 11, rack: "z1".into() }]
         );
     }
 

@@ -99,7 +99,8 @@ fn condition(
     snapshot: &ClusterSnapshot,
     upgrade: Upgrade,
 ) -> ConditionUpdate {
-    let (level, (_, newest)) = (snapshot.metadata.feature_level, supported(snapshot));
+    let level = snapshot.metadata.feature_level;
+    let (_, newest) = supported(snapshot);
     let (reason, text) = match upgrade {
         Upgrade::Finalized => {
             return ConditionUpdate::new(KIND, true, Reason::UpgradeFinalized, "");

@@ -97,8 +97,8 @@ pub(super) async fn delete(
     for step in steps {
         match step {
             Step::Delete(claim) => {
-                let why = (Reason::VolumeDeleted, "its broker has left the cluster");
-                delete_claim(context, cluster, names, claim, why).await?;
+                let why = "its broker has left the cluster";
+                delete_claim(context, cluster, names, claim, Reason::VolumeDeleted, why).await?;
             }
             Step::Release(pod) => replace(context, cluster, pod).await?,
             Step::Mark { .. } | Step::Unmark(_) => {}
@@ -117,8 +117,8 @@ pub(super) async fn renew_template(
 ) -> Result<(), ClusterError> {
     if let SetStep::Wait(claims) = step {
         for claim in claims {
-            let why = (Reason::StorageChanged, "it has no volume, and spec.storage has changed");
-            delete_claim(context, cluster, names, claim, why).await?;
+            let why = "it has no volume, and spec.storage has changed";
+            delete_claim(context, cluster, names, claim, Reason::StorageChanged, why).await?;
         }
     }
     let (SetStep::Delete, Some(set)) = (step, &seen.set) else { return Ok(()) };
@@ -143,7 +143,8 @@ async fn delete_claim(
     cluster: &StreamCluster,
     names: &Names,
     claim: &ClaimSeen,
-    (reason, why): (Reason, &str),
+    reason: Reason,
+    why: &str,
 ) -> Result<(), ClusterError> {
     let exactly = Preconditions {
         uid: Some(claim.uid.clone()),

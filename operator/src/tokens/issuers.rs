@@ -129,7 +129,8 @@ async fn own(
 ) -> (Vec<v1::Issuer>, Vec<Blocked>) {
     let lacks_key = snapshot.reports().any(|report| !report.unknown_key_ids.is_empty());
     let mut published = context.signing_keys.get(&context.client, lacks_key).await;
-    let (now_ms, mut defects) = (weir_proto::now_ms(), Vec::new());
+    let now_ms = weir_proto::now_ms();
+    let mut defects = Vec::new();
     if let Some(entry) = cluster.spec.token_issuers.iter().find(|entry| entry.name == OWN) {
         match plan::with_declared(published.as_ref().ok(), entry, now_ms) {
             Ok(all) => published = Ok(all),

@@ -85,7 +85,8 @@ impl Deletions {
 
     /// Revokes deleted accounts in the cluster with this admin address. It never returns.
     pub async fn revoke_at(&self, context: &Context, address: &str) {
-        let (mut deleted, missed) = (self.sender.subscribe(), Notify::new());
+        let mut deleted = self.sender.subscribe();
+        let missed = Notify::new();
         let ledger = Mutex::new(Ledger::new(self.at_once_max));
         let following = async {
             loop {

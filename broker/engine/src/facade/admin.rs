@@ -168,7 +168,7 @@ impl Broker {
         self.check_not_legacy(&change.name)?;
         let object = declare::Object::Topic { partitions: change.spec.partitions };
         let _turn =
-            self.admit_declaration(session, (&change.name, &change.owner_uid), object).await?;
+            self.admit_declaration(session, &change.name, &change.owner_uid, object).await?;
         let act = self.act(session, "ApplyTopic", &change.name);
         let changed = self.decide_change(|meta| {
             if expected_spec.is_some_and(|spec| !meta.has_spec(&change.name, spec)) {
@@ -189,7 +189,7 @@ impl Broker {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         self.check_not_legacy(&change.name)?;
         let object = declare::Object::Topic { partitions: change.spec.partitions };
-        self.admit_declaration(session, (&change.name, &change.owner_uid), object).await?;
+        self.admit_declaration(session, &change.name, &change.owner_uid, object).await?;
         place(&self.engine.view.metadata(), change.clone()).map(drop)
     }
 
@@ -216,7 +216,8 @@ impl Broker {
     /// Lets a later topic of the same name begin with higher leader epochs than this one had. Only
     /// Kafka's clients compare them.
     async fn raise_first_term(&self, change: &Delete) -> Result<(), Error> {
-        let (view, meta) = (&self.engine.view, self.engine.view.metadata());
+        let view = &self.engine.view;
+        let meta = self.engine.view.metadata();
         let has_kafka =
             self.engine.settings.borrow().listeners.iter().any(|l| l.protocol == Protocol::Kafka);
         let deletes = !change.release && meta.topics.contains_key(&change.name);
@@ -246,7 +247,8 @@ impl Broker {
         change: ApplySubscription,
         expected_id: Option<u64>,
     ) -> Result<u64, Error> {
-        let (spec, access) = (&change.spec, &self.engine.access);
+        let spec = &change.spec;
+        let access = &self.engine.access;
         access.settle().await; // a manifest may have declared the policy a moment ago
         self.authorize_owner(session, Resource::Subscription(&change.name), &change.owner_uid)?;
         if let Some(group) = spec.group.as_ref().map(|group| group.name(&change.name)) {
@@ -263,7 +265,7 @@ impl Broker {
         self.engine.view.metadata().check_not_expired(&change)?;
         let name = change.name.clone();
         let object = declare::Object::Subscription;
-        let turn = self.admit_declaration(session, (&name, &change.owner_uid), object).await?;
+        let turn = self.admit_declaration(session, &name, &change.owner_uid, object).await?;
         let act = self.act(session, "ApplySubscription", &name);
         let command = Command { expected_id, ..CommandKind::ApplySubscription(change).into() };
         let version = act.end(self.change(command).await)?;
@@ -314,7 +316,8 @@ impl Broker {
         if let Some(of) = self.engine.view.metadata().subscriptions.get(&change.subscription) {
             access.authorize_subscription(Needs::declared(&of.name, &of.spec))?;
         }
-        let (subscription, name) = (change.subscription.clone(), change.name.clone());
+        let subscription = change.subscription.clone();
+        let name = change.name.clone();
         let act = self.act(session, "TakeSnapshot", &format!("{subscription} snapshot {name}"));
         // the command does not find a snapshot under a legacy name
         let legacy = names::legacy_snapshot(&subscription, &name);

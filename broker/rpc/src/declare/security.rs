@@ -31,7 +31,8 @@ fn require(holds: bool, otherwise: &str) -> Result<(), Error> {
 }
 
 fn count(what: &str, count: usize, accepted: RangeInclusive<usize>) -> Result<(), Error> {
-    let (min, max) = (accepted.start(), accepted.end());
+    let min = accepted.start();
+    let max = accepted.end();
     let refusal = || invalid(format!("{what} must be {min} to {max}, not {count}"));
     if accepted.contains(&count) { Ok(()) } else { Err(refusal()) }
 }

@@ -118,8 +118,10 @@ impl Pull {
         let name = open().topic;
         let call = |address: String| {
             // The topic may have been created while its leader was awaited.
-            let (open, topic) = (open(), name.as_str().into());
-            let (topic_id, subscription_id) = (open.topic_id, open.subscription_id);
+            let open = open();
+            let topic = name.as_str().into();
+            let topic_id = open.topic_id;
+            let subscription_id = open.subscription_id;
             async move {
                 let channel =
                     client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
@@ -190,7 +192,8 @@ impl Pull {
             .into_iter()
             .map(|m| received(&self.topic, self.topic_id, m))
             .collect();
-        let (topic, partition) = (self.topic.clone(), self.partition);
+        let topic = self.topic.clone();
+        let partition = self.partition;
         let passed = |offsets: v1::OffsetRange, why| PassedOver {
             topic: topic.clone(),
             partition,
@@ -203,7 +206,7 @@ impl Pull {
         }
         let mut unreadable = Vec::new();
         for batch in &response.batches {
-            match unpack((&topic, self.topic_id), partition, batch, response.from_offset) {
+            match unpack(&topic, self.topic_id, partition, batch, response.from_offset) {
                 Ok(messages) => {
                     out.extend(messages.into_iter().filter(|m| m.offset < response.until_offset))
                 }

@@ -47,7 +47,8 @@ where
     R: Future<Output = Result<T, String>>,
 {
     let started = tokio::time::Instant::now();
-    let (mut backoff, mut route) = (backoff(), Route::default());
+    let mut backoff = backoff();
+    let mut route = Route::default();
     loop {
         let last = match route.update(links.leader(topic, partition)) {
             Some(leader) => match call(leader).await {

@@ -98,7 +98,7 @@ impl Drop for UsedMemory {
 }
 
 /// The receipts of a batch, which wait for its result.
-pub(super) struct Waiting {
+pub(super) struct BatchWaiters {
     done: oneshot::Sender<BatchResult>,
     /// Time of the last record, by a fast clock that is some milliseconds behind.
     last: coarsetime::Instant,
@@ -107,7 +107,7 @@ pub(super) struct Waiting {
     budget: Vec<OwnedSemaphorePermit>,
 }
 
-impl Waiting {
+impl BatchWaiters {
     pub(super) fn is_late(&self, deadline: Duration) -> bool {
         Duration::from(self.last.elapsed()) >= deadline
     }
@@ -123,14 +123,14 @@ struct OpenBatch {
     builder: Builder,
     since: Instant,
     first: coarsetime::Instant,
-    waiting: Waiting,
+    waiting: BatchWaiters,
     receipts: Shared<oneshot::Receiver<BatchResult>>,
 }
 
 /// A complete batch that has not been sent yet.
 pub(super) struct ClosedBatch {
     pub(super) builder: Builder,
-    pub(super) waiting: Waiting,
+    pub(super) waiting: BatchWaiters,
 }
 
 #[derive(Default)]
@@ -222,7 +222,7 @@ impl PartitionBuffer {
                     builder,
                     since: Instant::now(),
                     first: now,
-                    waiting: Waiting { done, last: now, memory, budget: Vec::new() },
+                    waiting: BatchWaiters { done, last: now, memory, budget: Vec::new() },
                     receipts: receipts.shared(),
                 })
             }
@@ -273,10 +273,10 @@ impl PartitionBuffer {
     }
 
     /// Removes the batches whose records have waited for `deadline`, and returns their receipts.
-    pub(super) fn take_late(&self, deadline: Duration) -> Vec<Waiting> {
+    pub(super) fn take_late(&self, deadline: Duration) -> Vec<BatchWaiters> {
         let mut batches = self.lock();
         let late = batches.closed.iter().take_while(|b| b.waiting.is_late(deadline)).count();
-        let mut out: Vec<Waiting> = batches.closed.drain(..late).map(|b| b.waiting).collect();
+        let mut out: Vec<BatchWaiters> = batches.closed.drain(..late).map(|b| b.waiting).collect();
         if batches.closed.is_empty() {
             let open = batches.open.take_if(|open| open.waiting.is_late(deadline));
             out.extend(open.map(|open| open.waiting));

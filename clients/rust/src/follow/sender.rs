@@ -1,7 +1,7 @@
 //! The task that sends the batches of one partition to its leader.
 
 use super::links::{Leader, Links, Route};
-use super::partition_buffer::{ClosedBatch, Options, PartitionBuffer, Waiting};
+use super::partition_buffer::{BatchWaiters, ClosedBatch, Options, PartitionBuffer};
 use super::{BACKOFF_MAX, backoff};
 use crate::error::Error;
 use bytes::Bytes;
@@ -43,7 +43,7 @@ struct Batch {
     /// Number of records.
     count: u32,
     bytes: Bytes,
-    waiting: Waiting,
+    waiting: BatchWaiters,
     /// Refusal in the current stream.
     refusal: Option<v1::Error>,
 }
@@ -197,7 +197,9 @@ impl<L: Links> PartitionSender<L> {
         leader: &Leader<L::Broker>,
         answered: Instant,
     ) -> impl Future<Output = String> + Send + use<L> {
-        let (links, topic, partition) = (self.links.clone(), self.topic.clone(), self.partition);
+        let links = self.links.clone();
+        let topic = self.topic.clone();
+        let partition = self.partition;
         let leader = leader.clone();
         async move {
             let address = &leader.broker;
@@ -226,7 +228,7 @@ impl<L: Links> PartitionSender<L> {
     /// the failed ones.
     fn expire(&mut self, last: &str) {
         let deadline = self.options.deadline;
-        let fail = |waiting: Waiting| {
+        let fail = |waiting: BatchWaiters| {
             waiting.complete(Err(Error::Deadline { after: deadline, last: last.to_owned() }))
         };
         self.buffer.take_late(deadline).into_iter().for_each(fail);
@@ -317,7 +319,8 @@ impl<L: Links> PartitionSender<L> {
         batches: mpsc::Sender<v1::PublishBatch>,
         mut acks: L::Acks,
     ) -> Result<StreamEnd, Error> {
-        let (address, mut has_more) = (&leader.broker, true);
+        let address = &leader.broker;
+        let mut has_more = true;
         let mut answered = Instant::now();
         // Created when the broker has not answered for a while.
         let mut unresponsive = None;
@@ -369,7 +372,8 @@ impl<L: Links> PartitionSender<L> {
 
     /// Encodes a batch as the next one of this producer.
     fn stamp(&mut self, ClosedBatch { builder, waiting }: ClosedBatch) -> Batch {
-        let (id, count) = (self.next_id, builder.count());
+        let id = self.next_id;
+        let count = builder.count();
         self.next_id += 1;
         let stamp = self.next_stamp(count);
         let bytes = builder.finish(Some(stamp)).expect("records encode");
@@ -482,7 +486,8 @@ impl<L: Links> PartitionSender<L> {
         let v1::Error { code, message, reason, .. } = error;
         let code = tonic::Code::from_i32(code);
         for batch in std::mem::take(&mut self.in_flight) {
-            let (reason, message) = (reason.clone(), message.clone());
+            let reason = reason.clone();
+            let message = message.clone();
             batch.waiting.complete(Err(Error::Refused { code, reason, message }));
         }
         message

@@ -44,8 +44,13 @@ impl Quota {
     /// Adds a partition that may have `messages_max` messages in flight or unanswered.
     pub(super) fn add(&self, messages_max: u32) -> Credit {
         self.update(|all| all.partitions += 1);
-        let room = messages_max.into();
-        Credit { quota: self.clone(), room, granted: 0, delivered: 0, is_overdrawn: false }
+        Credit {
+            quota: self.clone(),
+            available: messages_max.into(),
+            granted: 0,
+            delivered: 0,
+            is_overdrawn: false,
+        }
     }
 
     /// Changes the quota, if there is one. Wakes [`Credit::used_up`] with the last message.
@@ -65,7 +70,7 @@ impl Quota {
 pub(super) struct Credit {
     quota: Quota,
     /// Credit that the stream may still get before messages are answered.
-    room: u64,
+    available: u64,
     /// Credit of the stream, including messages that were received and not passed to the caller.
     granted: u64,
     /// Number of messages that were passed to the caller.
@@ -83,20 +88,20 @@ impl Credit {
 
     /// Returns the credit to send now, in addition to earlier credit.
     pub(super) fn grant(&mut self) -> u32 {
-        if self.room == 0 {
+        if self.available == 0 {
             return 0;
         }
-        let room = self.room;
+        let available = self.available;
         let beyond = std::mem::take(&mut self.is_overdrawn).then_some(self.delivered + 1);
         let share = |all: &mut Shared| {
             let equal = all.wanted.div_ceil(all.partitions);
             let share = all.wanted.saturating_sub(all.credit).min(equal);
-            let granted = beyond.unwrap_or(share).min(all.wanted).min(room);
+            let granted = beyond.unwrap_or(share).min(all.wanted).min(available);
             all.credit += granted;
             granted
         };
-        let granted = self.quota.update(share).unwrap_or(room);
-        self.room -= granted;
+        let granted = self.quota.update(share).unwrap_or(available);
+        self.available -= granted;
         self.granted += granted;
         granted as u32 // at most `messages_max`
     }
@@ -121,9 +126,9 @@ impl Credit {
         self.answer(messages);
     }
 
-    /// Counts messages that the caller answered: they make room for as many others.
+    /// Counts messages that the caller answered: as many others may be granted.
     pub(super) fn answer(&mut self, messages: usize) {
-        self.room += messages as u64;
+        self.available += messages as u64;
     }
 
     fn use_up(&mut self, messages: u64) {
@@ -144,7 +149,7 @@ impl Credit {
     /// [`Self::overdraw`] is due then.
     pub(super) async fn without_share(&self) {
         let is_wanted = self.quota.0.as_ref().is_some_and(|all| all.borrow().wanted > 0);
-        if self.granted == 0 && self.room > 0 && is_wanted {
+        if self.granted == 0 && self.available > 0 && is_wanted {
             tokio::time::sleep(SHARES_FIRST).await;
         } else {
             std::future::pending().await

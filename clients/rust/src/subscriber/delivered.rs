@@ -114,7 +114,8 @@ impl Delivered {
         mut self,
         result: v1::AcknowledgeWithPublishRequest,
     ) -> Result<Option<(u32, u64)>, Error> {
-        let (client, message) = (&self.source.client, &self.message);
+        let client = &self.source.client;
+        let message = &self.message;
         let request = v1::AcknowledgeWithPublishRequest {
             subscription: self.source.subscription.clone(),
             subscription_id: self.source.subscription_id,

@@ -188,7 +188,8 @@ impl SubscriptionPartition {
         // each list with whether its starts must be confirmed
         let mut waiting: VecDeque<(Vec<Message>, bool)> = VecDeque::new();
         let mut unconfirmed: Option<Unconfirmed> = None;
-        let (client, subscription) = (self.client.clone(), self.subscription.clone());
+        let client = self.client.clone();
+        let subscription = self.subscription.clone();
         let subscription_id = pull.subscription_id();
         let source = Arc::new(Source { client, subscription, subscription_id });
         loop {
@@ -258,8 +259,11 @@ impl SubscriptionPartition {
         credit: Option<&mut Credit>,
         receiver: &mut mpsc::UnboundedReceiver<Action>,
     ) -> Result<Option<Unconfirmed>, Error> {
-        let (mut acks, mut nacks, mut extensions) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut dropped, mut released) = (0, Vec::new());
+        let mut acks = Vec::new();
+        let mut nacks = Vec::new();
+        let mut extensions = Vec::new();
+        let mut dropped = 0;
+        let mut released = Vec::new();
         let mut started = Vec::new();
         let mut unconfirmed = None;
         let mut action = Some(first);

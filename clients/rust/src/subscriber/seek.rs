@@ -35,7 +35,8 @@ async fn check_all(
     client: &Client,
     cluster: &Cluster,
     topics: &[String],
-    (offset, topic_id): (u64, u64),
+    offset: u64,
+    topic_id: u64,
 ) -> Result<(), Error> {
     for topic in topics {
         for partition in 0..cluster.topic(topic).map_or(0, |t| t.partitions.len() as u32) {
@@ -66,7 +67,7 @@ async fn seek_all(client: &Client, subscription: &str, to: To, topic_id: u64) ->
     }
     let cluster = client.cluster();
     if let To::Offset(offset) = to {
-        check_all(client, &cluster, &topics, (offset, topic_id)).await?;
+        check_all(client, &cluster, &topics, offset, topic_id).await?;
     }
     for topic in &topics {
         let count = cluster.topic(topic).map_or(0, |t| t.partitions.len() as u32);

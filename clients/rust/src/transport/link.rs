@@ -223,7 +223,7 @@ impl Link {
             let part = due.split_off(due.len().saturating_sub(SESSIONS_MAX));
             let sessions = part.iter().map(|(id, _)| id.clone()).collect();
             let renew = client.renew(v1::RenewRequest { sessions });
-            match super::answer_of(renew, RENEW_WITHIN).await {
+            match super::response_of(renew, RENEW_WITHIN).await {
                 Ok(v1::RenewResponse { renewed }) => {
                     self.state().sessions.extend(renewed.into_iter().map(|id| (id, generation)));
                 }

@@ -23,7 +23,7 @@ pub(super) async fn log_in(
 ) -> Result<HeaderValue, Status> {
     let prove = |hash| {
         let exchange = exchange(channel.clone(), hash, &user, password.clone());
-        super::answer_of(async { exchange.await.map(tonic::Response::new) }, EXCHANGE_WITHIN)
+        super::response_of(async { exchange.await.map(tonic::Response::new) }, EXCHANGE_WITHIN)
     };
     match prove(Hash::Sha256).await {
         Err(status) if status.code() == Code::FailedPrecondition => Ok(basic),

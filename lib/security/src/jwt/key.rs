@@ -72,8 +72,13 @@ impl Key {
         let members = ["kid", "kty", "crv", "n", "e", "x", "y"].map(|m| (m, text(m)));
         let members = members.into_iter().filter(|(_, value)| !value.is_empty());
         let public: BTreeMap<_, _> = members.chain([("alg", name)]).collect();
-        let (id, jwk) = (text("kid").to_owned(), json!(public).to_string());
-        Ok(Self { id, jwk, until_ms: None, algorithm, key })
+        Ok(Self {
+            id: text("kid").to_owned(),
+            jwk: json!(public).to_string(),
+            until_ms: None,
+            algorithm,
+            key,
+        })
     }
 
     pub(super) fn is_valid(&self, now_ms: u64) -> bool {
@@ -95,7 +100,8 @@ impl Key {
 /// fails if no key remains.
 pub fn parse_key_set(document: &[u8]) -> Result<Vec<Key>, String> {
     let set: Value = serde_json::from_slice(document).map_err(|_| "the key set is not JSON")?;
-    let (mut keys, mut why) = (Vec::new(), "it lists no keys".to_owned());
+    let mut keys = Vec::new();
+    let mut why = "it lists no keys".to_owned();
     for jwk in set["keys"].as_array().into_iter().flatten() {
         match Key::of(jwk) {
             Ok(key) => keys.push(key),

@@ -28,7 +28,8 @@ impl Signer {
         let pair = EcdsaKeyPair::from_pkcs8(&ES256, pkcs8, &SystemRandom::new())
             .map_err(|_| "the key is not a P-256 key in the format PKCS #8")?;
         let point = pair.public_key().as_ref();
-        let (x, y) = (BASE64.encode(&point[1..33]), BASE64.encode(&point[33..]));
+        let x = BASE64.encode(&point[1..33]);
+        let y = BASE64.encode(&point[33..]);
         let id = BASE64.encode(digest(&SHA256, point));
         let key = Key::of(&json!({"kid": id, "kty": "EC", "crv": "P-256", "x": x, "y": y}))?;
         Ok(Self { pair, pkcs8: pkcs8.to_vec(), key })
@@ -83,7 +84,8 @@ impl Claims<'_> {
     }
 
     fn about(&self, subject: &str) -> Value {
-        let (issued, expires) = (self.issued_ms / 1_000, self.expires_ms / 1_000);
+        let issued = self.issued_ms / 1_000;
+        let expires = self.expires_ms / 1_000;
         json!({
             "iss": self.issuer, "aud": [self.audience], "sub": subject,
             "iat": issued, "nbf": issued, "exp": expires,

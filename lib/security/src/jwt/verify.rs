@@ -257,7 +257,8 @@ fn expiry(claims: &Value, now_ms: u64) -> Result<u64, Refusal> {
     // a negative time becomes 0
     let time =
         |claim| claims[claim].as_f64().map(|s| (s * 1e3) as u64).ok_or(Refusal::Claim(claim));
-    let (expires_ms, issued_ms) = (time("exp")?, time("iat")?);
+    let expires_ms = time("exp")?;
+    let issued_ms = time("iat")?;
     let begins_ms = if claims.get("nbf").is_some() { time("nbf")? } else { 0 };
     if expires_ms.saturating_sub(issued_ms) > LIFETIME_MS_MAX {
         Err(Refusal::Lifetime)

@@ -58,7 +58,8 @@ pub(super) async fn write(
 /// phase of a rotation changes the cluster's status, after which all its resources are reconciled.
 /// A failure does not block the resource.
 pub async fn copy_for(context: &Context, cluster: &StreamCluster, resource: &ObjectReference) {
-    let (names, namespace) = (Names::of(cluster), resource.namespace.clone().unwrap_or_default());
+    let names = Names::of(cluster);
+    let namespace = resource.namespace.clone().unwrap_or_default();
     let Some(status) = cluster.status.as_ref().and_then(|s| s.security.as_ref()) else { return };
     let key = (cluster.uid(), &namespace, format!("{status:?}"));
     if namespace == names.namespace || !context.copied.insert(&key) {

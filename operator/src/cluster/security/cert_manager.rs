@@ -50,7 +50,8 @@ pub(super) async fn reconcile(
     }
     for old in before.iter().filter(has_issuer).filter(|l| wanted.iter().all(|w| w.name != l.name))
     {
-        let (all, name) = (api(context, input, "Certificate"), input.names.certificate(&old.name));
+        let all = api(context, input, "Certificate");
+        let name = input.names.certificate(&old.name);
         if let Err(error) = apply::delete_owned(&all, &name, &input.cluster.metadata).await {
             tracing::info!(name, %error, "cannot delete a Certificate that is no longer used");
         }
@@ -65,7 +66,8 @@ async fn request(
     renews: bool,
 ) -> Result<(), kube::Error> {
     let Some(issuer) = &listener.tls.issuer_ref else { return Ok(()) };
-    let (all, name) = (api(context, input, "Certificate"), input.names.certificate(&listener.name));
+    let all = api(context, input, "Certificate");
+    let name = input.names.certificate(&listener.name);
     let seconds = input.cluster.spec.tls.rotation.leaf_ms().expect("the spec was accepted") / 1_000;
     // as Go prints it, so that the writes of cert-manager do not change it
     let duration = |s: u64| format!("{}h{}m{}s", s / 3_600, s / 60 % 60, s % 60);

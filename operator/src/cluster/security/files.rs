@@ -55,7 +55,8 @@ fn metrics_listener() -> settings::Listener {
 impl Input<'_> {
     /// Returns the names that the certificate of a listener must have.
     fn required_hosts(&self, listener: &Listener) -> Vec<String> {
-        let (names, mut hosts) = (self.names, BTreeSet::new());
+        let names = self.names;
+        let mut hosts = BTreeSet::new();
         for ordinal in 0..self.pods {
             match &listener.exposure {
                 Some(exposure) => {
@@ -74,7 +75,8 @@ impl Input<'_> {
 
     /// Returns the names within Kubernetes. With the wildcard, scaling needs no new certificate.
     fn service_hosts(&self) -> Vec<String> {
-        let (names, service) = (self.names, self.names.client_host());
+        let names = self.names;
+        let service = self.names.client_host();
         let short = format!("{}.{}", names.client(), names.namespace);
         let long = format!("{service}.{}", self.domain);
         vec![names.client(), short, service, long, names.broker_host("*", self.domain)]
@@ -97,7 +99,8 @@ impl Plan {
     /// Replaces the files by those that the spec and the phases require. What is still valid is
     /// kept, so that a second call changes nothing.
     pub(super) fn render(&mut self, input: &Input<'_>) -> Result<(), Error> {
-        let (old, spec) = (std::mem::take(&mut self.files), &input.cluster.spec);
+        let old = std::mem::take(&mut self.files);
+        let spec = &input.cluster.spec;
         self.problems.clear();
         self.issue(input, &old)?;
         let mut settings = spec.settings(&input.names.namespace).expect("the spec was accepted");
@@ -139,7 +142,8 @@ impl Plan {
 
     /// Adds the bundles and the certificates of the operator's CAs.
     fn issue(&mut self, input: &Input<'_>, old: &Files) -> Result<(), Error> {
-        let (spec, now_ms) = (&input.cluster.spec, input.now_ms);
+        let spec = &input.cluster.spec;
+        let now_ms = input.now_ms;
         let renews = input.renews(&self.state);
         self.state.renewal = input.annotation(RENEW).unwrap_or_default().to_owned();
         self.files.insert(INTERNAL_BUNDLE.to_owned(), self.internal.bundle());
@@ -176,9 +180,11 @@ impl Plan {
         old: &Files,
         before: Option<Copied>,
     ) -> Option<String> {
-        let (name, now_ms) = (&listener.name, input.now_ms);
+        let name = &listener.name;
+        let now_ms = input.now_ms;
         let (secret, field) = source(input.names, listener)?;
-        let (stem, hosts) = (format!("listener.{name}"), input.required_hosts(listener));
+        let stem = format!("listener.{name}");
+        let hosts = input.required_hosts(listener);
         let in_use = identity(old, &stem);
         let offered = input.secret(&secret).and_then(|files| check_serving(files, &hosts, now_ms));
         let (leaf, copied) = match offered {
@@ -214,7 +220,8 @@ impl Plan {
     /// Copies the CAs of client certificates. Each is also stored by itself, so that one bad Secret
     /// delays no change of the others.
     fn copy_client_cas(&mut self, input: &Input<'_>, old: &Files) -> Option<ClientCertificates> {
-        let (tls, mut bundle) = (&input.cluster.spec.tls, String::new());
+        let tls = &input.cluster.spec.tls;
+        let mut bundle = String::new();
         for (at, ca) in tls.client_cas.iter().enumerate() {
             let secret = &ca.secret_ref.name;
             let key = format!("clients.{secret}.crt");
@@ -246,7 +253,8 @@ fn check_serving(
     hosts: &[String],
     now_ms: u64,
 ) -> Result<(Identity, String), String> {
-    let (leaf, ca) = (identity(secret, "tls"), file(secret, "ca.crt").trim());
+    let leaf = identity(secret, "tls");
+    let ca = file(secret, "ca.crt").trim();
     check_size(leaf.chain.len() + leaf.key.len() + ca.len(), CERTIFICATE_BYTES_MAX)?;
     leaf.check(hosts, now_ms).map_err(|error| error.to_string())?;
     if ca.is_empty() {
@@ -261,7 +269,8 @@ fn check_serving(
 
 /// Returns the CAs and the revocation lists of a Secret.
 fn check_client_ca(secret: &Files) -> Result<String, String> {
-    let (ca, lists) = (file(secret, "ca.crt"), file(secret, "crl.pem"));
+    let ca = file(secret, "ca.crt");
+    let lists = file(secret, "crl.pem");
     check_size(ca.len() + lists.len(), CLIENT_CA_BYTES_MAX)?;
     Certificate::parse_all(ca).map_err(|error| format!("ca.crt: {error}"))?;
     // other text would be skipped, and revoked certificates would be accepted again

@@ -152,7 +152,8 @@ impl<'a> Security<'a> {
             feature_level: outer.status.feature_level,
             now_ms: now_ms(),
         };
-        let (before, renews) = (&self.listeners_before, input.renews(&stored.state));
+        let before = &self.listeners_before;
+        let renews = input.renews(&stored.state);
         let refusals = cert_manager::reconcile(context, &input, before, renews).await?;
         let mut plan = plan::plan(stored, &input)?;
         plan.problems.extend(refusals);
@@ -191,7 +192,8 @@ impl<'a> Security<'a> {
         for ca in [&plan.internal, &plan.serving] {
             self.write_secret(names.authority(ca.name), ca.files()).await?;
         }
-        let (found, pem) = (self.bundle.as_ref(), plan.client_bundle());
+        let found = self.bundle.as_ref();
+        let pem = plan.client_bundle();
         let refusal = bundle::write(context, cluster, &names.namespace, found, &pem).await;
         plan.problems.extend(refusal.map_err(kube("writing the ConfigMap of the CA"))?);
         self.write_secret(names.files(), plan.files.clone()).await?;

@@ -22,7 +22,7 @@ pub(super) const ROTATE: &str = "weir.dev/rotate-ca";
 pub(super) const ROTATE_NOW: &str = "weir.dev/rotate-now";
 /// Annotation each new value of which renews the certificates.
 pub(super) const RENEW: &str = "weir.dev/renew-certificates";
-/// Longest wait for old connections to end. A stranger could keep one open indefinitely.
+/// Longest wait for old connections to end. Any caller could keep one open indefinitely.
 pub(super) const DRAIN_MS_MAX: u64 = 300_000;
 
 /// Contents of the operator's Secrets.
@@ -157,7 +157,8 @@ pub(super) fn plan(stored: &Stored, input: &Input<'_>) -> Result<Plan, Error> {
 /// Takes the next step of a rotation whose files all brokers have loaded. Returns true if it did.
 fn advance(ca: &mut Authority, input: &Input<'_>) -> Result<bool, Error> {
     let Some(Rotation { phase, since_ms, compromised }) = ca.rotation else { return Ok(false) };
-    let (is_internal, now_ms) = (ca.name == "internal", input.now_ms);
+    let is_internal = ca.name == "internal";
+    let now_ms = input.now_ms;
     let is_urgent = compromised || input.annotation(ROTATE_NOW).is_some();
     let new = ca.current.certificate()?.fingerprint;
     match phase {

@@ -7,7 +7,7 @@ use crate::facade::broker::Broker;
 use tokio::sync::MutexGuard;
 use weir_core::machine::metadata::state::MetadataState;
 use weir_security::Session;
-use weir_security::settings::{Declare, DeclaredLimits};
+use weir_security::settings::{Declare, Settings, is_default};
 
 /// The kind of an object that is applied.
 #[derive(Clone, Copy)]
@@ -22,31 +22,33 @@ impl Broker {
     pub(super) async fn admit_declaration(
         &self,
         session: &Session,
-        (name, owner_uid): (&str, &str),
+        name: &str,
+        owner_uid: &str,
         object: Object,
     ) -> Result<Option<MutexGuard<'_, ()>>, Error> {
         let settings = self.settings().borrow().clone();
-        let rules = (settings.declare, settings.quotas.declared);
-        if session.principal.is_internal() || !owner_uid.is_empty() || rules == Default::default() {
+        let is_unlimited = is_default(&settings.declare) && is_default(&settings.quotas.declared);
+        if session.principal.is_internal() || !owner_uid.is_empty() || is_unlimited {
             return Ok(None);
         }
         let turn = self.declaring.lock().await;
-        let checked = check(&self.engine.view.metadata(), rules, name, object);
+        let checked = check(&self.engine.view.metadata(), &settings, name, object);
         checked.map(|()| Some(turn)).map_err(|why| Error::new(ErrorKind::NotDeclarable, why))
     }
 }
 
 fn check(
     meta: &MetadataState,
-    (declare, limits): (Declare, DeclaredLimits),
+    settings: &Settings,
     name: &str,
     object: Object,
 ) -> Result<(), String> {
+    let limits = settings.quotas.declared;
     let (namespace, _) = name.split_once('/').unwrap_or_default();
     let names = format!("{namespace}/")..format!("{namespace}0"); // '0' follows '/'
     let within = |what: &str, limit: Option<u32>, used: usize, added: usize| match limit {
         _ if added == 0 => Ok(()),
-        _ if declare == Declare::None => Err(format!(
+        _ if settings.declare == Declare::None => Err(format!(
             "clients may not create {what} here (declare: none); declare {name} with a resource"
         )),
         Some(limit) if used + added > limit as usize => Err(format!(

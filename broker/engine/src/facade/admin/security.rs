@@ -9,13 +9,14 @@ use weir_core::machine::metadata::security::{
 };
 use weir_security::{Action, Resource, Session};
 
-/// One namespace may use 1/4 of the cluster's room for policies and users.
+/// One namespace may use 1/4 of the cluster's capacity for policies and users.
 const NAMESPACE_SHARE: usize = 4;
 
 /// Refuses a change with which a namespace grows beyond its share. This is checked before the
 /// proposal, so concurrent changes can exceed the share by their own size.
 fn check_share(before: Usage, after: Usage) -> Result<(), Error> {
-    let (count_max, bytes_max) = (OWNED_MAX / NAMESPACE_SHARE, OWNED_BYTES_MAX / NAMESPACE_SHARE);
+    let count_max = OWNED_MAX / NAMESPACE_SHARE;
+    let bytes_max = OWNED_BYTES_MAX / NAMESPACE_SHARE;
     if after.count <= count_max.max(before.count) && after.bytes <= bytes_max.max(before.bytes) {
         return Ok(());
     }

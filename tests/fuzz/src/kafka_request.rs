@@ -8,7 +8,7 @@ use weir_kafka::codec::*;
 pub fn kafka_request(data: &[u8]) {
     let frame = Bytes::copy_from_slice(data);
     macro_rules! each {
-        ($($request:ident $response:ident,)*) => { $(check::<$request>(&frame);)* };
+        ($($request:ident,)*) => { $(check::<$request>(&frame);)* };
     }
     weir_kafka::with_all_apis!(each);
 }

@@ -35,43 +35,25 @@ use std::ops::RangeInclusive;
 /// First flexible version of an API that has no such version.
 const NEVER: i16 = i16::MAX;
 
-/// Passes the names of all requests and their responses to a macro, for tests of every API.
+/// Passes the names of all requests to a macro, for tests of every API.
 #[macro_export]
 macro_rules! with_all_apis {
     ($callback:ident) => {
         $callback! {
-            ProduceRequest ProduceResponse, FetchRequest FetchResponse,
-            ListOffsetsRequest ListOffsetsResponse, InitProducerIdRequest InitProducerIdResponse,
-            OffsetForLeaderEpochRequest OffsetForLeaderEpochResponse,
-            DeleteRecordsRequest DeleteRecordsResponse, ApiVersionsRequest ApiVersionsResponse,
-            SaslHandshakeRequest SaslHandshakeResponse,
-            SaslAuthenticateRequest SaslAuthenticateResponse, MetadataRequest MetadataResponse,
-            DescribeClusterRequest DescribeClusterResponse,
-            FindCoordinatorRequest FindCoordinatorResponse, JoinGroupRequest JoinGroupResponse,
-            SyncGroupRequest SyncGroupResponse, HeartbeatRequest HeartbeatResponse,
-            LeaveGroupRequest LeaveGroupResponse, OffsetCommitRequest OffsetCommitResponse,
-            OffsetFetchRequest OffsetFetchResponse, OffsetDeleteRequest OffsetDeleteResponse,
-            DescribeGroupsRequest DescribeGroupsResponse, ListGroupsRequest ListGroupsResponse,
-            DeleteGroupsRequest DeleteGroupsResponse,
-            ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,
-            ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
-            CreateTopicsRequest CreateTopicsResponse, DeleteTopicsRequest DeleteTopicsResponse,
-            CreatePartitionsRequest CreatePartitionsResponse,
-            DescribeConfigsRequest DescribeConfigsResponse,
-            AlterConfigsRequest AlterConfigsResponse,
-            IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse,
-            DescribeAclsRequest DescribeAclsResponse, CreateAclsRequest CreateAclsResponse,
-            DeleteAclsRequest DeleteAclsResponse,
-            ListConfigResourcesRequest ListConfigResourcesResponse,
-            DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse,
-            DescribeLogDirsRequest DescribeLogDirsResponse,
-            ListPartitionReassignmentsRequest ListPartitionReassignmentsResponse,
-            AlterPartitionReassignmentsRequest AlterPartitionReassignmentsResponse,
-            ElectLeadersRequest ElectLeadersResponse,
-            DescribeClientQuotasRequest DescribeClientQuotasResponse,
-            AlterClientQuotasRequest AlterClientQuotasResponse,
-            DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse,
-            AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse,
+            ProduceRequest, FetchRequest, ListOffsetsRequest, InitProducerIdRequest,
+            OffsetForLeaderEpochRequest, DeleteRecordsRequest, ApiVersionsRequest,
+            SaslHandshakeRequest, SaslAuthenticateRequest, MetadataRequest, DescribeClusterRequest,
+            FindCoordinatorRequest, JoinGroupRequest, SyncGroupRequest, HeartbeatRequest,
+            LeaveGroupRequest, OffsetCommitRequest, OffsetFetchRequest, OffsetDeleteRequest,
+            DescribeGroupsRequest, ListGroupsRequest, DeleteGroupsRequest,
+            ConsumerGroupHeartbeatRequest, ConsumerGroupDescribeRequest, CreateTopicsRequest,
+            DeleteTopicsRequest, CreatePartitionsRequest, DescribeConfigsRequest,
+            AlterConfigsRequest, IncrementalAlterConfigsRequest, DescribeAclsRequest,
+            CreateAclsRequest, DeleteAclsRequest, ListConfigResourcesRequest,
+            DescribeTopicPartitionsRequest, DescribeLogDirsRequest,
+            ListPartitionReassignmentsRequest, AlterPartitionReassignmentsRequest,
+            ElectLeadersRequest, DescribeClientQuotasRequest, AlterClientQuotasRequest,
+            DescribeUserScramCredentialsRequest, AlterUserScramCredentialsRequest,
         }
     };
 }

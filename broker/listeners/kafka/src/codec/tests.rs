@@ -92,11 +92,10 @@ fn compare<T: Decodable + Encodable + Debug>(ours: &impl Debug, mut body: Bytes,
     }
 }
 
-fn agrees<R, Request2, Response2>(dice: &mut Dice)
+fn agrees<R, Request2>(dice: &mut Dice)
 where
     R: Request<Response: Sample + Debug> + Sample + Debug,
-    Request2: kafka_protocol::protocol::Request + Debug,
-    Response2: Decodable + Encodable + HeaderVersion + Debug,
+    Request2: kafka_protocol::protocol::Request<Response: Debug> + Debug,
 {
     let known = <Request2 as Message>::VERSIONS;
     assert_eq!((R::KEY, *R::VERSIONS.end()), (Request2::KEY, known.max));
@@ -115,18 +114,17 @@ where
         let mut frame = body(&encode_response::<R>(version, 7, &Sample::sample(dice)));
         let (_, ours) = decode_response::<R>(version, frame.clone()).unwrap();
         assert_eq!(body(&encode_response::<R>(version, 7, &ours)), frame);
-        let read = oracle::ResponseHeader::decode(&mut frame, Response2::header_version(version));
+        let read =
+            oracle::ResponseHeader::decode(&mut frame, Request2::Response::header_version(version));
         assert_eq!(read.unwrap().correlation_id, 7);
-        compare::<Response2>(&ours, frame, version);
+        compare::<Request2::Response>(&ours, frame, version);
     }
 }
 
 #[test]
 fn every_message_has_the_bytes_of_another_implementation_in_every_version() {
     macro_rules! each {
-        ($($request:ident $response:ident,)*) => {
-            $(agrees::<$request, oracle::$request, oracle::$response>(&mut Dice(1));)*
-        };
+        ($($request:ident,)*) => { $(agrees::<$request, oracle::$request>(&mut Dice(1));)* };
     }
     with_all_apis!(each);
 }
@@ -154,7 +152,7 @@ fn stays_bounded<R: Request + Sample>(dice: &mut Dice) {
 #[test]
 fn a_frame_whose_lengths_lie_takes_memory_only_in_proportion_to_its_size() {
     macro_rules! each {
-        ($($request:ident $response:ident,)*) => { $(stays_bounded::<$request>(&mut Dice(2));)* };
+        ($($request:ident,)*) => { $(stays_bounded::<$request>(&mut Dice(2));)* };
     }
     with_all_apis!(each);
 }

@@ -5,7 +5,7 @@
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::quota::{Charge, Usage};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use weir_core::ids::BrokerId;
@@ -48,7 +48,7 @@ impl Inbox {
 
 impl Drop for Inbox {
     fn drop(&mut self) {
-        self.inboxes.all().remove(&self.id);
+        self.inboxes.by_id.lock().remove(&self.id);
     }
 }
 
@@ -66,7 +66,7 @@ impl Inboxes {
         let generation = self.engine.access.generation();
         self.engine.authorize(session, Action::Consume, Resource::Inboxes)?;
         let id = uuid::Uuid::new_v4().simple().to_string();
-        self.all().insert(id.clone(), Arc::new(receive));
+        self.by_id.lock().insert(id.clone(), Arc::new(receive));
         Ok(Inbox { inboxes: self.clone(), id, requester: session.clone(), generation })
     }
 
@@ -106,12 +106,8 @@ impl Inboxes {
 
     fn put(&self, place: &InboxAddress<'_>, reply: Record) -> Result<(), Error> {
         let is_here = place.broker == self.engine.view.broker;
-        let receive = self.all().get(place.id).filter(|_| is_here).cloned().ok_or_else(closed)?;
-        receive(reply)
-    }
-
-    fn all(&self) -> MutexGuard<'_, HashMap<String, Receive>> {
-        self.by_id.lock()
+        let receive = self.by_id.lock().get(place.id).filter(|_| is_here).cloned();
+        receive.ok_or_else(closed)?(reply)
     }
 }
 

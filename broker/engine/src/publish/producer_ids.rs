@@ -104,7 +104,8 @@ impl Engine {
     }
 
     fn may_use(&self, session: &Session, topic: &str, id: u64) -> bool {
-        let (owner, mode) = (id - id % NUMBERS, self.access.mode());
+        let owner = id - id % NUMBERS;
+        let mode = self.access.mode();
         if owner == 0 || mode == AuthorizationMode::Off || self.producer_tag(session) == Some(owner)
         {
             return true;

@@ -30,7 +30,8 @@ impl Publisher for GrpcContext {
         &self,
         request: Request<v1::PublishRequest>,
     ) -> Result<Response<v1::PublishResponse>, Status> {
-        let (session, connection) = (&self.session(&request), self.connection(&request));
+        let session = &self.session(&request);
+        let connection = self.connection(&request);
         let request = publication(session, request.into_inner()).or_status()?;
         let topic = request.topic.clone();
         let results = self.gateway.publish(session, request).await.or_status()?;
@@ -77,9 +78,8 @@ impl Publisher for GrpcContext {
         let v1::CancelScheduledRequest { topic, partition, offset, topic_id } =
             request.into_inner();
         let partition = bounds::partition(partition);
-        let (topic, offset) =
-            (Names(&session.namespace).full(&topic).or_status()?, bounds::offset(offset));
-        let at = Position { topic, topic_id, partition, offset };
+        let topic = Names(&session.namespace).full(&topic).or_status()?;
+        let at = Position { topic, topic_id, partition, offset: bounds::offset(offset) };
         self.gateway.cancel_scheduled(&session, &at).await.or_status()?;
         Ok(Response::new(v1::CancelScheduledResponse {}))
     }

@@ -195,6 +195,7 @@ impl Engine {
         metrics: Arc<Metrics>,
         remote: Arc<dyn Remote>,
         settings: watch::Receiver<Arc<Settings>>,
+        budget: Budget,
     ) -> Self {
         let access = Arc::new(Access::new(view.clone(), metrics.clone(), &settings.borrow()));
         Self {
@@ -206,11 +207,11 @@ impl Engine {
             settings,
             access,
             consumer_counts: Arc::default(),
-            key_indexes: Arc::default(),
+            key_indexes: Arc::new(KeyIndexes::new(budget.indexed_keys.clone())),
             append_times: Arc::default(),
             producer_block: Arc::default(),
-            budget: Budget::default(),
-            unpacker: Unpacker::default(),
+            unpacker: Unpacker::new(&budget),
+            budget,
         }
     }
 

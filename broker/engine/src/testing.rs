@@ -110,7 +110,8 @@ pub(crate) async fn start_with(settings: watch::Receiver<Arc<Settings>>) -> Engi
     let (node, view) = open(&store, Limits::default(), 7, Clock::new());
     let (driver, metrics) = (Driver::default(), Arc::new(Metrics::default()));
     driver::start(&driver, node, store, view.clone(), metrics.clone(), Alone).unwrap();
-    when_ready(Engine::new(view, driver, metrics, Arc::new(Alone), settings)).await
+    when_ready(Engine::new(view, driver, metrics, Arc::new(Alone), settings, Default::default()))
+        .await
 }
 
 /// Opens the data of a broker. Forms a cluster if the store is empty.

@@ -1,6 +1,5 @@
 //! The state of the gateway, and the requests that are one call to each leader.
 
-use crate::allowance::Allowance;
 use crate::combine::Combiner;
 use crate::leader::Leader;
 use crate::links::{Caller, Node, once_known};
@@ -33,9 +32,7 @@ pub struct Gateway {
 impl Gateway {
     /// Creates the gateway of a broker, which reaches the others through `connector`.
     pub fn new(broker: Broker, connector: Connector) -> Self {
-        let partitions = Allowance::of_partitions();
-        let undecoded = Allowance::of_undecoded_bytes();
-        let node = Arc::new(Node { broker, connector, partitions, undecoded });
+        let node = Arc::new(Node { broker, connector });
         Self { node, producers: Producers::start(), combiner: Combiner::default() }
     }
 

@@ -1,7 +1,6 @@
 //! The latest record of a key, at any broker. All partitions are asked, because a key moves when
 //! its topic grows, and because clients have different partitioners.
 
-use crate::allowance::Taken;
 use crate::gateway::Gateway;
 use crate::leader::{Leader, record_bytes};
 use crate::links::{Caller, once_known};
@@ -11,6 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use std::time::Duration;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::fetch::TopicPartition;
+use weir_engine::memory::Reservation;
 use weir_engine::memory::unpack::LogRecord;
 use weir_security::{Action, Session};
 
@@ -26,7 +26,7 @@ pub struct Latest {
     /// The record with its offset.
     pub found: LogRecord,
     /// Memory of the record.
-    pub taken: Taken,
+    pub taken: Reservation,
 }
 
 impl Gateway {
@@ -76,6 +76,6 @@ async fn in_partition(
     let found = caller.at_leader((&at.topic, at.partition), Duration::ZERO, latest).await?;
     let Some(found) = found else { return Ok(None) };
     let bytes = record_bytes(&found.record);
-    let taken = caller.node.undecoded.take(&caller.session.principal.name, bytes)?;
+    let taken = caller.reserve_undecoded(bytes)?;
     Ok(Some(Latest { partition: at.partition, found, taken }))
 }

@@ -8,7 +8,6 @@
 #![warn(missing_docs)]
 
 mod ack_id;
-mod allowance;
 mod combine;
 mod gateway;
 mod latest;
@@ -24,7 +23,6 @@ mod received;
 mod settle;
 
 pub use ack_id::AckId;
-pub use allowance::{Allowance, Taken};
 pub use gateway::Gateway;
 pub use latest::Latest;
 pub use leader::Leader;

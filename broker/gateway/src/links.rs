@@ -1,7 +1,6 @@
 //! The links of a broker for [`weir_client::follow`]. Routes are the broker's own view. The local
 //! link is the facade, and the link to another broker is `weir.v1` at its peer port.
 
-use crate::allowance::{Allowance, Taken};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::net::IpAddr;
@@ -14,6 +13,7 @@ use weir_client::Error as LinkError;
 use weir_client::follow::{self, Leader, Links};
 use weir_engine::Broker;
 use weir_engine::error::{Class, Error, ErrorKind, Retry};
+use weir_engine::memory::{CallerKey, Reservation};
 use weir_engine::metrics::GatewayMetrics;
 use weir_engine::model::BrokerId;
 use weir_engine::publish::Batch;
@@ -37,8 +37,6 @@ pub(crate) type ClientKey = (Principal, &'static str, Arc<str>, Option<IpAddr>, 
 pub(crate) struct Node {
     pub(crate) broker: Broker,
     pub(crate) connector: Connector,
-    pub(crate) partitions: Allowance,
-    pub(crate) undecoded: Allowance,
 }
 
 /// Reaches leaders on behalf of a session.
@@ -119,14 +117,23 @@ impl Caller {
     }
 
     /// Reserves the state of a call that waits at a number of partitions. Fails with `Overloaded`.
-    pub(crate) fn reserve(&self, partitions: usize) -> Result<Taken, Error> {
-        self.node.partitions.take(&self.session.principal.name, partitions.saturating_sub(1))
+    pub(crate) fn reserve(&self, partitions: usize) -> Result<Reservation, Error> {
+        let pool = &self.broker().budget().waiting_partitions;
+        pool.take_for(CallerKey::of(&self.session), partitions.saturating_sub(1))
     }
 
     /// Enlarges the reservation of a call whose partitions have become more. Fails with `Overloaded`.
-    pub(crate) fn enlarge(&self, reserved: &mut Taken, partitions: usize) -> Result<(), Error> {
-        reserved.merge(self.reserve(partitions.saturating_sub(reserved.amount()))?);
-        Ok(())
+    pub(crate) fn enlarge(
+        &self,
+        reserved: &mut Reservation,
+        partitions: usize,
+    ) -> Result<(), Error> {
+        Ok(reserved.try_grow_to(partitions.saturating_sub(1))?)
+    }
+
+    /// Reserves the memory of fetched batches. Fails with `Overloaded`.
+    pub(crate) fn reserve_undecoded(&self, bytes: usize) -> Result<Reservation, Error> {
+        self.broker().budget().undecoded.take_for(CallerKey::of(&self.session), bytes)
     }
 
     /// Counts bytes of messages that were sent to another broker or received from it.

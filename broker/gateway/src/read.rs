@@ -1,6 +1,5 @@
 //! Reading the logs of a topic by offset, at any broker.
 
-use crate::allowance::Taken;
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::leader::{Leader, record_bytes};
 use crate::links::{Caller, is_passing, once_known};
@@ -12,6 +11,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::fetch::{Offsets, Position, TopicPartition};
+use weir_engine::memory::Reservation;
 use weir_engine::memory::budget::{Answers, Held};
 use weir_engine::memory::unpack::{LogRecord, Unpacker};
 use weir_engine::model::LogBatch;
@@ -100,7 +100,7 @@ pub struct Reader {
     /// number of partitions that are being read
     started: u32,
     fetches: JoinSet<Result<Records, Error>>,
-    partitions: Taken,
+    partitions: Reservation,
 }
 
 impl Reader {
@@ -258,7 +258,7 @@ async fn fetch(
         let (batches, high_watermark) =
             caller.at_leader((&from.topic, from.partition), wait, fetch).await?;
         let fetched = batches.iter().map(|batch| batch.data.len()).sum();
-        let undecoded = caller.node.undecoded.take(&caller.session.principal.name, fetched)?;
+        let undecoded = caller.reserve_undecoded(fetched)?;
         let bytes_max = reserved.as_ref().map_or(DECODED_BYTES, Held::bytes);
         let (records, next_offset, bytes) =
             decode(caller.broker().unpacker(), batches, from.offset, bytes_max).await;

@@ -21,7 +21,7 @@ use weir_engine::Engine;
 use weir_engine::Inboxes;
 use weir_engine::auth::audit::{Event, Kind, Outcome};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::memory::budget::Connection;
+use weir_engine::memory::budget::{Budget, Connection};
 use weir_engine::metrics::Metrics;
 use weir_engine::publish::forward::{self, Limit};
 use weir_engine::runtime::driver::Applied;
@@ -72,11 +72,11 @@ pub struct PeerService {
 
 impl PeerService {
     /// Returns the routes of its calls.
-    pub fn routes(&self, metrics: &Arc<Metrics>) -> Routes {
+    pub fn routes(&self, metrics: &Arc<Metrics>, budget: &Budget) -> Routes {
         let service = PeerServer::new(self.clone())
             .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-        Routes::new(CallLayer::new(service, metrics, &Default::default()))
+        Routes::new(CallLayer::new(service, metrics, &budget.peer_requests()))
     }
 
     fn running(&self) -> Result<&PeerContext, Error> {

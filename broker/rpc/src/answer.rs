@@ -236,7 +236,7 @@ mod tests {
     use super::*;
     use futures::FutureExt as _;
     use std::sync::atomic::AtomicUsize;
-    use weir_engine::memory::budget::{ANSWER_BYTES_MAX, PART_BYTES_MAX};
+    use weir_engine::memory::budget::ANSWER_BYTES_MAX;
     use weir_proto::v1;
 
     fn answer(bytes: usize, budget: &Budget, handed: &Arc<AtomicUsize>) -> EncodedAnswer {
@@ -342,7 +342,7 @@ mod tests {
         while let Some(Ok(page)) = call() {
             unread.push(page.into_body());
         }
-        assert_eq!(unread.len(), PART_BYTES_MAX / ANSWER_BYTES_MAX);
+        assert_eq!(unread.len(), budget.status.limit() / ANSWER_BYTES_MAX);
         let mut body = unread.remove(0);
         let bytes = body.frame().await.unwrap().unwrap().into_data().unwrap();
         drop(body);

@@ -3,7 +3,7 @@
 //! a connection are open. Requests arrive within the memory budget ([`RequestBody`]).
 
 use crate::answer;
-use crate::request_body::{RequestBody, Reservation, sharer};
+use crate::request_body::{RequestBody, RequestMemory};
 use crate::request_size::{self, METHODS, Methods, RequestReader};
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
@@ -16,9 +16,11 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
 use tonic_types::StatusExt as _;
+use weir_engine::memory::CallerKey;
 use weir_engine::memory::budget::{Connection, Requests};
 use weir_engine::metrics::Metrics;
 use weir_engine::runtime::calls::OpenCall;
+use weir_security::Session;
 
 /// A service with this layer.
 #[derive(Clone)]
@@ -62,13 +64,12 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let connection = request.extensions().get::<Arc<Connection>>();
         let open = connection.map(|connection| connection.calls.begin());
-        let reservation = Reservation::default();
         let (parts, body) = request.into_parts();
         let reader = RequestReader::new(self.methods, parts.uri.path());
-        let body = RequestBody::new(body, reader, &self.requests, reservation.clone());
-        if let Some(principal) = parts.extensions.get().and_then(sharer) {
-            body.within_share_of(principal);
-        }
+        // a broker or the operator acts for many, and has no share
+        let session = parts.extensions.get::<Session>().filter(|s| !s.principal.is_internal());
+        let body = RequestBody::new(body, reader, &self.requests, session.map(CallerKey::of));
+        let reservation = body.memory.clone();
         let call = self.service.call(http::Request::from_parts(parts, body));
         Call { call, metrics: self.metrics.clone(), open, reservation: Some(reservation) }
     }
@@ -81,7 +82,7 @@ pub struct Call<F> {
     /// `None` for a call within this process
     open: Option<OpenCall>,
     /// memory of the request; `None` once it is answered
-    reservation: Option<Reservation>,
+    reservation: Option<RequestMemory>,
 }
 
 impl<F> Future for Call<F>

@@ -13,7 +13,6 @@ mod request_size;
 pub mod small_buffers;
 pub mod status;
 
-pub use request_body::Reservation;
 use weir_core::features::{LEVEL_ASSIGNORS, LEVEL_KAFKA, LEVEL_REACH, LEVEL_SECURITY};
 use weir_proto::levels;
 

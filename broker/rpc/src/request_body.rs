@@ -3,107 +3,40 @@
 //!
 //! A request that finds no memory waits and holds only its first bytes. While others wait, requests
 //! that did not arrive within 20 s are refused. So unfinished requests do not keep the memory from
-//! others. A request is also refused if its principal holds more than its [`Share`].
+//! others. A request is also refused if its principal holds more than its share.
 
 use crate::request_size::RequestReader;
 use crate::status;
 use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use http_body::{Body as _, Frame};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, Sleep};
 use tonic::Status;
 use tonic::body::Body;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::memory::budget::{self, RequestMemory, Requests, Share};
+use weir_engine::memory::budget::{Requests, STALLED_AFTER};
+use weir_engine::memory::{CallerKey, Pool, Reservation};
 use weir_proto::MESSAGE_BYTES_MAX;
-use weir_security::{PrincipalKind, Session};
 
-/// Time for a request to arrive while others wait for its memory.
-const ARRIVAL_MAX: Duration = budget::STALLED_AFTER;
-/// Interval of checking whether others wait for the memory of an unfinished request.
-const CHECK: Duration = Duration::from_secs(1);
-/// Interval of retrying to reserve memory.
-const RETRY: Duration = Duration::from_millis(20);
-
-/// Memory of a request. The body has it while the request arrives, and the call until it is
-/// answered.
-#[derive(Clone, Debug, Default)]
-pub struct Reservation(Arc<Mutex<Reserved>>);
-
-#[derive(Debug, Default)]
-struct Reserved {
-    permit: Option<OwnedSemaphorePermit>,
-    /// `None` if the caller has no share of its own
-    share: Option<Share>,
-}
-
-impl Reserved {
-    fn bytes(&self) -> usize {
-        self.permit.as_ref().map_or(0, |permit| permit.num_permits() * 1024)
-    }
-
-    fn update_share(&mut self) {
-        let bytes = self.bytes();
-        self.share.iter_mut().for_each(|share| share.set(bytes));
-    }
-}
-
-/// Returns the principal whose share limits a session. Anonymous callers cannot be distinguished,
-/// so a share would only reduce their memory.
-pub(crate) fn sharer(Session { principal, .. }: &Session) -> Option<Arc<str>> {
-    let has_share = !principal.is_internal() && principal.kind != PrincipalKind::Anonymous;
-    has_share.then(|| principal.name.clone())
-}
-
-impl Reservation {
-    /// Creates an empty reservation within the share of a session's principal.
-    pub fn of(session: &Session, memory: &RequestMemory) -> Self {
-        let share = sharer(session).map(|name| Share::new(memory.clone(), name));
-        Self(Arc::new(Mutex::new(Reserved { permit: None, share })))
-    }
-
-    fn reserved(&self) -> MutexGuard<'_, Reserved> {
-        self.0.lock()
-    }
-
-    /// Reserves memory up to `bytes` in all if it is free now. Fails if the principal has used its
-    /// share: a request that waited for it could block the window that the others need to end.
-    pub fn grow_to(&self, bytes: usize, memory: &RequestMemory) -> Result<bool, Error> {
-        let mut reserved = self.reserved();
-        let held = reserved.bytes();
-        if held >= bytes {
-            return Ok(true);
-        }
-        if reserved.share.as_ref().is_some_and(|share| !share.has_room(bytes)) {
-            return Err(no_share());
-        }
-        let Some(more) = memory.try_take(bytes - held) else { return Ok(false) };
-        match &mut reserved.permit {
-            Some(permit) => permit.merge(more),
-            none => *none = Some(more),
-        }
-        reserved.update_share();
-        Ok(true)
-    }
-}
+/// Memory of a request. The body has it while the request arrives, and the call until its response.
+pub(crate) type RequestMemory = Arc<Mutex<Reservation>>;
 
 /// The body of a call, which passes requests on once they have their memory.
 pub struct RequestBody {
     body: Body,
     reader: RequestReader,
-    memory: RequestMemory,
-    reservation: Reservation,
-    /// bytes that wait, and the memory that their request needs
-    waiting: Option<(Bytes, usize)>,
-    /// time until which the request must arrive
-    deadline: Option<Instant>,
+    pool: Pool,
+    pub(crate) memory: RequestMemory,
+    /// bytes that wait, and the grown reservation of their request unless the wait is too long
+    waiting: Option<(Bytes, BoxFuture<'static, Option<Reservation>>)>,
+    /// completes if the request has not arrived in time, and others need its memory
+    overdue: Option<BoxFuture<'static, ()>>,
     arrival_max: Duration,
-    timer: Option<Pin<Box<Sleep>>>,
 }
 
 fn no_memory() -> Status {
@@ -111,78 +44,64 @@ fn no_memory() -> Status {
     status::of(Error::new(ErrorKind::Overloaded, text))
 }
 
-fn no_share() -> Error {
-    let text = "the caller's other requests hold its share of the broker's memory; retry";
-    Error::new(ErrorKind::Overloaded, text)
-}
-
 impl RequestBody {
-    /// Puts the body of a call into the budget.
+    /// Puts the body of a call into its pool, within the share of `caller` if there is one.
     pub(crate) fn new(
         body: Body,
         reader: RequestReader,
         requests: &Requests,
-        reservation: Reservation,
+        caller: Option<CallerKey>,
     ) -> Self {
-        let memory = if reader.is_stream() { &requests.streams } else { &requests.calls };
+        let pool = if reader.is_stream() { &requests.streams } else { &requests.calls };
         Self {
             body,
             reader,
-            memory: memory.clone(),
-            reservation,
+            pool: pool.clone(),
+            memory: Arc::new(Mutex::new(pool.empty(caller))),
             waiting: None,
-            deadline: None,
-            arrival_max: ARRIVAL_MAX,
-            timer: None,
+            overdue: None,
+            arrival_max: STALLED_AFTER,
         }
-    }
-
-    /// Limits the requests by the share of the principal with this name.
-    pub(crate) fn within_share_of(&self, principal: Arc<str>) {
-        self.reservation.reserved().share = Some(Share::new(self.memory.clone(), principal));
-    }
-
-    /// Returns the memory of a stream's earlier requests. They were handled if the stream is read
-    /// again.
-    fn free_handled(&self) {
-        let mut reserved = self.reservation.reserved();
-        match (&mut reserved.permit, self.reader.unfinished_bytes()) {
-            (Some(permit), Some(bytes)) => {
-                budget::shrink(permit, bytes);
-            }
-            (permit, _) => *permit = None,
-        }
-        reserved.update_share();
     }
 
     fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let mut reservation = self.memory.lock();
+        reservation.check_calls().map_err(|shortage| status::of(shortage.into()))?;
         if self.reader.is_stream() {
-            self.free_handled();
-        } else if self.reservation.reserved().share.as_ref().is_some_and(Share::is_surplus) {
-            return Poll::Ready(Some(Err(status::of(no_share()))));
+            // the earlier requests of a stream were handled if it is read again
+            reservation.shrink_to(self.reader.unfinished_bytes().unwrap_or(0));
         }
         let polled = Pin::new(&mut self.body).poll_frame(cx);
-        let is_unfinished = polled.is_pending() && self.reservation.reserved().permit.is_some();
-        if is_unfinished && self.is_late(CHECK, cx) {
+        if polled.is_pending() && reservation.amount() > 0 {
+            let overdue = self.overdue.get_or_insert_with(|| {
+                let pool = self.pool.clone();
+                let time = self.arrival_max;
+                async move { pool.overdue(time).await }.boxed()
+            });
+            ready!(overdue.poll_unpin(cx));
+            self.overdue = None;
             return Poll::Ready(Some(Err(no_memory())));
         }
         polled
     }
 
-    /// Returns true if the request did not arrive in time and others wait for memory. Otherwise the
-    /// task is woken after `pause`.
-    fn is_late(&mut self, pause: Duration, cx: &mut Context<'_>) -> bool {
-        let now = Instant::now();
-        let deadline = *self.deadline.get_or_insert(now + self.arrival_max);
-        if now >= deadline && self.memory.is_wanted() {
-            return true;
+    /// Reserves `bytes` for the request to which `data` belongs, and returns that unless it waits.
+    /// A principal that has used its share is refused: a request that waited for it could block the
+    /// window that the others need to end. Anonymous clients at one address wait for each other.
+    fn admit(&mut self, data: Bytes, bytes: usize) -> Result<Option<Bytes>, Status> {
+        let mut reservation = self.memory.lock();
+        let Err(shortage) = reservation.try_grow_to(bytes) else { return Ok(Some(data)) };
+        if shortage.is_of_share && !reservation.is_anonymous() {
+            return Err(status::of(shortage.into()));
         }
-        let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(pause)));
-        timer.as_mut().reset(now + pause);
-        if timer.as_mut().poll(cx).is_ready() {
-            cx.waker().wake_by_ref();
+        if self.pool.is_congested() || reservation.try_exceed_to(data.len()).is_err() {
+            return Err(no_memory());
         }
-        false
+        let grown = std::mem::replace(&mut *reservation, self.pool.empty(None)).grown_to(bytes);
+        let grown = tokio::time::timeout(self.arrival_max, grown).map(Result::ok);
+        self.waiting = Some((data, grown.boxed()));
+        self.overdue = None;
+        Ok(None)
     }
 }
 
@@ -195,25 +114,26 @@ impl http_body::Body for RequestBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
-        let has_waited = this.waiting.is_some();
-        let (data, bytes) = if let Some(waiting) = this.waiting.take() {
-            waiting
-        } else {
-            let frame = match ready!(this.poll_body(cx)) {
-                Some(Ok(frame)) => frame,
-                end => return Poll::Ready(end),
-            };
-            let data = match frame.into_data() {
-                Ok(data) => data,
-                Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
-            };
-            let whole = this.reader.whole();
-            let bytes = this.reader.read(&data).max(data.len());
-            if this.reader.whole() > whole {
-                this.deadline = None;
-            }
-            (data, bytes)
+        if let Some((data, grown)) = &mut this.waiting {
+            let grown = ready!(grown.poll_unpin(cx));
+            let frame = Frame::data(std::mem::take(data));
+            this.waiting = None;
+            *this.memory.lock() = grown.ok_or_else(no_memory)?;
+            return Poll::Ready(Some(Ok(frame)));
+        }
+        let frame = match ready!(this.poll_body(cx)) {
+            Some(Ok(frame)) => frame,
+            end => return Poll::Ready(end),
         };
+        let data = match frame.into_data() {
+            Ok(data) => data,
+            Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
+        };
+        let whole = this.reader.whole();
+        let bytes = this.reader.read(&data).max(data.len());
+        if this.reader.whole() > whole {
+            this.overdue = None;
+        }
         if let Some(bytes_max) = this.reader.exceeded_limit() {
             let text = format!("a request of this method has at most {bytes_max} bytes; divide it");
             return Poll::Ready(Some(Err(status::of(Error::new(ErrorKind::TooLarge, text)))));
@@ -225,41 +145,40 @@ impl http_body::Body for RequestBody {
             );
             return Poll::Ready(Some(Err(status::of(Error::new(ErrorKind::TooLarge, text)))));
         }
-        if this.reservation.grow_to(bytes, &this.memory).map_err(status::of)? {
-            if has_waited {
-                this.deadline = None;
-            }
-            return Poll::Ready(Some(Ok(Frame::data(data))));
+        match this.admit(data, bytes)? {
+            Some(data) => Poll::Ready(Some(Ok(Frame::data(data)))),
+            None => Pin::new(this).poll_frame(cx),
         }
-        if !this.reservation.grow_to(data.len(), &this.memory).map_err(status::of)?
-            || this.is_late(RETRY, cx)
-        {
-            return Poll::Ready(Some(Err(no_memory())));
-        }
-        this.waiting = Some((data, bytes));
-        Poll::Pending
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures::{FutureExt as _, StreamExt as _};
+    use futures::StreamExt as _;
     use http_body_util::{BodyExt as _, StreamBody};
     use tonic::Code;
-    use weir_engine::memory::budget::REQUESTS_BYTES_MAX;
+    use weir_engine::memory::budget::{Budget, TOTAL_MIN};
 
     // the methods with the largest requests
     const CALL: &str = "/weir.v1.Peer/Forward";
     const STREAM: &str = "/weir.v1.Peer/Exchange";
 
     /// Creates a call that sends these bytes, and then nothing.
-    fn call(path: &str, requests: &Requests, bytes: Vec<u8>) -> (RequestBody, Reservation) {
+    fn call(path: &str, requests: &Requests, bytes: Vec<u8>) -> RequestBody {
+        call_of(None, path, requests, bytes)
+    }
+
+    fn call_of(
+        by: Option<CallerKey>,
+        path: &str,
+        requests: &Requests,
+        bytes: Vec<u8>,
+    ) -> RequestBody {
         let sent = futures::stream::iter([Ok::<_, Status>(Frame::data(Bytes::from(bytes)))]);
         let body = Body::new(StreamBody::new(sent.chain(futures::stream::pending())));
-        let reservation = Reservation::default();
         let reader = RequestReader::new(&crate::request_size::METHODS, path);
-        (RequestBody::new(body, reader, requests, reservation.clone()), reservation)
+        RequestBody::new(body, reader, requests, by)
     }
 
     /// Returns the prefix and the first 1,000 bytes of a request.
@@ -278,10 +197,10 @@ mod tests {
     #[tokio::test]
     async fn a_principal_leaves_request_memory_for_others_and_for_its_acknowledgements() {
         for path in [CALL, STREAM] {
-            let requests = Requests::default();
+            let requests = Budget::default().client_requests();
             let send = |principal: &str, bytes| {
-                let (mut body, _) = call(path, &requests, begun(bytes));
-                body.within_share_of(principal.into());
+                let by = Some(CallerKey::Principal(principal.into()));
+                let mut body = call_of(by, path, &requests, begun(bytes));
                 next(&mut body).expect("it does not wait").map(|_| body)
             };
             let held: Vec<_> = std::iter::from_fn(|| send("a", 1 << 20).ok()).collect();
@@ -298,15 +217,15 @@ mod tests {
     #[tokio::test]
     async fn unfinished_requests_are_bounded_and_leave_memory_for_smaller_ones() {
         for path in [CALL, STREAM] {
-            let requests = Requests::default();
+            let requests = Budget::default().client_requests();
             let mut unfinished: Vec<_> =
-                (0..25).map(|_| call(path, &requests, begun(60 << 20)).0).collect();
+                (0..25).map(|_| call(path, &requests, begun(60 << 20))).collect();
             let passed = unfinished.iter_mut().filter_map(next).map(Result::unwrap).count();
             assert_eq!(passed, 1, "{path}");
-            let (mut smaller, _) = call(path, &requests, begun(20 << 20));
+            let mut smaller = call(path, &requests, begun(20 << 20));
             assert!(matches!(next(&mut smaller), Some(Ok(_))), "{path}");
             unfinished.clear();
-            let (mut large, _) = call(path, &requests, begun(60 << 20));
+            let mut large = call(path, &requests, begun(60 << 20));
             assert!(next(&mut large).is_none(), "the smaller one has some of it");
             drop(smaller);
             assert!(matches!(next(&mut large), Some(Ok(_))), "{path}");
@@ -315,51 +234,76 @@ mod tests {
 
     #[tokio::test]
     async fn an_unfinished_request_ends_once_others_need_its_memory() {
-        let requests = Requests::default();
-        let (mut first, _) = call(CALL, &requests, begun(60 << 20));
+        let requests = Budget::default().client_requests();
+        let mut first = call(CALL, &requests, begun(60 << 20));
         first.arrival_max = Duration::ZERO;
         assert!(matches!(next(&mut first), Some(Ok(_))));
         assert!(next(&mut first).is_none(), "nobody needs the memory");
-        let (mut second, _) = call(CALL, &requests, begun(60 << 20));
+        let mut second = call(CALL, &requests, begun(60 << 20));
         assert!(next(&mut second).is_none());
-        assert_eq!(next(&mut first), Some(Err(Code::ResourceExhausted)));
+        assert_eq!(first.frame().await.unwrap().unwrap_err().code(), Code::ResourceExhausted);
         drop(first);
         assert!(matches!(next(&mut second), Some(Ok(_))));
     }
 
     #[tokio::test]
     async fn a_request_has_its_memory_until_it_is_handled() {
-        let requests = Requests::default();
-        let (mut stream, reservation) = call(STREAM, &requests, begun(1000));
-        assert!(next(&mut stream).is_some());
-        assert!(reservation.reserved().permit.is_some());
+        let requests = Budget::default().client_requests();
+        let is_held = |pool: &Pool| pool.free() < pool.limit();
+        let mut stream = call(STREAM, &requests, begun(1000));
+        assert!(next(&mut stream).is_some() && is_held(&requests.streams));
         assert!(next(&mut stream).is_none(), "the next request is awaited");
-        assert!(reservation.reserved().permit.is_none());
-        let (mut body, reservation) = call(CALL, &requests, begun(1000));
+        assert!(!is_held(&requests.streams));
+        let mut body = call(CALL, &requests, begun(1000));
+        let of_call = body.memory.clone();
         assert!(next(&mut body).is_some() && next(&mut body).is_none());
         drop(body); // tonic drops it before it calls the handler
-        assert!(reservation.reserved().permit.is_some());
-        drop(reservation);
-        assert!(requests.calls.try_take(REQUESTS_BYTES_MAX / 4 * 3).is_some());
+        assert!(is_held(&requests.calls));
+        drop(of_call);
+        assert!(!is_held(&requests.calls));
+    }
+
+    #[tokio::test]
+    async fn the_largest_anonymous_requests_take_turns_in_the_smallest_broker() {
+        let requests = Budget::new(TOTAL_MIN).client_requests();
+        let send = |_| call_of(Some(CallerKey::Anonymous(None)), CALL, &requests, begun(64 << 20));
+        let mut all: Vec<_> = (0..5).map(send).collect();
+        while !all.is_empty() {
+            let passed: Vec<_> = all.iter_mut().map(next).collect();
+            assert!(matches!(passed[0], Some(Ok(_))) && passed[1..].iter().all(Option::is_none));
+            all.remove(0);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_first_bytes_of_waiting_requests_leave_enough_for_them_to_continue() {
+        let requests = Budget::new(TOTAL_MIN).client_requests();
+        let others = requests.calls.try_take(usize::MAX);
+        let mut first_bytes = begun(16 << 20);
+        first_bytes.resize(1 << 20, 0);
+        let mut all: Vec<_> = (0..24).map(|_| call(CALL, &requests, first_bytes.clone())).collect();
+        all.retain_mut(|body| next(body).is_none());
+        drop(others);
+        assert!(matches!(next(&mut all[0]), Some(Ok(_))), "{} wait", all.len());
     }
 
     #[tokio::test]
     async fn a_request_that_is_too_large_once_decoded_is_refused_before() {
-        let requests = Requests::default();
+        let requests = Budget::default().client_requests();
         let empty_messages = [0x1a, 0].repeat(1 << 20);
         let mut bytes = vec![0];
         bytes.extend((empty_messages.len() as u32).to_be_bytes());
         bytes.extend(empty_messages);
-        let (mut body, _) = call("/weir.v1.Publisher/Publish", &requests, bytes);
+        let mut body = call("/weir.v1.Publisher/Publish", &requests, bytes);
         assert_eq!(next(&mut body), Some(Err(Code::InvalidArgument)));
     }
 
     #[tokio::test]
     async fn the_calls_of_a_principal_that_send_nothing_are_bounded() {
-        let requests = Requests::default();
+        let requests = Budget::default().client_requests();
         let open = |principal: &str| {
-            let (mut body, _) = call(CALL, &requests, Vec::new());
-            body.within_share_of(principal.into());
+            let by = Some(CallerKey::Principal(principal.into()));
+            let mut body = call_of(by, CALL, &requests, Vec::new());
             next(&mut body).unwrap().ok().map(|_| body)
         };
         let mut calls: Vec<_> = std::iter::from_fn(|| open("a")).take(20_000).collect();
@@ -379,8 +323,9 @@ mod tests {
             ("Subscriber/AcknowledgeWithPublish", 34),
             ("Peer/Forward", 64),
         ] {
-            let (path, requests) = (format!("/weir.v1.{method}"), Requests::default());
-            let refusal = |bytes| next(&mut call(&path, &requests, begun(bytes)).0).unwrap().err();
+            let (path, requests) =
+                (format!("/weir.v1.{method}"), Budget::default().client_requests());
+            let refusal = |bytes| next(&mut call(&path, &requests, begun(bytes))).unwrap().err();
             let both = [mib << 20, (mib << 20) + 1].map(refusal);
             assert_eq!(both, [None, Some(Code::InvalidArgument)], "{method}");
         }

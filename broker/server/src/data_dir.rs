@@ -232,6 +232,7 @@ pub struct Opened {
 pub async fn open(
     data: &Path,
     accepted: Option<u64>,
+    memory: room::StoreMemory,
     can_replace: CanReplace,
 ) -> anyhow::Result<Opened> {
     match format(data) {
@@ -250,7 +251,7 @@ pub async fn open(
         let path = path.clone();
         tokio::task::spawn_blocking(move || {
             create(&path).map_err(|e| StoreError::Io(format!("{}: {e}", path.display())))?;
-            RocksStore::open_accepting(&path, accepted)
+            RocksStore::open_within(&path, accepted, memory)
         })
     };
     let damage = match RocksStore::noted_damage(&path) {
@@ -327,6 +328,9 @@ fn remedy(data: &Path) -> String {
 pub async fn watch(store: Weak<RocksStore>, metrics: Arc<Metrics>, can_replace: CanReplace) {
     let mut reported = false;
     while let Some(store) = store.upgrade() {
+        let used = store.memory_used();
+        metrics.memory.used.with_label_values(&["memtables"]).set(used.memtables as i64);
+        metrics.memory.used.with_label_values(&["block_cache"]).set(used.block_cache as i64);
         if let Some(what) = store.damage() {
             if !reported {
                 reported = true;

@@ -12,7 +12,7 @@ mod identity;
 mod issuer_keys;
 mod listen;
 pub mod logging;
-mod memory;
+pub mod memory;
 mod reload;
 mod settings;
 pub mod verify;
@@ -38,6 +38,7 @@ use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::{Broker, MetadataState};
 use weir_core::node::Node;
 use weir_core::storage::StoreError;
+use weir_engine::memory::budget::Budget;
 use weir_engine::metrics::Metrics;
 use weir_engine::runtime::clock::Clock;
 use weir_engine::runtime::driver::{self, Driver};
@@ -50,6 +51,7 @@ use weir_peer::peers::Peers;
 use weir_peer::remote::RemoteBrokers;
 use weir_peer::service::{self, PeerService};
 use weir_store::rocks::RocksStore;
+use weir_store::room::StoreMemory;
 
 /// A broker running in this process.
 pub struct Running {
@@ -86,12 +88,23 @@ pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 }
 
 /// Starts a broker: opens its data, obtains its identity (forming or joining a cluster if
-/// necessary), and serves.
+/// necessary), and serves. Its pools follow [`memory::VARIABLE`], or else the limit of its cgroup.
 pub fn start(config: Config) -> BoxFuture<'static, anyhow::Result<Running>> {
-    Box::pin(open_and_serve(config))
+    Box::pin(async {
+        start_within(config, memory::of_environment().map_err(anyhow::Error::msg)?).await
+    })
 }
 
-async fn open_and_serve(config: Config) -> anyhow::Result<Running> {
+/// As [`start`], for a broker that may use this much memory, in bytes.
+pub fn start_within(
+    config: Config,
+    memory_limit: u64,
+) -> BoxFuture<'static, anyhow::Result<Running>> {
+    memory::report(memory_limit);
+    Box::pin(open_and_serve(config, Budget::new(memory_limit.try_into().unwrap_or(usize::MAX))))
+}
+
+async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Running> {
     let peers = config.peer_list().map_err(anyhow::Error::msg)?;
     prepare(&config)?;
     let shares =
@@ -112,14 +125,18 @@ async fn open_and_serve(config: Config) -> anyhow::Result<Running> {
     let reserve = disk_space::DiskReserve::open(&config.data);
     let (name, data, dialer) = (config.name.clone(), config.data.clone(), ports.dialer.clone());
     let can_replace = identity::others_can_replace(peers.clone(), name, data, dialer.clone());
+    let memory = StoreMemory {
+        memtables: budget.memtables.limit() as u64,
+        block_cache: budget.block_cache.limit(),
+    };
     let data_dir::Opened { store, rebuilt } =
-        data_dir::open(&config.data, config.accept_loss, can_replace.clone()).await?;
+        data_dir::open(&config.data, config.accept_loss, memory, can_replace.clone()).await?;
     let (expected, me) = (expected_cluster_id(&config), own_entry(&config, &ports));
     let formation = Arc::new(identity::open(me.clone(), peers, expected, store.clone(), dialer)?);
     let for_peers = Arc::new(OnceLock::new());
     report_recovery(&store, rebuilt, &metrics);
     let service = PeerService { formation: formation.clone(), context: for_peers.clone() };
-    ports.serve_peers(&config, service, &metrics);
+    ports.serve_peers(&config, service, &metrics, &budget);
     let (identity, known) = formation.establish().await?;
     let broker = BrokerId(identity.broker_id);
     data_dir::record_cluster_id(&config.data, &identity.cluster_id)
@@ -128,9 +145,11 @@ async fn open_and_serve(config: Config) -> anyhow::Result<Running> {
     let weak_store = Arc::downgrade(&store);
     let introductions = Arc::new(Introductions::new(&formation, known));
     let remote = Arc::new(RemoteBrokers::new(formation));
-    let (view, driver) = start_core(&config, &identity, store, &introductions, metrics.clone())?;
+    let (view, driver) =
+        start_core(&config, &budget, &identity, store, &introductions, metrics.clone())?;
     let settings = ports.settings.clone();
-    let engine = Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings);
+    let engine =
+        Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings, budget);
     let api = weir_engine::Broker::new(engine.clone());
     let connector =
         weir_peer::forwarding::connector(view.clone(), remote.clone(), ports.dialer.clone());
@@ -174,7 +193,6 @@ async fn open_and_serve(config: Config) -> anyhow::Result<Running> {
 fn prepare(config: &Config) -> anyhow::Result<()> {
     config.check().map_err(anyhow::Error::msg)?;
     weir_store::processor::check().map_err(anyhow::Error::msg)?;
-    memory::warn_of_low_limit();
     data_dir::create(&config.data)
         .with_context(|| format!("cannot create {}", config.data.display()))?;
     if config.settings.is_some() && data_dir::is_public(&config.data) {
@@ -229,6 +247,7 @@ fn report_recovery(store: &RocksStore, rebuilt: bool, metrics: &Metrics) {
 /// Starts the core and its streams to other brokers.
 fn start_core(
     config: &Config,
+    budget: &Budget,
     identity: &Identity,
     store: Arc<RocksStore>,
     introductions: &Arc<Introductions>,
@@ -236,7 +255,7 @@ fn start_core(
 ) -> anyhow::Result<(Arc<BrokerView>, Driver)> {
     let (broker, cluster_id) = (BrokerId(identity.broker_id), identity.cluster_id.clone());
     let (driver, clock) = (Driver::default(), Clock::new());
-    let core = open_core(config, identity, store.clone(), &clock)?;
+    let core = open_core(config, budget, identity, store.clone(), &clock)?;
     let not_opened =
         core.damaged().keys().copied().filter(|id| core.not_opened(*id).is_some()).collect();
     let to_driver = driver.clone();
@@ -302,12 +321,14 @@ fn spawn_monitors(
 /// the initial metadata.
 fn open_core(
     config: &Config,
+    budget: &Budget,
     identity: &Identity,
     store: Arc<RocksStore>,
     clock: &Clock,
 ) -> anyhow::Result<Node> {
     let feature_level_max = FeatureLevel::new(config.feature_level_max);
-    let limits = Limits { feature_level_max, ..Default::default() };
+    let tail_bytes_max = budget.tails.limit() as u64;
+    let limits = Limits { feature_level_max, tail_bytes_max, ..Default::default() };
     let (id, seed) = (identity.broker_id, uuid::Uuid::new_v4().as_u64_pair().0);
     let mut core = match Node::open(BrokerId(id), store, limits, seed, clock.now()) {
         Err(StoreError::Unsupported(record)) => exit::too_old(record),
@@ -397,7 +418,7 @@ impl Running {
         self.driver.transfer_leadership(group, to);
     }
 
-    /// Stops gracefully: transfers leadership, dismisses the clients, and writes checkpoints.
+    /// Stops gracefully: transfers leadership, closes the connections of clients, and writes checkpoints.
     pub async fn stop(self) {
         for _ in 0..40 {
             self.driver.resign();
@@ -421,19 +442,14 @@ mod tests {
     use tonic::transport::Channel;
     use tonic::{Request, Status};
     use tonic_types::StatusExt as _;
-    use weir_engine::memory::budget::PART_BYTES_MAX;
     use weir_proto::v1;
     use weir_proto::v1::metadata_server::Metadata as _;
 
     impl Running {
         /// Starts a broker alone, for tests of its parts.
         pub(crate) async fn alone(data: &Path) -> Self {
-            let mut arguments =
-                vec!["weir-broker".to_owned(), format!("--data={}", data.display())];
-            arguments.extend(
-                ["client", "peer", "admin", "metrics"].map(|l| format!("--{l}-listen=127.0.0.1:0")),
-            );
-            let running = start(<Config as clap::Parser>::parse_from(arguments)).await.unwrap();
+            let config = weir_harness::broker_config(data, &[]);
+            let running = start_within(config, weir_harness::MEMORY_LIMIT).await.unwrap();
             running.ready().await;
             running
         }
@@ -473,7 +489,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let running = Running::alone(data.path()).await;
         let context = &running.context;
-        let _unread = context.budget().status(Default::default()).try_take(PART_BYTES_MAX).unwrap();
+        let _unread = context.budget().status(Default::default()).try_take(usize::MAX).unwrap();
         let described = context.describe(Request::new(Default::default())).now_or_never();
         assert!(described.is_none(), "it waits for memory");
         let found = context.get(Request::new(Default::default())).now_or_never();

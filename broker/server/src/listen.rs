@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{SetOnce, watch};
+use weir_engine::memory::budget::Budget;
 use weir_engine::metrics::Metrics;
 use weir_engine::{Broker, runtime::exit};
 use weir_grpc::{ForwardedServices, GrpcContext, GrpcServer, Report};
@@ -114,8 +115,9 @@ impl Ports {
         config: &Config,
         service: PeerService,
         metrics: &Arc<Metrics>,
+        budget: &Budget,
     ) {
-        let own = service.routes(metrics);
+        let own = service.routes(metrics, budget);
         let routes = self
             .servers
             .forwarded

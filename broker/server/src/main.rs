@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use tokio::signal::unix::{SignalKind, signal};
 use weir_broker::config::Config;
-use weir_broker::output;
 use weir_broker::output::Unwritten;
 use weir_broker::verify::{self, Verify};
+use weir_broker::{memory, output};
 
 /// jemalloc returns unused memory to the system, unlike the C library's allocator.
 #[cfg(feature = "jemalloc")]
@@ -38,6 +38,11 @@ struct Program {
     /// Listen at [::] in place of 0.0.0.0: on IPv4 and, if the system has it, on IPv6.
     #[arg(long, env = "WEIR_DUAL_STACK")]
     dual_stack: bool,
+    /// Memory that the broker divides among its pools, 512Mi or more. Default: the limit of its
+    /// cgroup, or the memory of the machine. The pools stop growing at 4Gi.
+    #[arg(long, env = memory::VARIABLE, value_name = "SIZE", value_parser = memory::parse)]
+    #[arg(allow_negative_numbers = true)]
+    memory_limit: Option<u64>,
 }
 
 #[derive(Subcommand)]
@@ -72,7 +77,7 @@ fn main() -> ExitCode {
         restart_with_variables(&folder).with_context(|| format!("--variables {}", folder.display()))
     });
     weir_broker::logging::start();
-    let done = loaded.and_then(|()| run(config));
+    let done = loaded.and_then(|()| run(config, program.memory_limit));
     if let Err(error) = &done {
         output::note(verify::Output::Text.error(error));
     }
@@ -95,16 +100,20 @@ fn restart_with_variables(folder: &Path) -> std::io::Result<()> {
     Err(again.args(std::env::args_os().skip(1)).exec())
 }
 
-fn run(config: Config) -> anyhow::Result<()> {
+fn run(config: Config, memory_limit: Option<u64>) -> anyhow::Result<()> {
     let runtime = weir_broker::runtime()?;
-    runtime.block_on(runtime.spawn(serve(config)))?
+    runtime.block_on(runtime.spawn(serve(config, memory_limit)))?
 }
 
-async fn serve(config: Config) -> anyhow::Result<()> {
+async fn serve(config: Config, memory_limit: Option<u64>) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    let starting = match memory_limit {
+        Some(limit) => weir_broker::start_within(config, limit),
+        None => weir_broker::start(config),
+    };
     let running = tokio::select! {
-        running = weir_broker::start(config) => running?,
+        running = starting => running?,
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     };

@@ -1,22 +1,53 @@
-//! Compares the memory limit of the broker's cgroup with what its budgets allow.
+//! Finds the total that a broker divides among its pools: a setting, or the limit of its cgroup.
 
 use std::path::Path;
+use weir_engine::memory::budget::{TOTAL_DEFAULT, TOTAL_MIN};
 
-/// Sum of the budgets that `docs/operations/sizing.md` lists, in MiB.
-const BUDGETS_MIB: u64 = 1_376;
+/// The variable that overrides the limit of the cgroup.
+pub const VARIABLE: &str = "WEIR_MEMORY_LIMIT";
 
-/// Logs a warning if the system may kill the broker before its budgets slow down clients.
-pub(crate) fn warn_of_low_limit() {
-    let membership = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let limit_mib = limit(Path::new("/sys/fs/cgroup"), &membership).map(|bytes| bytes >> 20);
-    if let Some(limit_mib) = limit_mib.filter(|mib| *mib < BUDGETS_MIB) {
-        tracing::warn!(
-            limit_mib,
-            budgets_mib = BUDGETS_MIB,
-            "the memory limit is below the sum of the broker's budgets, so heavy load can get the \
-             broker killed; raise the limit to 2Gi"
-        );
+/// Parses the setting, a size such as `1Gi`.
+pub fn parse(text: &str) -> Result<u64, String> {
+    let bytes = weir_security::quantity::bytes(text)?;
+    if bytes < TOTAL_MIN as u64 {
+        let least = TOTAL_MIN >> 20;
+        return Err(format!(
+            "{text} is too little for the largest requests; use {least}Mi or more"
+        ));
     }
+    Ok(bytes)
+}
+
+/// Returns [`VARIABLE`] if it is set, or else the memory that the system allows, in bytes.
+pub(crate) fn of_environment() -> Result<u64, String> {
+    if let Some(text) = std::env::var_os(VARIABLE) {
+        return parse(&text.to_string_lossy()).map_err(|why| format!("{VARIABLE}: {why}"));
+    }
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let of_cgroup = limit(Path::new("/sys/fs/cgroup"), &read("/proc/self/cgroup"));
+    let lowest = of_cgroup.into_iter().chain(of_machine(&read("/proc/meminfo"))).min();
+    Ok(lowest.unwrap_or(TOTAL_DEFAULT as u64))
+}
+
+/// Logs the limit, with a warning if the system may kill the broker before its pools are full.
+pub(crate) fn report(limit: u64) {
+    let limit_mib = limit >> 20;
+    if limit >= TOTAL_MIN as u64 {
+        return tracing::debug!(limit_mib, "dividing the memory among the pools");
+    }
+    tracing::warn!(
+        limit_mib,
+        "the memory limit is below the sum of the smallest pools, so heavy load can get the broker \
+         killed; raise the limit to {}Mi or more",
+        TOTAL_MIN >> 20
+    );
+}
+
+/// Returns the memory of the machine in bytes.
+fn of_machine(meminfo: &str) -> Option<u64> {
+    let kib =
+        meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;
+    Some(kib.trim().parse::<u64>().ok()? << 10)
 }
 
 /// Returns the lowest limit of a process's cgroup and its ancestors, in bytes. `membership` has
@@ -40,6 +71,18 @@ fn limit(root: &Path, membership: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_total_that_is_too_small_is_refused_with_the_remedy() {
+        assert_eq!(["512Mi", "536870912"].map(parse), [Ok(512 << 20), Ok(512 << 20)]);
+        assert!(parse("511Mi").unwrap_err().ends_with("use 512Mi or more"));
+        assert!(parse("much").unwrap_err().contains("not a size"));
+    }
+
+    #[test]
+    fn the_memory_of_the_machine_is_read_in_kib() {
+        assert_eq!(of_machine("MemTotal:    2048 kB\nMemFree:  1 kB\n"), Some(2 << 20));
+    }
 
     #[test]
     fn the_limit_is_the_lowest_of_a_cgroup_and_its_ancestors_in_both_versions() {

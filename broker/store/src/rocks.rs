@@ -24,14 +24,14 @@ use crate::direct;
 use crate::keys::offsets::OffsetRow;
 use crate::keys::{self, incarnations, log, offsets, state};
 use crate::removal::Removal;
-use crate::room::Sizes;
+use crate::room::{Sizes, StoreMemory};
 use crate::synced::{self, Synced};
 use crate::torn;
 use bytes::Bytes;
 use ends::Ends;
-use options::{database_options, families};
+use options::{LOG, META, OFFSETS, STATE, database_options, families};
 use rocksdb::{
-    BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, DBRecoveryMode, Direction,
+    BottommostLevelCompaction, Cache, ColumnFamily, CompactOptions, DB, DBRecoveryMode, Direction,
     ErrorKind, IteratorMode, LogLevel, ReadOptions, WriteOptions,
 };
 use std::ops::Range;
@@ -42,11 +42,6 @@ use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::incarnation::Incarnation;
 use weir_core::storage::{BatchTime, Checkpoint, Store, StoreError, StoredGroup, WriteOp};
-
-const LOG: &str = "log";
-const OFFSETS: &str = "offsets";
-const STATE: &str = "state";
-const META: &str = "meta";
 
 /// Name of the file that notes damage in a database's folder.
 const DAMAGED: &str = "DAMAGED";
@@ -108,6 +103,15 @@ impl RocksStore {
     /// Opens or creates the database in `path`. If `accepted` is the last synced write, a log that
     /// is damaged or lacks synced writes is accepted, and read as far as possible.
     pub fn open_accepting(path: &Path, accepted: Option<u64>) -> Result<Self, StoreError> {
+        Self::open_within(path, accepted, StoreMemory::default())
+    }
+
+    /// As [`Self::open_accepting`], within limits of memory.
+    pub fn open_within(
+        path: &Path,
+        accepted: Option<u64>,
+        memory: StoreMemory,
+    ) -> Result<Self, StoreError> {
         let failed = |e: std::io::Error| StoreError::Io(format!("{}: {e}", path.display()));
         std::fs::create_dir_all(path).map_err(failed)?;
         let is_there = is_there(path).map_err(failed)?;
@@ -121,14 +125,15 @@ impl RocksStore {
             Self::check_synced(path, mark)?;
         }
         let damage = Self::noted_damage(path);
-        let sizes = Sizes::at(path);
+        let sizes = Sizes::at(path).within(memory.memtables);
         let mut options = database_options(direct::works(path), sizes);
         options.create_if_missing(!is_there);
         if accepts {
             options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
             options.set_track_and_verify_wals_in_manifest(false);
         }
-        let db = DB::open_cf_descriptors(&options, path, families(damage.is_some(), sizes))
+        let cache = Cache::new_hyper_clock_cache(memory.block_cache, 0);
+        let db = DB::open_cf_descriptors(&options, path, families(damage.is_some(), sizes, &cache))
             .map_err(io)?;
         let removal = Removal::of(path).map_err(|e| StoreError::Io(format!("a thread: {e}")))?;
         let mut store = Self::of(db, path, logs, damage);
@@ -149,16 +154,24 @@ impl RocksStore {
         let mut options = database_options(false, sizes);
         options
             .set_info_logger(rocksdb::InfoLogger::new_callback_logger(LogLevel::Fatal, |_, _| {}));
-        let db = DB::open_cf_descriptors_read_only(&options, path, families(true, sizes), false)
-            .map_err(io)?;
+        let cache = Cache::new_hyper_clock_cache(StoreMemory::default().block_cache, 0);
+        let families = families(true, sizes, &cache);
+        let db = DB::open_cf_descriptors_read_only(&options, path, families, false).map_err(io)?;
         let logs = torn::find(path).unwrap_or_default();
         Ok(Self::of(db, path, logs, Self::noted_damage(path)))
     }
 
     fn of(db: DB, path: &Path, logs: torn::Found, damage: Option<String>) -> Self {
         let damage = damage.map_or_else(OnceLock::new, OnceLock::from);
-        let (removal, synced, ends) = Default::default();
-        Self { db, path: path.to_owned(), removal, synced, ends, logs, damage }
+        Self {
+            db,
+            path: path.to_owned(),
+            removal: None,
+            synced: None,
+            ends: Mutex::default(),
+            logs,
+            damage,
+        }
     }
 
     /// Returns the damage that RocksDB found in its own files, now or before this start. Compaction
@@ -216,6 +229,17 @@ impl RocksStore {
     /// Returns the size of the write-ahead log's torn tail that was skipped at opening, in bytes.
     pub fn torn_bytes(&self) -> u64 {
         self.logs.torn_bytes
+    }
+
+    /// Returns the memory that the store uses now.
+    pub fn memory_used(&self) -> StoreMemory {
+        let of = |family, property: &str| {
+            let value = self.db.property_int_value_cf(self.family(family), property);
+            value.ok().flatten().unwrap_or(0)
+        };
+        let memtables = [LOG, OFFSETS, STATE, META].map(|f| of(f, "rocksdb.size-all-mem-tables"));
+        let block_cache = of(LOG, "rocksdb.block-cache-usage") as usize;
+        StoreMemory { memtables: memtables.iter().sum(), block_cache }
     }
 
     fn family(&self, name: &str) -> &ColumnFamily {

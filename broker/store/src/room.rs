@@ -23,6 +23,21 @@ pub fn reserve_of(disk_bytes: u64) -> u64 {
     (disk_bytes / 16).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX)
 }
 
+/// Memory that a store may use, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct StoreMemory {
+    /// Limit for all memtables together. A small disk lowers it.
+    pub memtables: u64,
+    /// Size of the cache of blocks, which the column families share.
+    pub block_cache: usize,
+}
+
+impl Default for StoreMemory {
+    fn default() -> Self {
+        Self { memtables: u64::MAX, block_cache: 64 << 20 }
+    }
+}
+
 /// Sizes of a store, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sizes {
@@ -58,6 +73,15 @@ impl Sizes {
         Self { memtable: reserve / 16, memtables: reserve / 4 * 3, log, small }
     }
 
+    /// Returns these sizes with memtables of at most `bytes` together.
+    pub(crate) fn within(self, bytes: u64) -> Self {
+        Self {
+            memtable: self.memtable.min(bytes / 6),
+            memtables: self.memtables.min(bytes),
+            ..self
+        }
+    }
+
     /// Returns the sizes for the disk that contains a folder, or for a large disk if the size of
     /// the disk is unknown.
     pub(crate) fn at(folder: &Path) -> Self {
@@ -76,6 +100,8 @@ mod tests {
             Sizes::of(1 << 40),
             Sizes { memtable: 16 * mib, memtables: 192 * mib, log: 256 * mib, small: None }
         );
+        let Sizes { memtable, memtables, .. } = Sizes::of(1 << 40).within(48 * mib);
+        assert_eq!([memtable, memtables], [8 * mib, 48 * mib], "little memory lowers them");
         for disk in [0, DISK_BYTES_MIN, 1 << 30, 3 << 30, 4 << 30, u64::MAX] {
             let (sizes, reserve) = (Sizes::of(disk), reserve_of(disk));
             assert!(sizes.memtables + sizes.memtable <= reserve, "{disk}");

@@ -56,6 +56,7 @@ impl Broker {
     /// Returns all metrics in Prometheus' text format. They name topics and subscriptions.
     pub async fn render_metrics(&self, session: &Session) -> Result<String, Error> {
         self.engine.authorize(session, Action::Read, Resource::Metrics)?;
+        self.engine.metrics.memory.set(&self.engine.budget);
         Ok(self.engine.metrics.render(&self.engine.measure().await))
     }
 }

@@ -1,11 +1,13 @@
 //! Decoding of batches for subscriptions that need single records. Decompressed records can be many
 //! times larger than their batch, and larger again as values in memory. The memory is reserved from
-//! one budget of the broker before a batch is decompressed. Long work runs on separate threads, a
+//! one pool of the broker before a batch is decompressed. Long work runs on separate threads, a
 //! few at a time, so that no subscription blocks the threads that all tasks share.
 //!
 //! Memory and work are estimated from the size of a batch, never from the number of records that it
 //! declares.
 
+use super::budget::Budget;
+use super::pool::{Pool, Reservation};
 use crate::runtime::blocking::run_blocking;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -13,11 +15,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weir_records::{self as records, Record, Undecodable};
 
-/// Limit of decoded records in one broker, in bytes.
-pub const UNPACKED_BYTES_MAX: usize = 256 << 20;
-/// Limit of decompressed records in the checks of published batches, in bytes. It is separate,
-/// because subscriptions may hold all of the other memory, and publishers must not wait for them.
-const CHECKED_BYTES_MAX: usize = 2 * records::READ_BYTES_MAX;
 /// Default of [`Unpacker::inline_work_max`]. A step takes about 1 ns.
 const INLINE_WORK_MAX: usize = 1_000_000;
 /// Steps to compress or decompress a byte.
@@ -37,32 +34,18 @@ const HEADERS_A_RECORD: usize = 4;
 /// Decodes batches within a memory budget.
 #[derive(Clone)]
 pub struct Unpacker {
-    /// KiB of [`UNPACKED_BYTES_MAX`]
-    memory: Arc<Semaphore>,
-    /// KiB of [`CHECKED_BYTES_MAX`]
-    checked: Arc<Semaphore>,
+    memory: Pool,
+    checked: Pool,
     /// permits for long work
     turns: Arc<Semaphore>,
     /// work that can take more steps than this runs on a separate thread
     inline_work_max: usize,
 }
 
-impl Default for Unpacker {
-    fn default() -> Self {
-        let turns = std::thread::available_parallelism().map_or(1, |n| (n.get() / 4).max(1));
-        Self {
-            memory: Arc::new(Semaphore::new(UNPACKED_BYTES_MAX / 1024)),
-            checked: Arc::new(Semaphore::new(CHECKED_BYTES_MAX / 1024)),
-            turns: Arc::new(Semaphore::new(turns)),
-            inline_work_max: INLINE_WORK_MAX,
-        }
-    }
-}
-
 /// Memory and work needed to decode a batch.
 #[derive(Clone, Copy, Debug)]
 pub struct Need {
-    kib: u32,
+    memory: usize,
     /// limits of headers and of decompressed bytes
     headers: u64,
     bytes: usize,
@@ -87,7 +70,7 @@ pub struct Unpacked {
     pub records: Result<Vec<Record>, String>,
     /// offset delta of each record of a compacted batch
     deltas: Option<Vec<u32>>,
-    permit: OwnedSemaphorePermit,
+    reservation: Reservation,
 }
 
 impl Unpacked {
@@ -110,13 +93,13 @@ impl Unpacked {
 
     /// Reserved bytes.
     pub fn bytes(&self) -> usize {
-        self.permit.num_permits() * 1024
+        self.reservation.amount()
     }
 
     /// Frees the records on this thread, so that their memory can be reserved again at once.
     pub fn free(mut self) {
         self.records = Ok(Vec::new());
-        drop(self.permit.split(self.permit.num_permits()));
+        self.reservation.shrink_to(0);
     }
 }
 
@@ -126,9 +109,9 @@ impl Drop for Unpacked {
             && let Ok(runtime) = Handle::try_current()
         {
             let records = std::mem::replace(&mut self.records, Ok(Vec::new()));
-            let permit = self.permit.split(self.permit.num_permits());
-            // the memory is free before its permit is
-            runtime.spawn_blocking(move || drop((records, permit)));
+            let reservation = self.reservation.split_off();
+            // the memory is free before its reservation is
+            runtime.spawn_blocking(move || drop((records, reservation)));
         }
     }
 }
@@ -147,17 +130,28 @@ fn decode(batch: &Bytes, need: Need) -> Result<(Vec<Record>, Option<Vec<u32>>), 
 }
 
 impl Need {
-    /// Returns true if the permit covers this need.
-    pub fn fits(&self, permit: &OwnedSemaphorePermit) -> bool {
-        permit.num_permits() >= self.kib as usize
+    /// Returns true if the reservation covers this need.
+    pub fn fits(&self, reservation: &Reservation) -> bool {
+        reservation.covers(self.memory)
     }
 }
 
 impl Unpacker {
+    /// Creates the unpacker of a broker.
+    pub fn new(budget: &Budget) -> Self {
+        let turns = std::thread::available_parallelism().map_or(1, |n| (n.get() / 4).max(1));
+        Self {
+            memory: budget.decoded.clone(),
+            checked: budget.checked.clone(),
+            turns: Arc::new(Semaphore::new(turns)),
+            inline_work_max: INLINE_WORK_MAX,
+        }
+    }
+
     /// Runs all work on separate threads, as on a slow machine.
     #[cfg(test)]
     pub(crate) fn slow() -> Self {
-        Self { inline_work_max: 0, ..Default::default() }
+        Self { inline_work_max: 0, ..Self::new(&Budget::default()) }
     }
 
     /// Estimates memory and work for a batch with a usual number of headers.
@@ -175,27 +169,26 @@ impl Unpacker {
         let headers_max = headers_max(most.records);
         let (bytes, headers) = (most.decompression_bytes, most.headers.min(headers_max));
         let memory = bytes + most.records * size_of::<Record>() + headers * HEADER_BYTES;
-        let kib = memory.min(UNPACKED_BYTES_MAX).div_ceil(1024).max(1) as u32;
         let work = batch.len() / CHECKSUM_BYTES
             + bytes * BYTE_WORK
             + (most.records + headers) * RECORD_WORK;
-        Need { kib, headers: headers_max as u64, bytes, work }
+        Need { memory, headers: headers_max as u64, bytes, work }
     }
 
     /// Reserves memory if it is free now.
-    pub fn try_reserve(&self, need: Need) -> Option<OwnedSemaphorePermit> {
-        self.memory.clone().try_acquire_many_owned(need.kib).ok()
+    pub fn try_reserve(&self, need: Need) -> Option<Reservation> {
+        self.memory.try_take(need.memory)
     }
 
     /// Waits for memory. The caller must not hold any, otherwise two callers could block each
     /// other.
-    pub async fn reserve(&self, need: Need) -> OwnedSemaphorePermit {
-        self.memory.clone().acquire_many_owned(need.kib).await.expect("never closed")
+    pub async fn reserve(&self, need: Need) -> Reservation {
+        self.memory.take(need.memory).await
     }
 
-    /// Returns true if less is free than one batch may need.
+    /// Returns true if less is free than one batch may need, or if somebody waits.
     pub fn is_scarce(&self) -> bool {
-        self.memory.available_permits() * 1024 < records::READ_BYTES_MAX
+        self.memory.free() < records::READ_BYTES_MAX || self.memory.is_wanted()
     }
 
     /// Decodes a batch within reserved memory. Returns the larger need of a batch with unusually
@@ -204,7 +197,7 @@ impl Unpacker {
         &self,
         batch: &Bytes,
         need: Need,
-        permit: OwnedSemaphorePermit,
+        reservation: Reservation,
     ) -> Result<Unpacked, Need> {
         let decode = {
             let batch = batch.clone();
@@ -212,11 +205,13 @@ impl Unpacker {
         };
         let decoded = self.run(need.work, decode).await;
         match decoded {
-            Ok((records, deltas)) => Ok(Unpacked { records: Ok(records), deltas, permit }),
+            Ok((records, deltas)) => Ok(Unpacked { records: Ok(records), deltas, reservation }),
             Err(Undecodable::Headers) if need.headers < records::HEADERS_MAX => {
                 Err(Self::need_max(batch))
             }
-            Err(error) => Ok(Unpacked { records: Err(error.to_string()), deltas: None, permit }),
+            Err(error) => {
+                Ok(Unpacked { records: Err(error.to_string()), deltas: None, reservation })
+            }
         }
     }
 
@@ -248,10 +243,10 @@ impl Unpacker {
         if bytes.max(batch.len() / 8) * BYTE_WORK <= self.inline_work_max {
             return records::check_records(batch);
         }
-        let memory = self.checked.clone().acquire_many_owned(bytes.div_ceil(1024) as u32).await;
+        let memory = if bytes > 0 { Some(self.checked.take(bytes).await) } else { None };
         let batch = batch.clone();
         let check = move || {
-            let _memory = memory.expect("never closed");
+            let _memory = memory;
             records::check_records(&batch)
         };
         self.at_length(check).await
@@ -259,11 +254,10 @@ impl Unpacker {
 
     /// Compresses the records of a batch again, on a separate thread and in the memory of checks.
     pub(crate) async fn repack(&self, batch: &Bytes) -> Result<Bytes, records::NotRepacked> {
-        let kib = (2 * records::repacked_bytes_max(batch)).div_ceil(1024);
-        let memory = self.checked.clone().acquire_many_owned(kib as u32).await;
+        let memory = self.checked.take(2 * records::repacked_bytes_max(batch)).await;
         let batch = batch.clone();
         let repack = move || {
-            let _memory = memory.expect("never closed");
+            let _memory = memory;
             records::repack(&batch)
         };
         self.at_length(repack).await
@@ -320,21 +314,19 @@ mod tests {
         Record { headers: vec![(String::new(), None); count], ..Default::default() }
     }
 
-    /// A batch of 62 bytes that declared 1,000,000 records once reserved the whole budget.
     #[test]
     fn records_that_a_batch_only_declares_need_no_memory() {
         use Compression::*;
         for codec in [None, Gzip, Snappy, Lz4, Zstd] {
             let batch = of_encoded(b"x", codec, 1_000_000).unwrap();
-            assert_eq!(Unpacker::need(&batch).kib, 1, "{codec:?}");
-            assert_eq!(Unpacker::need_max(&batch).kib, 1, "{codec:?}");
+            assert!(Unpacker::need(&batch).memory <= 1024, "{codec:?}");
+            assert!(Unpacker::need_max(&batch).memory <= 1024, "{codec:?}");
         }
     }
 
-    /// Uncompressed batches of any size were once decoded on the threads that all tasks share.
     #[tokio::test]
     async fn a_batch_that_takes_long_to_decode_waits_for_its_turn() {
-        let unpacker = Unpacker::default();
+        let unpacker = Unpacker::new(&Budget::default());
         let turns = unpacker.turns.available_permits() as u32;
         let _others = unpacker.turns.clone().acquire_many_owned(turns).await.unwrap();
         for (records, waits) in [
@@ -350,10 +342,10 @@ mod tests {
         }
     }
 
-    /// Only the number of threads once bounded this memory.
     #[tokio::test]
     async fn long_checks_share_a_bounded_memory_for_which_no_other_check_waits() {
-        let unpacker = Unpacker { turns: Arc::new(Semaphore::new(64)), ..Default::default() };
+        let unpacker =
+            Unpacker { turns: Arc::new(Semaphore::new(64)), ..Unpacker::new(&Budget::default()) };
         let batch = |bytes, codec| {
             let record = Record { value: Some(vec![0; bytes].into()), ..Default::default() };
             encode(&[record], codec, None).unwrap()
@@ -362,14 +354,14 @@ mod tests {
             let checked = tokio::time::timeout(Duration::from_secs(60), unpacker.check(batch));
             checked.await.expect("it has its memory").unwrap();
         };
-        let _subscriptions = unpacker.memory.try_acquire_many((UNPACKED_BYTES_MAX / 1024) as u32);
+        let _subscriptions = unpacker.memory.try_take(usize::MAX).unwrap();
         let large = batch(2 << 20, Compression::Zstd);
         passes(&large).await;
-        let all_but_1_mib = (CHECKED_BYTES_MAX / 1024 - 1024) as u32;
-        let others = unpacker.checked.try_acquire_many(all_but_1_mib).expect("it was returned");
+        let all_but_1_mib = unpacker.checked.limit() - (1 << 20);
+        let others = unpacker.checked.try_take(all_but_1_mib).expect("it was returned");
         let mut waiting = Box::pin(unpacker.check(&large));
         assert!((&mut waiting).now_or_never().is_none());
-        assert_eq!(unpacker.checked.available_permits(), 0, "it waits for the second MiB");
+        assert!(unpacker.checked.is_wanted(), "it waits for the second MiB");
         passes(&batch(100 << 10, Compression::Zstd)).await;
         passes(&batch(8 << 20, Compression::None)).await;
         drop(others);
@@ -378,7 +370,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_memory_of_a_large_batch_is_free_after_its_use() {
-        let unpacker = Unpacker::default();
+        let unpacker = Unpacker::new(&Budget::default());
         let batch = encode(&[with_headers(100_000)], Compression::None, None).unwrap();
         let need = Unpacker::need_max(&batch);
         let unpack = async || {
@@ -388,11 +380,9 @@ mod tests {
         let unpacked = unpack().await;
         assert!(unpacked.bytes() > INLINE_FREED_MAX);
         unpacked.free();
-        assert_eq!(unpacker.memory.available_permits(), UNPACKED_BYTES_MAX / 1024);
+        assert_eq!(unpacker.memory.free(), unpacker.memory.limit());
         drop(unpack().await);
-        let all = unpacker.memory.clone().acquire_many_owned((UNPACKED_BYTES_MAX / 1024) as u32);
-        drop(
-            tokio::time::timeout(Duration::from_secs(60), all).await.expect("it is free").unwrap(),
-        );
+        let all = unpacker.memory.take(usize::MAX);
+        tokio::time::timeout(Duration::from_secs(60), all).await.expect("it is free");
     }
 }

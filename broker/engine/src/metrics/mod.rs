@@ -10,6 +10,7 @@ mod groups;
 mod limits;
 mod listeners;
 pub(crate) mod measure;
+mod memory;
 mod partitions;
 mod series;
 pub(crate) mod status;
@@ -65,6 +66,8 @@ pub struct Metrics {
     pub scheduled_refused: IntCounter,
     /// Quotas and refused push endpoints.
     pub limits: limits::Limits,
+    /// Pools of memory.
+    pub memory: memory::MemoryMetrics,
     /// Requests that are forwarded to leaders.
     pub gateway: GatewayMetrics,
     /// Pushes by subscription and outcome.
@@ -286,6 +289,7 @@ impl Default for Metrics {
                 "Scheduled messages that are due and that their topic refuses; they are retained",
             ),
             pushed: push_counters(&r),
+            memory: memory::MemoryMetrics::new(&r),
             gateway: GatewayMetrics::new(&r),
             limits: limits::Limits::new(&r),
             damage: damage_counters(&r),

@@ -2,7 +2,6 @@
 
 use super::Batch;
 use crate::error::Error;
-use crate::memory::budget::PUBLISHES_BYTES_MAX;
 use crate::publish::forward::{self, Limit};
 use crate::{Broker, Engine, testing};
 use futures::FutureExt as _;
@@ -49,7 +48,8 @@ async fn is_slowed(engine: &Engine, publisher: impl Future<Output = Vec<Result<u
     let stalled = stall(engine).await;
     let mut publisher = Box::pin(unconstrained(publisher));
     assert!((&mut publisher).now_or_never().is_none());
-    let leaves_memory = engine.budget.publishes.try_take(PUBLISHES_BYTES_MAX / 2).is_some();
+    let leaves_memory =
+        engine.budget.publishes.try_take(engine.budget.publishes.limit() / 2).is_some();
     drop(stalled);
     let offsets: Vec<u64> = publisher.await.into_iter().map(Result::unwrap).collect();
     assert!(offsets.into_iter().eq(0..flood().len() as u64));
@@ -119,14 +119,14 @@ async fn a_publisher_that_is_slowed_holds_no_memory() {
     let _stalled = stall(&engine).await;
     let mut slowed = Box::pin(unconstrained(broker.publish(&session, batch(1))));
     assert!((&mut slowed).now_or_never().is_none());
-    assert!(engine.budget.publishes.try_take(PUBLISHES_BYTES_MAX).is_some());
+    assert!(engine.budget.publishes.try_take(usize::MAX).is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_waits_for_memory_does_not_block_the_broker_that_holds_it() {
     let engine = testing::start().await;
     let group = engine.create_topic(1).await[0];
-    let _dead_letters = engine.budget.publishes.take(PUBLISHES_BYTES_MAX).await;
+    let _dead_letters = engine.budget.publishes.take(usize::MAX).await;
     let mut client = Box::pin(engine.reserve(group, usize::MAX));
     assert!((&mut client).now_or_never().is_none());
     assert!(engine.reserve_window(group, 1).now_or_never().is_some());

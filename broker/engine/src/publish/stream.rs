@@ -131,7 +131,6 @@ impl Outcomes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::budget::PART_BYTES_MAX;
     use crate::testing;
 
     #[tokio::test(flavor = "multi_thread")]
@@ -160,7 +159,7 @@ mod tests {
         };
         tokio::time::timeout(Duration::from_secs(60), is_full).await.expect("they are bounded");
         let unread: usize = unread.iter().map(|stream| stream.unread.len()).sum();
-        assert!(unread <= PART_BYTES_MAX / OUTCOME_BYTES, "{unread} refusals");
+        assert!(unread <= engine.budget.outcomes.limit() / OUTCOME_BYTES, "{unread} refusals");
         let other = engine.budget.outcomes(Default::default());
         assert!(other.try_take(OUTCOME_BYTES).is_some(), "another connection can publish");
     }

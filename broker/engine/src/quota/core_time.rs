@@ -4,14 +4,14 @@
 //! The work of each request is timed. A caller that has had more than its share waits before its
 //! next request is queued, and holds nothing that other callers need meanwhile.
 
+use crate::memory::CallerKey;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
-use weir_security::{PrincipalKind, Session};
+use weir_security::Session;
 
 /// A caller may use 1/4 of the time.
 const SHARE: u32 = 4;
@@ -22,12 +22,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Limit of the requests of a caller that are queued, and whose work is not known yet.
 const QUEUED_MAX: usize = 8;
 
-/// A principal. Anonymous callers are distinguished by their addresses.
-type Caller = (Arc<str>, Option<IpAddr>);
-
 /// The accounts of all callers.
 #[derive(Default)]
-pub(crate) struct CoreTime(Mutex<HashMap<Caller, Arc<Account>>>);
+pub(crate) struct CoreTime(Mutex<HashMap<CallerKey, Arc<Account>>>);
 
 /// The time that one caller has used.
 pub(crate) struct Account {
@@ -48,8 +45,7 @@ pub(crate) struct Turn {
 
 impl CoreTime {
     /// Returns the account of a session's caller.
-    pub(crate) fn of(&self, Session { principal, origin, .. }: &Session) -> Arc<Account> {
-        let address = origin.peer.filter(|_| principal.kind == PrincipalKind::Anonymous);
+    pub(crate) fn of(&self, session: &Session) -> Arc<Account> {
         let mut all = self.0.lock();
         if all.len() == all.capacity() {
             let now = Instant::now();
@@ -63,7 +59,7 @@ impl CoreTime {
             queued: Arc::new(Semaphore::new(QUEUED_MAX)),
             paid_at: Mutex::new(Instant::now()),
         };
-        all.entry((principal.name.clone(), address)).or_insert_with(|| new().into()).clone()
+        all.entry(CallerKey::of(session)).or_insert_with(|| new().into()).clone()
     }
 }
 
@@ -107,7 +103,7 @@ mod tests {
     use weir_security::Origin;
 
     fn at(address: u32) -> Session {
-        let peer = Some(IpAddr::V4(address.into()));
+        let peer = Some(std::net::IpAddr::V4(address.into()));
         Session::anonymous(Arc::new(Origin { peer, ..Default::default() }))
     }
 

@@ -3,7 +3,6 @@
 use super::*;
 use crate::Broker;
 use crate::facade::fetch::Position;
-use crate::memory::budget::PUBLISHES_BYTES_MAX;
 use crate::publish::Batch;
 use crate::subscribe::dispatcher::{ToPublish, Update};
 use crate::subscribe::response::Content;
@@ -116,7 +115,7 @@ async fn a_waiting_stream_is_notified_holds_no_budget_and_continues_when_its_quo
     producer.reports_throttling = true;
     tokio::spawn(async move { producer.submit(7, Ok(batch(10_000))).await });
     assert_eq!(outcomes.next().await.unwrap().1.unwrap_err().kind, ErrorKind::Throttled);
-    assert!(broker.budget().publishes.try_take(PUBLISHES_BYTES_MAX).is_some());
+    assert!(broker.budget().publishes.try_take(usize::MAX).is_some());
     settings.send_replace(Arc::new(Settings::open()));
     assert_eq!((outcomes.next().await.unwrap().1.unwrap(), seconds(begun)), (1, 0));
 }

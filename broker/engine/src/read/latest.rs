@@ -7,24 +7,23 @@
 
 use crate::error::{Error, ErrorKind};
 use crate::memory::unpack::{LogRecord, Unpacked, Unpacker};
+use crate::memory::{Pool, Reservation};
 use crate::runtime::view::PartitionReader;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::time::Instant;
 use weir_core::ids::RaftGroupId;
 use weir_core::replica::tail::LogBatch;
 use weir_core::storage::StoreError;
 use weir_records::Keyed;
 
-/// Limit of the keys in all indexes of a broker. Each takes about 30 bytes.
-const KEYS_MAX: usize = 2 << 20;
 /// Time without a lookup after which an index gives way to another one.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-/// Time after which an index that did not fit is built again, even without more room.
+/// Time after which an index that did not fit is built again, even without more memory.
 const REBUILD_AFTER: Duration = Duration::from_secs(600);
 /// Bytes of a log that are read at a time, but at least one batch.
 const STEP_BYTES: usize = if cfg!(test) { 256 } else { 1 << 20 };
@@ -34,8 +33,8 @@ const STEPS_MAX: usize = 4;
 /// The indexes of the partitions in which keys were looked up.
 pub(crate) struct KeyIndexes {
     partitions: Mutex<HashMap<RaftGroupId, Arc<tokio::sync::Mutex<KeyIndex>>>>,
-    /// a permit for each key
-    room: Arc<Semaphore>,
+    /// an item for each key
+    keys: Pool,
     /// a permit for each step
     steps: Semaphore,
     /// SipHash with a secret key, so that publishers cannot make two keys collide
@@ -47,7 +46,7 @@ pub(crate) struct KeyIndexes {
 struct KeyIndex {
     offsets: BTreeMap<u64, u64>,
     end: u64,
-    room: Option<OwnedSemaphorePermit>,
+    reservation: Option<Reservation>,
     used: Option<Instant>,
     /// the number of keys that did not fit, and when
     overflow: Option<(usize, Instant)>,
@@ -62,11 +61,12 @@ struct Search {
     found: Option<u64>,
 }
 
-impl Default for KeyIndexes {
-    fn default() -> Self {
+impl KeyIndexes {
+    /// Creates indexes whose keys come from a pool.
+    pub(crate) fn new(keys: Pool) -> Self {
         Self {
             partitions: Mutex::default(),
-            room: Arc::new(Semaphore::new(KEYS_MAX)),
+            keys,
             steps: Semaphore::new(STEPS_MAX),
             hasher: RandomState::new(),
         }
@@ -185,12 +185,12 @@ impl KeyIndexes {
     /// Returns false if an index has recently overflowed, and would do so again.
     fn may_fit(&self, (keys, overflowed): (usize, Instant)) -> bool {
         self.evict_idle(|_| true);
-        keys <= self.room.available_permits() || overflowed.elapsed() >= REBUILD_AFTER
+        keys <= self.keys.free() || overflowed.elapsed() >= REBUILD_AFTER
     }
 
-    /// Takes the room for one key, if necessary from idle indexes.
-    fn take_room(&self) -> Option<OwnedSemaphorePermit> {
-        let take = || self.room.clone().try_acquire_owned().ok();
+    /// Reserves one key, if necessary from idle indexes.
+    fn reserve_key(&self) -> Option<Reservation> {
+        let take = || self.keys.try_take(1);
         take().or_else(|| {
             self.evict_idle(|_| true);
             take()
@@ -212,14 +212,14 @@ impl KeyIndexes {
 }
 
 impl KeyIndex {
-    /// Sets the offset of a key. Returns false if the key is new and there is no room.
+    /// Sets the offset of a key. Returns false if the key is new and the pool is full.
     fn insert(&mut self, hash: u64, offset: u64, indexes: &KeyIndexes) -> bool {
         if self.offsets.insert(hash, offset).is_some() {
             return true;
         }
-        let Some(more) = indexes.take_room() else { return false };
-        match &mut self.room {
-            Some(room) => room.merge(more),
+        let Some(mut more) = indexes.reserve_key() else { return false };
+        match &mut self.reservation {
+            Some(held) => held.merge(&mut more),
             empty => *empty = Some(more),
         }
         true

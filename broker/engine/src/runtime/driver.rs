@@ -9,6 +9,7 @@ pub(crate) use core_loop::Unthreaded;
 pub use core_loop::{PeerSender, start};
 
 use crate::error::Error;
+use crate::memory::Reservation;
 use crate::quota::core_time::Turn;
 use crate::runtime::exit::fail_stop;
 use core_loop::CoreLoop;
@@ -17,7 +18,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 use std::task::{Context, Poll};
 use std::thread::Thread;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use weir_core::batch::BatchHeader;
 use weir_core::effects::{DiskSpace, Fetch, PeerMessage};
 use weir_core::entry::Control;
@@ -44,12 +45,12 @@ pub struct Append {
 
 /// The right of a batch to be in flight: a part of its partition's window, and its memory.
 pub struct Permit {
-    _window: OwnedSemaphorePermit,
-    _memory: Option<OwnedSemaphorePermit>,
+    _window: Reservation,
+    _memory: Option<Reservation>,
 }
 
 impl Permit {
-    pub(crate) fn new(window: OwnedSemaphorePermit, memory: Option<OwnedSemaphorePermit>) -> Self {
+    pub(crate) fn new(window: Reservation, memory: Option<Reservation>) -> Self {
         Self { _window: window, _memory: memory }
     }
 }

@@ -2,7 +2,8 @@
 //! high watermarks of partitions.
 
 use crate::error::{Error, ErrorKind};
-use crate::memory::budget::{Memory, WINDOW_BYTES};
+use crate::memory::budget::WINDOW_BYTES;
+use crate::memory::{Pool, Rule};
 use crate::read::emptied::EmptiedRuns;
 use crate::runtime::blocking::run_blocking;
 use crate::runtime::clock::Clock;
@@ -155,7 +156,7 @@ struct Slot {
     progress: watch::Sender<Progress>,
     spans: Spans,
     emptied: Arc<EmptiedRuns>,
-    window: Memory,
+    window: Pool,
 }
 
 /// Current state of this broker, as its core has applied it.
@@ -348,9 +349,11 @@ impl BrokerView {
 
     /// The window of a partition; see `admission.rs`. Without a replica here it is a new one,
     /// because the core refuses the batch anyway.
-    pub(crate) fn window(&self, group: RaftGroupId) -> Memory {
+    pub(crate) fn window(&self, group: RaftGroupId) -> Pool {
         let partitions = self.partitions.read();
-        partitions.get(&group).map_or_else(|| Memory::new(WINDOW_BYTES), |slot| slot.window.clone())
+        partitions
+            .get(&group)
+            .map_or_else(|| Pool::of_bytes(WINDOW_BYTES, Rule::InOrder), |slot| slot.window.clone())
     }
 
     /// Start of the log of a partition; 0 if it has no replica here.
@@ -425,7 +428,7 @@ impl BrokerView {
                     progress,
                     spans: Spans::default(),
                     emptied: Arc::default(),
-                    window: Memory::new(WINDOW_BYTES),
+                    window: Pool::of_bytes(WINDOW_BYTES, Rule::InOrder),
                 };
                 partitions.insert(group, slot)
             }

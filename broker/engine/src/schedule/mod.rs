@@ -416,7 +416,6 @@ impl Scheduler {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::budget::PART_BYTES_MAX;
     use crate::publish::forward::{self, Limit};
     use crate::quota::Demand;
     use crate::runtime::driver::Applied;
@@ -565,7 +564,7 @@ mod tests {
         let schedules = Schedules::new(engine.clone());
         tokio::spawn(schedules.clone().supervise());
         engine.create_topic(last + 1).await;
-        let _others = engine.budget.scheduled.take(PART_BYTES_MAX).await;
+        let _others = engine.budget.scheduled.take(usize::MAX).await;
         for partition in 0..last {
             schedule(&schedules, partition, 0).await;
         }

@@ -6,11 +6,10 @@ use super::portion::{Batch, Portion, pack};
 use super::{BATCH_MAX, READ_BYTES, Scheduler, TAKEN_MAX};
 use crate::engine::Found;
 use crate::error::{Error, ErrorKind};
-use crate::memory::budget;
+use crate::memory::Reservation;
 use crate::publish::forward::{self, Limit};
 use crate::runtime::view::PartitionReader;
 use std::collections::VecDeque;
-use tokio::sync::OwnedSemaphorePermit;
 use weir_core::machine::partition::cursor::{OffsetRange, PublishIntent};
 use weir_core::machine::partition::producer::sequence_add;
 use weir_records::{self as records, Compression, Stamp};
@@ -116,7 +115,7 @@ impl Scheduler {
     async fn read_portion(
         &mut self,
         log: &PartitionReader,
-    ) -> Result<(Portion, OwnedSemaphorePermit), Error> {
+    ) -> Result<(Portion, Reservation), Error> {
         let (count, bytes_max) = match self.work.planned {
             0 => (self.examined_max.min(self.work.offsets.len()), PORTION_BYTES_MAX),
             planned => (planned, usize::MAX), // one batch, which must be repeated as a whole
@@ -128,7 +127,7 @@ impl Scheduler {
             let portion = self.fetch(log, &offsets, bytes_max).await?;
             let bytes = 2 * portion.bytes();
             if bytes <= reserved {
-                budget::shrink(&mut memory, bytes);
+                memory.shrink_to(bytes);
                 // the next portion is probably of a similar size; the rest would be read in vain
                 self.examined_max =
                     if portion.end() < count { 2 * portion.end() } else { TAKEN_MAX };

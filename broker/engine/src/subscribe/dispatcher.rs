@@ -675,7 +675,6 @@ impl Dispatcher {
 mod tests {
     use super::consumers::CONSUMERS_MAX;
     use super::*;
-    use crate::memory::budget::PUBLISHES_BYTES_MAX;
     use crate::subscribe::{Permitted, Subscriptions};
     use crate::testing;
     use weir_core::delivery::Mode;
@@ -749,7 +748,7 @@ mod tests {
             }
         }
         subscriptions.engine.publish_value("b").await;
-        let publishers = subscriptions.engine.budget.publishes.take(PUBLISHES_BYTES_MAX).await;
+        let publishers = subscriptions.engine.budget.publishes.take(usize::MAX).await;
         let (caller, place) = (subscriptions.clone(), partition.clone());
         let published = tokio::spawn(async move {
             let result = |reply| ConsumerCommand::AcknowledgeWithPublish {

@@ -60,7 +60,14 @@ pub(crate) async fn simulate(
             core.turn();
         }
     });
-    let mut engine = Engine::new(view, driver, metrics, Arc::new(Alone), super::open_settings());
+    let mut engine = Engine::new(
+        view,
+        driver,
+        metrics,
+        Arc::new(Alone),
+        super::open_settings(),
+        Default::default(),
+    );
     if is_slow {
         engine.unpacker = Unpacker::slow();
     }

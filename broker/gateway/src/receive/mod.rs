@@ -7,7 +7,6 @@ mod shares;
 pub use attachment::ReceiveSpec;
 pub use shares::Credit;
 
-use crate::allowance::Taken;
 use crate::gateway::Gateway;
 use crate::links::{Caller, is_passing, once_known, unreachable};
 use crate::received::{Received, Source, is_gone};
@@ -25,6 +24,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use weir_client::follow::{self, BACKOFF_MAX};
 use weir_engine::error::Error;
+use weir_engine::memory::Reservation;
 use weir_engine::memory::budget::Answers;
 use weir_engine::model::Lease;
 use weir_engine::subscribe::SubscriptionPartition;
@@ -164,7 +164,7 @@ impl Shared {
     async fn run(
         self: Arc<Self>,
         first: Vec<(Arc<Source>, Option<Attachment>)>,
-        mut reserved: Taken,
+        mut reserved: Reservation,
     ) {
         let mut open: HashSet<Key> = first.iter().map(|(source, _)| key(&source.place)).collect();
         let mut all: FuturesUnordered<_> =

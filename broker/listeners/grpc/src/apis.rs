@@ -25,7 +25,8 @@ pub(crate) struct Mounted {
 impl Mounted {
     pub(crate) fn new(broker: &Broker, foreign: ForeignApi) -> Self {
         let ForeignApi { api, routes, descriptors, method } = foreign;
-        let layer = CallLayer::new(routes.prepare(), broker.metrics(), &broker.budget().requests);
+        let layer =
+            CallLayer::new(routes.prepare(), broker.metrics(), &broker.budget().client_requests());
         Self { api, method, services: layer.described_by(descriptors) }
     }
 }

@@ -46,9 +46,8 @@ impl ForwardedServices {
 
     /// Begins to serve calls.
     pub fn start(&self, context: &GrpcContext) {
-        // A budget of their own: the requests of this broker's clients may wait for the sender, and
-        // those of Raft must not wait for clients.
-        let (metrics, requests) = (context.metrics(), &Default::default());
+        let metrics = context.metrics();
+        let requests = &context.budget().forwarded_requests();
         let limit = weir_proto::MESSAGE_BYTES_MAX;
         let publisher = v1::publisher_server::PublisherServer::new(context.clone())
             .max_decoding_message_size(limit);

@@ -16,8 +16,8 @@ use tonic::server::NamedService;
 use tower::{Service, ServiceExt as _};
 use weir_engine::Broker;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::memory::{CallerKey, Pool, Rule};
 use weir_engine::model::BrokerId;
-use weir_gateway::Allowance;
 use weir_proto::{RELAY_TO, REPORT_THROTTLING};
 use weir_rpc::forwarded::Connector;
 use weir_rpc::status::{self, OrStatus as _};
@@ -35,13 +35,13 @@ const OF_LEADERS: [&str; 6] =
 pub(crate) struct Relay {
     broker: Broker,
     connector: Connector,
-    calls: Allowance,
+    calls: Pool,
 }
 
 impl Relay {
     pub(crate) fn new(broker: Broker, connector: Connector) -> Self {
         let refusal = "this broker relays too many calls; retry, or connect to the leader";
-        Self { broker, connector, calls: Allowance::new(CALLS_MAX, refusal) }
+        Self { broker, connector, calls: Pool::of_items(CALLS_MAX, Rule::Shared(refusal)) }
     }
 
     async fn call(self, to: HeaderValue, request: Request<Body>) -> Result<Response<Body>, Status> {
@@ -49,7 +49,7 @@ impl Relay {
         let to = broker_id(&to).or_status()?;
         let missing = || Error::new(ErrorKind::Unauthenticated, "the call has no session");
         let session: Session = parts.extensions.remove().ok_or_else(missing).or_status()?;
-        let place = self.calls.take(&session.principal.name, 1).or_status()?;
+        let place = self.calls.take_for(CallerKey::of(&session), 1).or_status()?;
         let leader = (self.connector)(to, &session).or_status()?;
         let mut relayed = Request::new(body);
         *relayed.uri_mut() = parts.uri;

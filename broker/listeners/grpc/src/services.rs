@@ -36,7 +36,7 @@ impl GrpcContext {
         let (_, health) = tonic_health::server::health_reporter();
         let limit = weir_proto::MESSAGE_BYTES_MAX;
         let (c, metrics, requests) =
-            (|| context.clone(), context.metrics(), &context.budget().requests);
+            (|| context.clone(), context.metrics(), &context.budget().client_requests());
         let publisher = v1::publisher_server::PublisherServer::new(c());
         let subscriber = v1::subscriber_server::SubscriberServer::new(c());
         let requester = v1::requester_server::RequesterServer::new(c());
@@ -94,8 +94,8 @@ impl GrpcContext {
     /// Builds the services of the admin listener.
     pub fn admin_services(&self) -> Result<Routes, Error> {
         let (_, health) = tonic_health::server::health_reporter();
-        // a budget of its own, so that clients cannot keep the operator from revoking them
-        let (metrics, requests) = (self.metrics(), &Default::default());
+        let metrics = self.metrics();
+        let requests = &self.budget().admin_requests();
         let admin = v1::admin_server::AdminServer::new(self.clone());
         let access = v1::access_server::AccessServer::new(self.clone());
         let security = v1::security_server::SecurityServer::new(self.clone());

@@ -2,7 +2,7 @@
 //! translated here, because they depend on the caller's namespace and listener.
 
 use crate::codec::{NodeEndpoint, Text, Uuid};
-use crate::memory::{ANONYMOUS_AT, Charge, Reservation};
+use crate::memory::Charge;
 use futures::future::BoxFuture;
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
@@ -10,10 +10,11 @@ use tokio_util::sync::CancellationToken;
 use weir_engine::Broker;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::cluster::ClusterView;
+use weir_engine::memory::CallerKey;
 use weir_engine::memory::budget::{Answers, Connection};
 use weir_engine::model::{BrokerId, Topic};
 use weir_engine::names::check_not_internal;
-use weir_security::{PrincipalKind, Session};
+use weir_security::Session;
 
 /// Longest name of a topic in Kafka, in bytes.
 pub(crate) const NAME_BYTES_MAX: usize = 249;
@@ -38,7 +39,6 @@ pub(crate) struct RequestContext {
     /// answer is charged as metadata.
     pub(crate) held: Vec<Charge>,
     id_prefix: OnceLock<[u8; 8]>,
-    anonymous_name: OnceLock<Arc<str>>,
 }
 
 /// The result of a handler. A response converts into [`Reply::Now`].
@@ -104,18 +104,16 @@ impl RequestContext {
         session: Session,
         stop: CancellationToken,
     ) -> Self {
-        let (version, frame_bytes, client_id, held, id_prefix, anonymous_name) = Default::default();
         Self {
             broker,
             connection,
             session,
-            version,
-            frame_bytes,
-            client_id,
+            version: 0,
+            frame_bytes: 0,
+            client_id: Text::default(),
             stop,
-            held,
-            id_prefix,
-            anonymous_name,
+            held: Vec::new(),
+            id_prefix: OnceLock::new(),
         }
     }
 
@@ -185,22 +183,26 @@ impl RequestContext {
         })
     }
 
-    /// Returns the name of the caller's share of memory. Each anonymous address has its own.
-    pub(crate) fn caller(&self) -> Arc<str> {
-        let Session { principal, origin, .. } = &self.session;
-        match origin.peer.filter(|_| principal.kind == PrincipalKind::Anonymous) {
-            Some(ip) => self.anonymous_name.get_or_init(|| format!("{ANONYMOUS_AT}{ip}").into()),
-            None => &principal.name,
-        }
-        .clone()
+    /// Takes the memory of a response, if the common pool or the caller's share has it now.
+    fn try_charge(&self, spare: &Answers, bytes: usize) -> Option<Charge> {
+        spare.try_take(bytes).map(Charge::Common).or_else(|| {
+            let requests = &self.broker.budget().client_streams;
+            requests.take_for(CallerKey::of(&self.session), bytes).ok().map(Charge::Own)
+        })
     }
 
-    /// Takes the memory of an answer, if the common budget or the caller's share has it now.
-    pub(crate) fn try_charge(&self, common: &Answers, bytes: usize) -> Option<Charge> {
-        common.try_take_spare(bytes).map(Charge::Common).or_else(|| {
-            let mut own = Reservation::new(&self.broker, Some(self.caller()), true);
-            own.try_add(bytes).then_some(Charge::Own(own))
-        })
+    /// Waits for the memory of outcomes, in the common pool or in the caller's share.
+    pub(crate) async fn charge_outcomes(&self, bytes: usize) -> Charge {
+        let budget = self.broker.budget();
+        let spare = budget.outcomes(self.connection.clone()).spare();
+        let own = || budget.client_streams.empty(Some(CallerKey::of(&self.session)));
+        // the frame may hold two thirds of that pool, and the request must not wait for itself
+        let own_bytes = bytes.min(budget.client_streams.limit() / 4);
+        tokio::select! {
+            biased;
+            held = spare.take(bytes) => Charge::Common(held),
+            reservation = async { own().grown_to(own_bytes).await } => Charge::Own(reservation),
+        }
     }
 
     /// Replaces `held` by the memory of an answer that has grown to `bytes`. Returns false if
@@ -210,7 +212,8 @@ impl RequestContext {
             return true;
         }
         *held = None; // only a connection that holds nothing can have any size
-        *held = self.try_charge(&self.broker.budget().metadata(self.connection.clone()), bytes);
+        let spare = self.broker.budget().metadata(self.connection.clone()).spare();
+        *held = self.try_charge(&spare, bytes);
         held.is_some()
     }
 

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 use weir_engine::facade::log::OpenLog;
+use weir_engine::memory::CallerKey;
 use weir_engine::memory::budget::Held;
 use weir_engine::model::LogBatch;
 
@@ -76,7 +77,9 @@ pub(crate) async fn fetch(
     let deadline = Instant::now() + wait;
     let quota_bytes_max = cx.broker.admit_reads(&cx.session).await;
     let has_topic_ids = cx.version >= TOPIC_IDS_FROM;
-    let mut session = match sessions.resume(&cx.session.principal, kept, &request, has_topic_ids) {
+    let reserve =
+        |count| cx.broker.budget().fetch_sessions.take_for(CallerKey::of(&cx.session), count).ok();
+    let mut session = match sessions.resume(reserve, kept, &request, has_topic_ids) {
         Ok(session) => session,
         Err(error_code) => return Ok(FetchResponse { error_code, ..Default::default() }),
     };
@@ -208,7 +211,7 @@ async fn read_within(partitions: &mut Partitions<'_>, bytes_max: usize) -> usize
                 let bytes: usize = batches.iter().map(|batch| batch.data.len()).sum();
                 if total == 0 || bytes <= limit {
                     partition.batches = batches;
-                    total = total + bytes;
+                    total += bytes;
                 } else {
                     dropped += bytes;
                 }

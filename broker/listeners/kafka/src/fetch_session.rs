@@ -10,39 +10,19 @@ use crate::limits::PARTITIONS_MAX;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Weak};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use weir_security::{Principal, PrincipalKind};
+use weir_engine::memory::Reservation;
 
-/// Limit of the partitions in all sessions of a broker. Each takes about 600 bytes. Further clients
-/// fetch without a session.
-const ALL_PARTITIONS_MAX: usize = 200_000;
-/// Limit of those of one principal. Anonymous callers cannot be distinguished, and have none.
-const SHARE_MAX: usize = ALL_PARTITIONS_MAX / 4;
 /// Epoch of a request that begins a session.
 const INITIAL: i32 = 0;
 /// Epoch of a request without a session. It also ends the session that it names.
 const FINAL: i32 = -1;
 
-/// The part of a session in the capacity of the broker, and in the share of its principal.
-type Permits = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
-
 /// What the sessions of all connections share.
+#[derive(Default)]
 pub(crate) struct Sessions {
-    capacity: Arc<Semaphore>,
-    /// what remains of the share of each principal that has a session
-    shares: Mutex<HashMap<Arc<str>, Weak<Semaphore>>>,
     last_id: AtomicU32,
-}
-
-impl Default for Sessions {
-    fn default() -> Self {
-        let capacity = Arc::new(Semaphore::new(ALL_PARTITIONS_MAX));
-        Self { capacity, shares: Mutex::default(), last_id: AtomicU32::default() }
-    }
 }
 
 /// A partition as the client names it. A version has either the name or the id of the topic.
@@ -74,15 +54,16 @@ pub(crate) struct FetchSession {
     dirty: HashSet<Key>,
     changes: FuturesUnordered<BoxFuture<'static, Key>>,
     last_rank: u64,
-    permits: Option<Permits>,
+    reservation: Option<Reservation>,
 }
 
 impl Sessions {
     /// Returns the session of a request, with its changes applied. `kept` is the session of the
-    /// connection, to which the caller returns the result if that has an id.
+    /// connection, to which the caller returns the result if that has an id. `reserve` takes the
+    /// memory for a number of partitions.
     pub(crate) fn resume(
         &self,
-        by: &Principal,
+        reserve: impl Fn(usize) -> Option<Reservation>,
         kept: &mut Option<FetchSession>,
         request: &FetchRequest,
         has_topic_ids: bool,
@@ -91,7 +72,7 @@ impl Sessions {
             kept.take_if(|kept| epoch == INITIAL || kept.id == request.session_id);
             let mut session = FetchSession { has_topic_ids, epoch: 1, ..Default::default() };
             session.apply(request);
-            if epoch == INITIAL && self.reserve(by, &mut session) {
+            if epoch == INITIAL && session.fits(reserve) {
                 let number = self.last_id.fetch_add(1, Ordering::Relaxed) % i32::MAX as u32;
                 session.id = number as i32 + 1;
             }
@@ -107,38 +88,22 @@ impl Sessions {
         let mut session = kept.take().expect("it was found");
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
         session.apply(request);
-        self.reserve(by, &mut session).then_some(session).ok_or(Code::FETCH_SESSION_ID_NOT_FOUND)
-    }
-
-    fn reserve(&self, by: &Principal, session: &mut FetchSession) -> bool {
-        // The maps keep their memory when partitions are removed, so the permits never shrink.
-        let count = session.partitions.len();
-        if session.permits.as_ref().is_none_or(|(all, _)| all.num_permits() < count) {
-            session.permits = None;
-            session.permits = self.take_permits(by, count as u32);
-        }
-        session.permits.is_some() && count <= PARTITIONS_MAX
-    }
-
-    fn take_permits(&self, by: &Principal, count: u32) -> Option<Permits> {
-        let take = |of: Arc<Semaphore>| of.try_acquire_many_owned(count).ok();
-        let share =
-            if by.kind == PrincipalKind::Anonymous { None } else { Some(take(self.share(by))?) };
-        Some((take(self.capacity.clone())?, share))
-    }
-
-    fn share(&self, of: &Principal) -> Arc<Semaphore> {
-        let mut shares = self.shares.lock();
-        shares.get(&of.name).and_then(Weak::upgrade).unwrap_or_else(|| {
-            shares.retain(|_, share| share.strong_count() > 0);
-            let share = Arc::new(Semaphore::new(SHARE_MAX));
-            shares.insert(of.name.clone(), Arc::downgrade(&share));
-            share
-        })
+        session.fits(reserve).then_some(session).ok_or(Code::FETCH_SESSION_ID_NOT_FOUND)
     }
 }
 
 impl FetchSession {
+    /// Reserves the memory of its partitions. Returns false if the session cannot be kept.
+    fn fits(&mut self, reserve: impl Fn(usize) -> Option<Reservation>) -> bool {
+        // The maps keep their memory when partitions are removed, so the reservation never shrinks.
+        let count = self.partitions.len();
+        if self.reservation.as_ref().is_none_or(|held| !held.covers(count)) {
+            self.reservation = None;
+            self.reservation = reserve(count);
+        }
+        self.reservation.is_some() && count <= PARTITIONS_MAX
+    }
+
     fn apply(&mut self, request: &FetchRequest) {
         for forgotten in &request.forgotten_topics_data {
             for &partition in &forgotten.partitions {
@@ -236,6 +201,8 @@ impl FetchSession {
 mod tests {
     use super::*;
     use crate::codec::{FetchTopic, ForgottenTopic};
+    use weir_engine::memory::budget::Budget;
+    use weir_engine::memory::{CallerKey, Pool, Rule};
 
     fn request(session: (i32, i32), partitions: std::ops::Range<i32>) -> FetchRequest {
         let wanted = |partition| FetchPartition { partition, ..Default::default() };
@@ -245,30 +212,28 @@ mod tests {
         FetchRequest { session_id, session_epoch, topics: vec![topic], ..Default::default() }
     }
 
-    fn anonymous() -> Principal {
-        Principal::new(PrincipalKind::Anonymous, "anonymous")
-    }
-
     #[test]
-    fn one_principal_leaves_capacity_for_the_sessions_of_others() {
+    fn one_principal_leaves_memory_for_the_sessions_of_others() {
         let (sessions, large) = (Sessions::default(), request((0, 0), 0..20_000));
-        let begin = |by: &Principal| sessions.resume(by, &mut None, &large, true).unwrap();
-        let [greedy, other] = ["a", "b"].map(|name| Principal::new(PrincipalKind::User, name));
-        let all = [&greedy, &greedy, &greedy, &other].map(begin);
+        let pool = Pool::of_items(85_000, Rule::Shared(""));
+        let begin = |name: &str| {
+            let reserve = |count| pool.take_for(CallerKey::Principal(name.into()), count).ok();
+            sessions.resume(reserve, &mut None, &large, true).unwrap()
+        };
+        let all = ["greedy", "greedy", "greedy", "other"].map(begin);
         assert_eq!(all.each_ref().map(|session| session.id), [1, 2, 0, 3]);
         drop(all);
-        assert_eq!(begin(&greedy).id, 4);
-        assert_eq!(sessions.shares.lock().len(), 1);
+        assert_eq!(begin("greedy").id, 4);
     }
 
     #[test]
-    fn a_broker_without_capacity_answers_without_a_session_until_another_one_ends() {
-        let sessions = Sessions { capacity: Arc::new(Semaphore::new(5)), ..Default::default() };
-        let begin =
-            || sessions.resume(&anonymous(), &mut None, &request((0, 0), 0..3), true).unwrap();
+    fn a_broker_without_memory_responds_without_a_session_until_another_one_ends() {
+        let (sessions, pool) = (Sessions::default(), Pool::of_items(5, Rule::InOrder));
+        let reserve = |count| pool.try_take(count);
+        let begin = || sessions.resume(reserve, &mut None, &request((0, 0), 0..3), true).unwrap();
         let first = begin();
         assert_eq!((first.id, begin().id), (1, 0));
-        let grown = sessions.resume(&anonymous(), &mut Some(first), &request((1, 1), 3..6), true);
+        let grown = sessions.resume(reserve, &mut Some(first), &request((1, 1), 3..6), true);
         assert_eq!(grown.err(), Some(Code::FETCH_SESSION_ID_NOT_FOUND));
         assert_eq!(begin().id, 2);
     }
@@ -276,11 +241,13 @@ mod tests {
     #[test]
     fn forgotten_partitions_that_never_change_do_not_accumulate() {
         let (sessions, mut kept) = (Sessions::default(), None);
+        let budget = Budget::default();
+        let reserve = |count| budget.fetch_sessions.try_take(count);
         for epoch in 0..100 {
             let mut next = request((1, epoch), epoch..epoch + 1);
             let forgotten = ForgottenTopic { partitions: vec![epoch - 1], ..Default::default() };
             next.forgotten_topics_data.push(forgotten);
-            let mut session = sessions.resume(&anonymous(), &mut kept, &next, true).unwrap();
+            let mut session = sessions.resume(reserve, &mut kept, &next, true).unwrap();
             for (_, key, _) in session.take_dirty() {
                 session.watch(&key, std::future::pending());
             }

@@ -3,11 +3,10 @@
 use crate::codec::*;
 use crate::context::{Reply, RequestContext};
 use crate::limits::check_partitions;
-use crate::memory::RETRY;
 use crate::partition::{self, leader_hint, throttle_time};
 use bytes::Bytes;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 use weir_engine::error::{Error, ErrorKind, Retry};
 use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::model::{BatchError, BatchHeader};
@@ -44,15 +43,12 @@ pub(crate) async fn produce(
         _ => Some(Code::INVALID_REQUIRED_ACKS),
     };
     let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    let outcomes = cx.broker.budget().outcomes(cx.connection.clone());
     let deadline = Instant::now() + SUBMITTED_WITHIN;
     let may_expire = request.acks != 0;
-    let charge = loop {
-        match cx.try_charge(&outcomes, count * OUTCOME_BYTES) {
-            Some(charge) => break charge,
-            None if !may_expire || Instant::now() < deadline => sleep(RETRY).await,
-            None => return overdue(cx),
-        }
+    let charge = tokio::select! {
+        biased;
+        charge = cx.charge_outcomes(count * OUTCOME_BYTES) => charge,
+        () = sleep_until(deadline), if may_expire => return overdue(cx),
     };
     cx.held.push(charge);
     let mut sent: Vec<Sent> = Vec::with_capacity(count);

@@ -8,13 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_engine::error::{Error, ErrorKind, Retry};
-use weir_gateway::{AckId, Allowance, Gateway, Settlement, Taken};
+use weir_engine::memory::Reservation;
+use weir_gateway::{AckId, Gateway, Settlement};
 use weir_security::Session;
 
 /// Limit of the filters that are remembered for a client.
 pub(crate) const FILTERS_MAX: usize = 256;
-/// Limit of the renewed leases of a broker, which principals share. Each takes about 200 bytes.
-const LEASES_MAX: usize = 1 << 18;
 /// Limit of the renewed leases of a client. Clients hold 1,024 by default.
 const CLIENT_LEASES_MAX: usize = 8_192;
 /// Age at which a lease is no longer renewed, because its handler is probably stuck.
@@ -39,7 +38,7 @@ struct RenewedLease {
     renewed: Instant,
     is_being_renewed: bool,
     /// shared by the leases of one answer
-    _places: Arc<Taken>,
+    _places: Arc<Reservation>,
 }
 
 #[derive(Default)]
@@ -57,10 +56,9 @@ struct Client {
 type Settlements = HashMap<(Arc<str>, u64, u32), Vec<(AckId, Settlement)>>;
 
 /// The table of clients. Clones share it.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Clients {
     table: Arc<Mutex<HashMap<ClientKey, Client>>>,
-    places: Allowance,
 }
 
 /// Keeps a client attached until it is dropped.
@@ -74,7 +72,7 @@ impl Drop for Attachment {
 }
 
 /// A reservation for the leases of one response.
-pub(crate) struct Renewal(Clients, ClientKey, Taken);
+pub(crate) struct Renewal(Clients, ClientKey, Reservation);
 
 impl Renewal {
     /// Renews leases that have just begun, until they are settled.
@@ -136,10 +134,6 @@ impl Client {
 }
 
 impl Clients {
-    pub(crate) fn new() -> Self {
-        Self { table: Arc::default(), places: Allowance::new(LEASES_MAX, FULL) }
-    }
-
     fn table(&self) -> MutexGuard<'_, HashMap<ClientKey, Client>> {
         self.table.lock()
     }
@@ -185,12 +179,11 @@ impl Clients {
         self.table().values().any(|client| client.filters.get(&subscription) == Some(&selector))
     }
 
-    /// Reserves places for leases. Fails with `Overloaded` at the limit of the client or the broker.
-    pub(crate) fn reserve(&self, key: ClientKey, count: usize) -> Result<Renewal, Error> {
-        if self.with(&key, |client| client.leases.len() + count > CLIENT_LEASES_MAX) {
+    /// Reserves places for leases. Fails with `Overloaded` at the limit of the client.
+    pub(crate) fn reserve(&self, key: ClientKey, places: Reservation) -> Result<Renewal, Error> {
+        if self.with(&key, |client| client.leases.len() + places.amount() > CLIENT_LEASES_MAX) {
             return Err(Error::new(ErrorKind::Overloaded, FULL));
         }
-        let places = self.places.take(&key.principal, count)?;
         Ok(Renewal(self.clone(), key, places))
     }
 
@@ -241,12 +234,16 @@ impl Clients {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weir_engine::memory::{CallerKey, budget::Budget};
 
     #[test]
     fn the_clients_of_one_principal_leave_places_for_the_leases_of_another() {
-        let clients = Clients::new();
+        let clients = Clients::default();
+        let pool = &Budget::default().renewed_leases;
         let reserve = |name: &str, id| {
-            clients.reserve(ClientKey { principal: name.into(), id }, CLIENT_LEASES_MAX).ok()
+            let places =
+                pool.take_for(CallerKey::Principal(name.into()), CLIENT_LEASES_MAX).ok()?;
+            clients.reserve(ClientKey { principal: name.into(), id }, places).ok()
         };
         let held: Vec<_> = (0..99).filter_map(|id| reserve("a", id)).collect();
         assert!(held.len() < 99 && reserve("b", 0).is_some());

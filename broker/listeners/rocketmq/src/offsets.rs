@@ -132,7 +132,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_costly_selector_waits_for_long_work_even_if_that_was_cancelled() {
-        let unpacker = Unpacker::default();
+        let unpacker = Unpacker::new(&Default::default());
         let mut turns: Vec<_> = (0..64).map_while(|_| unpacker.turn().now_or_never()).collect();
         turns.pop();
         let (end, ended) = std::sync::mpsc::channel::<()>();

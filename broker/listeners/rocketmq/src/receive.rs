@@ -9,6 +9,7 @@ use crate::{filter, message, time};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_engine::error::Error;
+use weir_engine::memory::CallerKey;
 use weir_gateway::{AckId, LogRecord, PullSpec, Received, ReceivedMessage, Settlement};
 use weir_rpc::answer::EncodedAnswer;
 
@@ -66,8 +67,12 @@ impl Call {
             self.gateway.pull(&session, &group.subscription, spec, &self.answers()).await?;
         let ids: Vec<AckId> = messages.iter().map(|message| message.ack_id).collect();
         let is_renewed = request.auto_renew && !ids.is_empty();
-        let renewal =
-            is_renewed.then(|| self.clients.reserve(self.client(), ids.len())).transpose()?;
+        let reserve = || {
+            let leases = &self.broker().budget().renewed_leases;
+            self.clients
+                .reserve(self.client(), leases.take_for(CallerKey::of(&session), ids.len())?)
+        };
+        let renewal = is_renewed.then(reserve).transpose()?;
         let status =
             if ids.is_empty() { status(Code::MessageNotFound, "no message") } else { ok() };
         let delivery_timestamp = Some(time::timestamp(weir_records::now_ms()));

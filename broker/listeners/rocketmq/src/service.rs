@@ -33,7 +33,7 @@ pub(crate) struct Service {
 
 impl Service {
     pub(crate) fn new(gateway: Gateway) -> Self {
-        Self { gateway, clients: Clients::new() }
+        Self { gateway, clients: Clients::default() }
     }
 
     fn begin<T>(&self, request: Request<T>) -> Result<(Call, T), Status> {

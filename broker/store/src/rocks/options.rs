@@ -1,9 +1,13 @@
 //! Options of the database and of its column families, each with its reason.
 
-use super::{LOG, META, OFFSETS, STATE};
 use crate::open_files::{files_limit, tables_open_max};
 use crate::room::{Sizes, Small};
-use rocksdb::{BlockBasedOptions, ColumnFamilyDescriptor, DBRecoveryMode, Options};
+use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBRecoveryMode, Options};
+
+pub(super) const LOG: &str = "log";
+pub(super) const OFFSETS: &str = "offsets";
+pub(super) const STATE: &str = "state";
+pub(super) const META: &str = "meta";
 
 /// Values of at least this many bytes are moved to blob files when they are flushed.
 const BLOB_BYTES_MIN: u64 = 1 << 10;
@@ -41,8 +45,8 @@ pub(super) fn database_options(direct: bool, sizes: Sizes) -> Options {
     options
 }
 
-fn log_options(sizes: Sizes) -> Options {
-    let mut options = family_options(sizes);
+fn log_options(sizes: Sizes, cache: &Cache) -> Options {
+    let mut options = family_options(sizes, cache);
     options.set_max_write_buffer_number((sizes.memtables / sizes.memtable) as i32);
     options.set_enable_blob_files(true);
     options.set_min_blob_size(BLOB_BYTES_MIN);
@@ -56,7 +60,7 @@ fn log_options(sizes: Sizes) -> Options {
     options
 }
 
-fn family_options(sizes: Sizes) -> Options {
+fn family_options(sizes: Sizes, cache: &Cache) -> Options {
     let mut options = Options::default();
     options.set_write_buffer_size(sizes.memtable as usize);
     if let Some(Small { level, table, compaction }) = sizes.small {
@@ -65,6 +69,7 @@ fn family_options(sizes: Sizes) -> Options {
         options.set_max_compaction_bytes(compaction);
     }
     let mut tables = BlockBasedOptions::default();
+    tables.set_block_cache(cache);
     tables.set_bloom_filter(10.0, false);
     options.set_block_based_table_factory(&tables);
     options
@@ -73,10 +78,11 @@ fn family_options(sizes: Sizes) -> Options {
 pub(super) fn families(
     damaged: bool,
     sizes: Sizes,
-) -> impl Iterator<Item = ColumnFamilyDescriptor> {
-    let small = || family_options(sizes);
+    cache: &Cache,
+) -> impl Iterator<Item = ColumnFamilyDescriptor> + use<> {
+    let small = || family_options(sizes, cache);
     let families =
-        [(LOG, log_options(sizes)), (OFFSETS, small()), (STATE, small()), (META, small())];
+        [(LOG, log_options(sizes, cache)), (OFFSETS, small()), (STATE, small()), (META, small())];
     families.into_iter().map(move |(name, mut options)| {
         // compactions would fail at the damaged file, and then every write would fail
         options.set_disable_auto_compactions(damaged);

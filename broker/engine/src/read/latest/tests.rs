@@ -20,7 +20,7 @@ struct Table {
 }
 
 fn indexes(keys_max: usize) -> Arc<KeyIndexes> {
-    Arc::new(KeyIndexes { room: Arc::new(Semaphore::new(keys_max)), ..Default::default() })
+    Arc::new(KeyIndexes::new(Pool::of_items(keys_max, crate::memory::Rule::InOrder)))
 }
 
 fn record(key: &str, value: &str) -> Record {
@@ -180,10 +180,10 @@ async fn keys_beyond_the_limit_are_found_by_reading_until_an_idle_index_gives_wa
     let set_used = async |used| indexes.of(tables[0].log.group).lock().await.used = used;
     set_used(Some(Instant::now() + 100 * IDLE_MAX)).await;
     assert!(is_charged(1).await && !is_charged(0).await);
-    assert_eq!(indexes.room.available_permits(), 1);
+    assert_eq!(indexes.keys.free(), 1);
     set_used(None).await;
     assert!(!is_charged(1).await);
-    assert_eq!((indexes.partitions.lock().len(), indexes.room.available_permits()), (1, 1));
+    assert_eq!((indexes.partitions.lock().len(), indexes.keys.free()), (1, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]

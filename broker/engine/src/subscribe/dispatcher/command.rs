@@ -3,6 +3,7 @@
 use super::settle::{Settle, SettleRange};
 use crate::auth::access::Caller;
 use crate::error::Error;
+use crate::memory::Reservation;
 use crate::memory::budget::{Answers, Budget, Held};
 use crate::publish::forward::Published;
 use crate::runtime::tasks::Tasks;
@@ -10,7 +11,7 @@ use crate::subscribe::outlet::Outlet;
 use crate::subscribe::response::Message;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use weir_core::delivery::{ConsumerId, Lease, Outstanding};
 use weir_core::ids::{RaftGroupId, SubscriptionId};
@@ -114,7 +115,7 @@ pub(crate) enum ConsumerCommand {
     /// restarts.
     Seek { to: SeekTo, reply: oneshot::Sender<Result<u64, Error>> },
     /// A large command, and its part of the budget until it is handled.
-    Large(Box<ConsumerCommand>, OwnedSemaphorePermit),
+    Large(Box<ConsumerCommand>, Reservation),
 }
 
 impl ConsumerCommand {
@@ -246,15 +247,14 @@ pub(crate) enum SeekTo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::budget::{PART_BYTES_MAX, PUBLISHES_BYTES_MAX};
     use crate::subscribe::Settlement;
     use futures::FutureExt as _;
 
     #[tokio::test]
     async fn a_large_command_is_in_the_budget_until_it_is_handled_and_waits_for_no_publisher() {
         let budget = Budget::default();
-        let _publishers = budget.publishes.take(PUBLISHES_BYTES_MAX).await;
-        let is_free = || budget.commands.try_take(PART_BYTES_MAX).is_some();
+        let _publishers = budget.publishes.take(usize::MAX).await;
+        let is_free = || budget.commands.try_take(usize::MAX).is_some();
         let acks = |count| Settlement::Ack.of(vec![OffsetRange::one(1); count]);
         let update =
             |settlements| ConsumerCommand::Update(1, Update { settlements, ..Default::default() });

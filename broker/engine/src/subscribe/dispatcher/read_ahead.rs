@@ -4,6 +4,7 @@ use super::acks::AckWriter;
 use super::scope::{KEPT_BYTES_MAX, READ_BYTES, Scope, TURN, TURN_MESSAGES};
 use super::unreadable::Unreadable;
 use crate::error::Error;
+use crate::memory::Reservation;
 use crate::memory::budget::{Answers, Held};
 use crate::memory::unpack::{Need, Unpacked, Unpacker};
 use crate::runtime::view::PartitionReader;
@@ -11,7 +12,6 @@ use crate::subscribe::selection::{self, Stopped};
 use futures::future::BoxFuture;
 use std::collections::VecDeque;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use weir_core::delivery::{Arrival, Delivery, NEVER};
 use weir_core::entry::OffsetRange;
@@ -90,8 +90,8 @@ pub(super) struct ReadAhead {
     budget: Answers,
     unpacker: Unpacker,
     /// permit to decode a batch; `permit_request` waits for one
-    permit: Option<OwnedSemaphorePermit>,
-    permit_request: Option<BoxFuture<'static, OwnedSemaphorePermit>>,
+    permit: Option<Reservation>,
+    permit_request: Option<BoxFuture<'static, Reservation>>,
     /// filtering used up the last turn
     is_busy: bool,
     /// turns since the last delivery in which messages waited for more urgent ones
@@ -252,7 +252,7 @@ impl ReadAhead {
 
     /// Returns a permit to decode a batch. If none is available, the dispatcher requests one and
     /// releases its own permit while it waits.
-    fn permit_for(&mut self, need: Need) -> Option<OwnedSemaphorePermit> {
+    fn permit_for(&mut self, need: Need) -> Option<Reservation> {
         if self.permit_request.is_some() {
             return None;
         }

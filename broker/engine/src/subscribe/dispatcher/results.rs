@@ -5,6 +5,7 @@ use super::command::{AckOutcome, ToPublish};
 use super::scope::Scope;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
+use crate::memory::Reservation;
 use crate::publish::forward::{self, Limit, Origin, Published, Reason};
 use crate::quota::{Charge, Usage};
 use crate::subscribe::dead_letter;
@@ -37,7 +38,7 @@ async fn admit_result(
     session: &Session,
     to: &str,
     bytes: usize,
-) -> Result<tokio::sync::OwnedSemaphorePermit, Error> {
+) -> Result<Reservation, Error> {
     engine.quotas.admit(Charge::call(session, Usage::Publish(bytes, Some(to)))).await?;
     Ok(engine.budget.publishes.take(bytes).await)
 }

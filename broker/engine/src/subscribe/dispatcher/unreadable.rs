@@ -8,13 +8,13 @@ use super::acks::AckWriter;
 use super::scope::Scope;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
+use crate::memory::Reservation;
 use crate::memory::budget::Budget;
 use crate::runtime::view::PartitionReader;
 use crate::subscribe::dead_letter::{self, Source};
 use crate::subscribe::response::PassedOver;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use weir_core::delivery::Delivery;
@@ -44,7 +44,7 @@ struct Skipped {
 
 impl Skipped {
     /// Waits for memory for the batch and for its encoding as a dead letter.
-    async fn reserve(&self, budget: &Budget) -> OwnedSemaphorePermit {
+    async fn reserve(&self, budget: &Budget) -> Reservation {
         budget.publishes.take(2 * self.bytes).await
     }
 }
@@ -235,7 +235,6 @@ async fn move_batch(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::budget::PUBLISHES_BYTES_MAX;
 
     #[test]
     fn reports_are_bounded_however_many_come_before_they_are_examined() {
@@ -257,7 +256,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_batch_that_is_moved_is_in_the_budget_with_its_copy() {
-        let (budget, bytes) = (Budget::default(), PUBLISHES_BYTES_MAX / 4);
+        let budget = Budget::default();
+        let bytes = budget.publishes.limit() / 4;
         let waiting = Skipped { base_offset: 0, bytes, acked: Vec::new() };
         let _moving = waiting.reserve(&budget).await;
         assert!(budget.publishes.try_take(2 * bytes + 1).is_none());

@@ -8,6 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -16,10 +17,10 @@ use tokio_util::sync::CancellationToken;
 use weir_engine::Broker;
 use weir_engine::auth::login::Login;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::memory::budget::{Answers, Connection, RequestMemory};
+use weir_engine::memory::budget::{Answers, Connection};
+use weir_engine::memory::{CallerKey, Reservation};
 use weir_gateway::Gateway;
 use weir_net::Deadlines;
-use weir_rpc::Reservation;
 use weir_rpc::answer::holding;
 use weir_security::Session;
 
@@ -62,7 +63,7 @@ pub(super) fn json_response(status: StatusCode, body: Bytes) -> Response {
 }
 
 /// Memory of a request, which is returned when this is dropped.
-pub(super) struct Memory(RequestMemory, Reservation);
+pub(super) struct Memory(Mutex<Reservation>);
 
 impl Memory {
     pub(super) fn grow_to(&self, bytes: usize) -> Result<(), Error> {
@@ -70,9 +71,7 @@ impl Memory {
             let text = "the request needs too much memory once it is decoded; divide it";
             return Err(Error::new(ErrorKind::TooLarge, text));
         }
-        let text = "the broker has no memory for the request; retry";
-        let is_taken = self.1.grow_to(bytes, &self.0)?;
-        if is_taken { Ok(()) } else { Err(Error::new(ErrorKind::Overloaded, text)) }
+        Ok(self.0.lock().try_grow_to(bytes)?)
     }
 
     /// Checks the depth of JSON, and adds the memory to decode its first `levels`.
@@ -95,8 +94,8 @@ impl Call {
     }
 
     pub(super) fn memory(&self) -> Memory {
-        let memory = &self.broker().budget().requests.calls;
-        Memory(memory.clone(), Reservation::of(self.session(), memory))
+        let caller = CallerKey::of(self.session());
+        Memory(Mutex::new(self.broker().budget().client_calls.empty(Some(caller))))
     }
 
     /// Waits until the session ends or the connection is drained.

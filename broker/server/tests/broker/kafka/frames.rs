@@ -107,7 +107,9 @@ async fn an_anonymous_caller_and_a_large_request_that_waits_are_disconnected_aft
     let (rack_id, max_wait_ms) = ("x".repeat(30_000).into(), 60_000);
     let fetch = FetchRequest { topics, rack_id, max_wait_ms, min_bytes: 1, ..Default::default() };
     waiting.send(11, &fetch).await;
-    assert!(broker.running.api().budget().requests.streams.try_take(usize::MAX).is_none());
+    let pool = broker.running.api().budget().client_streams.clone();
+    let _all: Vec<_> = std::iter::from_fn(|| pool.try_take(usize::MAX)).collect();
+    let _waiter = tokio::spawn(async move { pool.take(usize::MAX).await });
     let secured = Secured::start(with_kafka(secured::settings(&[Mechanism::Scram]))).await;
     let mut stranger = super::sasl::connect(&secured).await;
     stranger.call(0, &named("")).await;

@@ -4,28 +4,26 @@ use super::administration::election;
 use super::logs::{batch, producing, with_topic};
 use super::{Client, single};
 use crate::secured::Secured;
-use tokio::sync::OwnedSemaphorePermit;
-use weir_engine::memory::budget::{Held, PART_BYTES_MAX};
+use weir_engine::memory::Reservation;
+use weir_engine::memory::budget::Held;
 use weir_harness::eventually;
 use weir_kafka::codec::*;
 
 /// Takes the memory of requests, until less than `left_bytes` are free.
-fn take_requests(broker: &Secured, left_bytes: usize) -> Vec<OwnedSemaphorePermit> {
+fn take_requests(broker: &Secured, left_bytes: usize) -> Vec<Reservation> {
     let api = broker.running.api();
-    let memory = &api.budget().requests.streams;
-    let taken = std::iter::from_fn(|| memory.try_take(left_bytes / 2)).collect();
-    memory.is_wanted(); // forgets the last attempt
-    taken
+    let memory = &api.budget().client_streams;
+    std::iter::from_fn(|| memory.try_take(left_bytes / 2)).collect()
 }
 
 /// Takes all memory that an answer of more than 8 KiB could use.
-pub(super) async fn take_all(broker: &Secured) -> (Held, Vec<OwnedSemaphorePermit>) {
+pub(super) async fn take_all(broker: &Secured) -> (Held, Vec<Reservation>) {
     let common = broker.running.api().budget().metadata(Default::default());
-    (common.take(PART_BYTES_MAX).await, take_requests(broker, 8 << 10))
+    (common.take(usize::MAX).await, take_requests(broker, 8 << 10))
 }
 
 async fn until_a_request_waits(broker: &Secured) {
-    let is_wanted = async || broker.running.api().budget().requests.streams.is_wanted();
+    let is_wanted = async || broker.running.api().budget().client_streams.is_wanted();
     eventually("a request waits for memory", is_wanted).await;
 }
 
@@ -38,7 +36,7 @@ async fn frames_that_an_anonymous_caller_only_announces_leave_memory_for_other_a
         liars.push(liar);
     }
     until_a_request_waits(&broker).await;
-    assert!(broker.running.api().budget().requests.streams.try_take(8 << 20).is_some());
+    assert!(broker.running.api().budget().client_streams.try_take(8 << 20).is_some());
     drop(liars);
     broker.running.stop().await;
 }
@@ -47,8 +45,8 @@ async fn frames_that_an_anonymous_caller_only_announces_leave_memory_for_other_a
 async fn a_caller_is_answered_while_unread_answers_of_others_hold_the_common_memory() {
     let broker = single().await;
     let (mut client, api) = (with_topic(&broker, 1).await, broker.running.api());
-    let metadata = api.budget().metadata(Default::default()).take(PART_BYTES_MAX).await;
-    let outcomes = api.budget().outcomes(Default::default()).take(PART_BYTES_MAX).await;
+    let metadata = api.budget().metadata(Default::default()).take(usize::MAX).await;
+    let outcomes = api.budget().outcomes(Default::default()).take(usize::MAX).await;
     let elected = client.call(2, &election(0, Some(&[0; 1_000]))).await;
     assert_eq!(elected.replica_election_results[0].partition_result.len(), 1_000);
     let produced = client.call(9, &producing([(0, batch(0))])).await;

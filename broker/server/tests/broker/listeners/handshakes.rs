@@ -153,7 +153,7 @@ async fn a_connection_is_closed_after_1024_malformed_streams() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_operator_can_revoke_while_clients_hold_all_memory_for_requests() {
     let s = start(settings()).await;
-    let memory = s.running.api().budget().requests.calls.clone();
+    let memory = s.running.api().budget().client_calls.clone();
     let _held: Vec<_> = std::iter::from_fn(|| memory.try_take(1)).collect();
     let refused = publish(&s.channel().await, 1).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::ResourceExhausted);

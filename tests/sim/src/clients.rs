@@ -2,8 +2,9 @@
 //! one that allocates producer ids.
 
 use crate::World;
+use crate::state::Asked;
 use bytes::Bytes;
-use stateright::semantics::{ConsistencyTester as _, LinearizabilityTester, SequentialSpec};
+use stateright::semantics::ConsistencyTester as _;
 use weir_checker::{Event, RecordPosition};
 use weir_core::batch::{BatchHeader, ProducerStamp};
 use weir_core::effects::Reply;
@@ -19,74 +20,6 @@ use weir_core::storage::Store as _;
 /// The producer that uses message ids instead of sequences, in clusters of one version.
 const WITH_MESSAGE_IDS: u64 = 4;
 
-/// A producer with one batch at a time.
-pub(crate) struct Producer {
-    id: u64,
-    partition: u32,
-    sequence: i32,
-    /// Value of the batch in flight, and the time at which it is sent again.
-    offer: Option<(u64, u64)>,
-}
-
-impl Producer {
-    pub(crate) fn new(id: u64, partition: u32) -> Self {
-        Self { id, partition, sequence: 0, offer: None }
-    }
-}
-
-/// A request to a broker.
-#[derive(Clone, Debug)]
-pub(crate) enum Asked {
-    /// Publish of the producer with this index.
-    Publish(usize),
-    /// Acknowledgement in this partition.
-    Ack(u32),
-    /// Allocation of producer ids, with the number of the operation.
-    Allocate(u64),
-    /// Request for the id of a new broker: its name, and the number of the request.
-    Join(String, u32),
-    /// Drain of a broker.
-    Drain,
-    /// Any other command of the administrator.
-    Administer,
-    /// Record or command of the newer version.
-    Newer,
-    /// Request of a member of the consumer group.
-    Group(Sent),
-}
-
-/// Number of partitions that the members of the consumer group share.
-pub(crate) const SHARED: usize = 4;
-
-/// A request of a member of the consumer group, with what was acknowledged before it was sent.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Sent {
-    pub(crate) client: usize,
-    pub(crate) serial: u64,
-    pub(crate) generation: i32,
-    /// Partition and offset of a commit.
-    pub(crate) commit: Option<(usize, i64)>,
-    pub(crate) newest_generation: i32,
-    pub(crate) committed: [i64; SHARED],
-    /// Highest epoch in which each partition was assigned, and the client that received it.
-    pub(crate) holders: [(i32, usize); SHARED],
-}
-
-/// Specification of the allocation of producer ids: a counter that only grows.
-#[derive(Clone, Debug)]
-pub(crate) struct Counter(u64);
-
-impl SequentialSpec for Counter {
-    type Op = u64;
-    type Ret = u64;
-
-    fn invoke(&mut self, op: &u64) -> u64 {
-        let first = self.0;
-        self.0 += op;
-        first
-    }
-}
-
 /// Limit of the operations in one history. The time of the check grows exponentially with those
 /// that overlap.
 const ALLOCATIONS_MAX: u64 = 60;
@@ -94,22 +27,6 @@ const ALLOCATIONS_MAX: u64 = 60;
 const ALLOCATIONS_OPEN: usize = 2;
 /// Limit of the operations without a reply, which may take effect at any later time.
 const UNANSWERED_MAX: usize = 4;
-
-pub(crate) struct Allocator {
-    pub tester: LinearizabilityTester<u64, Counter>,
-    next: u64,
-    open: usize,
-    pub unanswered: usize,
-    pub answered: usize,
-}
-
-impl Default for Allocator {
-    fn default() -> Self {
-        // The first id is 1.
-        let tester = LinearizabilityTester::new(Counter(1));
-        Self { tester, next: 0, open: 0, unanswered: 0, answered: 0 }
-    }
-}
 
 impl World {
     /// Number of batches acknowledged to each producer.

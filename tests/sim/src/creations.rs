@@ -1,6 +1,6 @@
 //! Clients that compete for the creation of one subscription.
 
-use crate::clients::Asked;
+use crate::state::Asked;
 use crate::{TOPIC, World};
 use weir_core::machine::metadata::command::{ApplySubscription, Command, CommandKind};
 use weir_core::machine::metadata::state::SubscriptionSpec;

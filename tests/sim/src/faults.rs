@@ -1,9 +1,9 @@
 //! Faults, and an administrator who drains and replaces brokers at the same time.
 
 use crate::World;
-use crate::clients::Asked;
 use crate::host::ROUND_MS_MAX;
 use crate::host::{GONE, Host};
+use crate::state::{Asked, Faults, Joining, Weather};
 use std::sync::Arc;
 use weir_core::effects::DiskSpace;
 use weir_core::features::LEVEL_MAX;
@@ -14,38 +14,6 @@ use weir_core::machine::metadata::plan::replace_replica;
 use weir_core::machine::metadata::state::{Broker, Phase};
 use weir_core::storage::{Store as _, StoreError, StoredGroup};
 use weir_store::mem::MemStore;
-
-/// Kinds of random faults.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Faults {
-    /// None.
-    None,
-    /// Faults of networks and processes: crashes, power losses, pauses, cuts, bridges, loss,
-    /// duplication, reordering.
-    Crashes,
-    /// These, faults of disks and clocks, and drained, lost and added brokers.
-    All,
-}
-
-/// Condition of the network.
-#[derive(Default)]
-pub(crate) struct Weather {
-    pub loss_percent: u64,
-    pub no_acks_of: Option<BrokerId>,
-    /// A broker that exchanges no messages of the metadata group, and until when.
-    pub without_metadata: Option<(BrokerId, u64)>,
-}
-
-/// A broker with an empty disk that requests an id.
-pub(crate) struct Joining {
-    pub name: String,
-    /// Number of its requests. Only the answer to the last one counts.
-    pub asked: u32,
-    /// Time of the next request.
-    pub again_at: u64,
-    /// The broker that it replaces.
-    pub old: Option<BrokerId>,
-}
 
 /// Age from which other brokers know a newer mark than that of a copy, ms.
 const OLD_COPY_MS: u64 = 2_000;
@@ -197,7 +165,7 @@ impl World {
     }
 
     /// Makes a broker's disk low on space until [`World::heal`].
-    pub fn lack_room(&mut self, at: BrokerId) {
+    pub fn lower_disk_space(&mut self, at: BrokerId) {
         let host = self.hosts.get_mut(&at).expect("a host");
         (host.low_until, host.low) = (u64::MAX, DiskSpace::Low);
     }

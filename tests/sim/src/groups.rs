@@ -3,7 +3,7 @@
 
 mod consumers;
 
-use crate::clients::{Asked, SHARED, Sent};
+use crate::state::{Asked, CLIENTS, Client, Consumers, SHARED, Sent, Stage};
 use crate::{Faults, TOPIC, World, first_state, small_limits};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -17,49 +17,7 @@ use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::TopicSpec;
 
 const GROUP: &str = "default/g";
-/// Number of clients. The first is a static member.
-const CLIENTS: usize = 3;
 const SESSION_MS: u32 = 600;
-
-/// The next request of a client.
-#[derive(Clone, Debug, Default)]
-enum Stage {
-    #[default]
-    Join,
-    /// The group's leader knows the ids of the members.
-    Sync(Vec<String>),
-    /// It has these partitions.
-    Work(Bytes),
-}
-
-#[derive(Default)]
-struct Client {
-    caller: Caller,
-    stage: Stage,
-    /// Replaces `stage` in the consumer protocol.
-    member: consumers::Member,
-    /// Time of its next request.
-    due_ms: u64,
-    /// Number of its last request. It ignores answers to earlier ones.
-    serial: u64,
-}
-
-pub(crate) struct Consumers {
-    coordinator: RaftGroupId,
-    topic: u64,
-    clients: [Client; CLIENTS],
-    /// Offset of the last commit that was sent; each is higher than all before it.
-    last_offset: i64,
-    /// Highest acknowledged offset of each partition.
-    committed: [i64; SHARED],
-    /// Newest term in which a join was answered, and the newest generation.
-    newest: (u64, i32),
-    /// Clients by generation and partition.
-    owners: BTreeMap<(i32, u8), usize>,
-    is_classic: bool,
-    /// See [`Sent::holders`].
-    holders: [(i32, usize); SHARED],
-}
 
 impl Consumers {
     fn check_offsets(&self, group: Option<&Group>, committed: [i64; SHARED]) {

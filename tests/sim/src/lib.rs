@@ -10,6 +10,8 @@
 //! | `compaction/` | a compacted topic, its keys, and the passes of each broker |
 //! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
 //! | `oracle.rs`, `inspect.rs` | what must be true at the end, and the state of the cluster |
+//! | `state.rs` | what these parts remember |
+//! | `single.rs` | one core, whose disk and messages a test controls |
 //! | `specs.rs` | arbitrary topics and subscriptions on one broker |
 
 mod clients;
@@ -22,14 +24,15 @@ mod inspect;
 mod network;
 mod oracle;
 mod policies;
+pub mod single;
 pub mod specs;
+mod state;
 mod versions;
 
 use bytes::Bytes;
-use clients::{Allocator, Asked, Producer};
-pub use faults::Faults;
-use faults::{Joining, Weather};
 use host::{GONE, Host};
+pub use state::Faults;
+use state::{Allocator, Asked, Cleaners, Consumers, Joining, Policies, Producer, Weather};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_checker::History;
 use weir_core::effects::{Alarm, DiskSpace, Fetch, PeerMessage, Reply};
@@ -37,9 +40,7 @@ use weir_core::features::{FeatureLevel, LEVEL_MAX};
 use weir_core::hash::mix;
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId, Ticket};
 use weir_core::limits::Limits;
-use weir_core::machine::metadata::command::{
-    ApplySubscription, ApplyTopic, Command, CommandKind, Placement,
-};
+use weir_core::machine::metadata::command::{ApplyTopic, CommandKind, Placement};
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{
     Broker, MetadataState, Start, SubscriptionSpec, TopicSpec,
@@ -96,10 +97,10 @@ pub struct World {
     producers: Vec<Producer>,
     allocator: Allocator,
     /// `None` in a cluster without a coordinator.
-    consumers: Option<groups::Consumers>,
-    policies: policies::Policies,
+    consumers: Option<Consumers>,
+    policies: Policies,
     /// `None` unless the topic is compacted.
-    compaction: Option<compaction::Cleaners>,
+    compaction: Option<Cleaners>,
     joining: Vec<Joining>,
     draining: Option<BrokerId>,
     /// A copy of the data was lost and is not restored yet.
@@ -167,22 +168,24 @@ fn first_state_from(
     let mut meta = MetadataState::form("sim", &list);
     meta.feature_level = level.stored();
     meta.first_term = first_term;
-    let placed = placement::place(placement::candidates(&meta), PARTITIONS, replicas)
-        .expect("enough brokers");
-    let placements =
-        placed.iter().map(|p| Placement { brokers: p.iter().map(|b| b.0).collect() }).collect();
-    let spec = TopicSpec { partitions: PARTITIONS, replicas, ..topic };
-    let topic = ApplyTopic { name: TOPIC.into(), spec, placements, ..Default::default() };
-    meta.apply(&Command::from(CommandKind::ApplyTopic(topic))).expect("a right topic");
-    let spec = SubscriptionSpec {
-        topic: TOPIC.into(),
-        start: Start::Earliest.into(),
-        ..Default::default()
-    };
-    let subscription = ApplySubscription { name: SUBSCRIPTION.into(), spec, ..Default::default() };
-    meta.apply(&Command::from(CommandKind::ApplySubscription(subscription)))
-        .expect("a right subscription");
+    let topic = placed(&meta, TOPIC, TopicSpec { partitions: PARTITIONS, replicas, ..topic });
+    meta.apply(&topic.into()).expect("a right topic");
+    let spec = SubscriptionSpec { start: Start::Earliest.into(), ..Default::default() };
+    meta.apply(&single::subscription(spec)).expect("a right subscription");
     meta
+}
+
+/// Creates a topic on the brokers that the controller would choose.
+fn placed(meta: &MetadataState, name: &str, spec: TopicSpec) -> CommandKind {
+    let placed = placement::place(placement::candidates(meta), spec.partitions, spec.replicas);
+    let ids = |of: &Vec<BrokerId>| Placement { brokers: of.iter().map(|b| b.0).collect() };
+    let placements = placed.expect("enough brokers").iter().map(ids).collect();
+    CommandKind::ApplyTopic(ApplyTopic {
+        name: name.into(),
+        spec,
+        placements,
+        ..Default::default()
+    })
 }
 
 /// Limits that a few seconds of simulated traffic reach.
@@ -465,13 +468,8 @@ impl World {
         let controller = self.controller().expect("somebody leads the metadata");
         let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
         let replicas = meta.brokers.len() as u32;
-        let placed = placement::place(placement::candidates(&meta), partitions, replicas)
-            .expect("enough brokers");
-        let placements =
-            placed.iter().map(|p| Placement { brokers: p.iter().map(|b| b.0).collect() }).collect();
         let spec = TopicSpec { partitions, replicas, ..Default::default() };
-        let topic = ApplyTopic { name: name.to_owned(), spec, placements, ..Default::default() };
-        self.propose(controller, Asked::Administer, CommandKind::ApplyTopic(topic));
+        self.propose(controller, Asked::Administer, placed(&meta, name, spec));
     }
 
     fn ticket(&mut self, at: BrokerId, asked: Asked) -> Ticket {

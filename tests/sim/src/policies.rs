@@ -2,28 +2,13 @@
 //! have at every broker.
 
 use crate::World;
-use crate::clients::Asked;
-use std::collections::BTreeMap;
+use crate::state::{Asked, Generations, Policies};
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::security::{Policy, User};
 use weir_core::node::Node;
 
 const NAME: &str = "default/access";
-
-/// Generations of the policy and of the user; 0 before they exist.
-type Generations = [u64; 2];
-
-#[derive(Default)]
-pub(crate) struct Policies {
-    /// Last generation that was proposed.
-    proposed: u64,
-    /// The newest generations that any broker has applied.
-    newest: Generations,
-    /// The oldest generations by which a broker may decide: those that existed at its start, or
-    /// those by which it has decided since.
-    floors: BTreeMap<BrokerId, Generations>,
-}
 
 impl Policies {
     pub(crate) fn started(&mut self, broker: BrokerId) {

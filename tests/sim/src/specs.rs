@@ -1,23 +1,16 @@
 //! Runs the core with arbitrary values in topics and subscriptions. Entry points check bounds, but
 //! with any value, no function may panic and no record may be deleted early.
 
-use std::sync::Arc;
-use weir_core::batch::{BatchHeader, synthetic};
+use crate::single::{self, Single};
 use weir_core::delivery::{Delivery, Return};
 use weir_core::effects::Now;
-use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId, Ticket};
 use weir_core::limits::Limits;
-use weir_core::machine::metadata::command::{
-    ApplySubscription, ApplyTopic, CommandKind, Placement,
-};
+use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
 use weir_core::machine::metadata::plan;
 use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
 use weir_core::machine::partition::cursor::{Cursor, OffsetRange};
-use weir_core::node::Node;
 use weir_core::rate::Bucket;
 use weir_core::schedule::Schedule;
-use weir_core::storage::Store as _;
-use weir_store::mem::MemStore;
 
 /// Start of the node, ms since the epoch.
 const BEGIN_MS: u64 = 1_700_000_000_000;
@@ -39,67 +32,36 @@ pub fn run(topic: &TopicSpec, subscription: &SubscriptionSpec) {
     let declared =
         ApplyTopic { name: "default/declared".into(), spec: topic.clone(), ..Default::default() };
     let _ = meta.apply(&CommandKind::ApplyTopic(declared).into());
-    let spec = TopicSpec { partitions: 1, replicas: 1, ..topic.clone() };
-    let placements = vec![Placement { brokers: vec![1] }];
-    let topic = ApplyTopic { name: "default/t".into(), spec, placements, ..Default::default() };
-    meta.apply(&CommandKind::ApplyTopic(topic.clone()).into()).expect("one partition was placed");
-    retain(&meta, &topic.spec);
-    let spec = SubscriptionSpec { topic: topic.name.clone(), ..subscription.clone() };
-    let subscription = ApplySubscription { name: "default/s".into(), spec, ..Default::default() };
-    meta.apply(&CommandKind::ApplySubscription(subscription.clone()).into())
-        .expect("its topic exists");
+    meta.apply(&single::topic("default/t", 1, topic.clone())).expect("one partition was placed");
+    retain(&meta, topic);
+    meta.apply(&single::subscription(subscription.clone())).expect("its topic exists");
     plan::plan(&meta);
-    retain(&meta, &topic.spec);
-    deliver(&subscription.spec);
-    limit(&subscription.spec);
+    retain(&meta, topic);
+    deliver(subscription);
+    limit(subscription);
     schedule(&[
-        subscription.spec.start_ms.unwrap_or(0),
-        subscription.spec.ack_deadline_ms,
-        topic.spec.retention_ms,
+        subscription.start_ms.unwrap_or(0),
+        subscription.ack_deadline_ms,
+        topic.retention_ms,
     ]);
 }
 
 /// Runs a single node, and checks that retention removes only what is too old or too much.
 fn retain(meta: &MetadataState, spec: &TopicSpec) {
-    let store = Arc::new(MemStore::default());
     let limits = Limits { checkpoint_bytes: 1_000, ..Limits::default() };
     let at = |tick: u64| Now { mono_ms: tick * 50, log_ms: BEGIN_MS + tick * 50 };
-    let mut node =
-        Node::open(BrokerId(1), store.clone(), limits, 1, at(0)).expect("an empty store opens");
-    node.create_metadata_replica(ReplicaId(1), Some(meta));
+    let mut node = Single::new(1, meta, limits, at(0));
     for tick in 1..TICKS {
         node.tick(at(tick));
-        if let Some(group) = meta.group_of("default/t", 0) {
-            publish(&mut node, tick, group);
-        }
-        settle(&mut node, &store);
+        node.produce(tick, 1, &[7; 100]);
+        node.settle();
     }
-    let group = meta
-        .group_of("default/t", 0)
-        .and_then(|group| node.group(group))
-        .expect("the topic's partition");
-    let written = group.log().tail().end_offset();
-    let start = group.log().tail().start_offset();
+    let written = node.replica().log().tail().end_offset();
+    let start = node.start_offset();
     assert!(written > 100, "{written} records were written");
     let old = spec.retention_ms > 0 && spec.retention_ms <= TICKS * 50;
     let large = spec.retention_bytes > 0 && spec.retention_bytes <= WRITTEN_MAX;
     assert!(start == 0 || old || large, "{start} records were removed that {spec:?} keeps");
-}
-
-fn publish(node: &mut Node, ticket: u64, group: RaftGroupId) {
-    let data = synthetic(1, None, &[7; 100]);
-    let header = BatchHeader::validate(&data).expect("a whole batch");
-    node.publish(Ticket(ticket), group, data.into(), &header);
-}
-
-/// Writes and syncs rounds until the node has no more.
-fn settle(node: &mut Node, store: &MemStore) {
-    while let Some(round) = node.take_effects().round {
-        store.write(&round.ops).expect("memory takes every write");
-        node.written(round.id);
-        store.sync().expect("memory takes every sync");
-        node.synced(round.id);
-    }
 }
 
 /// Delivers messages to two consumers, which acknowledge them, negatively acknowledge them, extend

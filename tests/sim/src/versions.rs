@@ -2,7 +2,7 @@
 //! upgraded and downgraded while the cluster's level is raised.
 
 use crate::World;
-use crate::clients::Asked;
+use crate::state::Asked;
 use weir_core::batch::{BatchHeader, ProducerStamp, synthetic};
 use weir_core::entry::Control;
 use weir_core::features::{LEVEL_BASE, LEVEL_MAX, Unsupported};

@@ -1,11 +1,11 @@
 //! A compacted topic. Its batches have one real record, whose timestamp is the value of the history
 //! and determines its key. Each broker runs its passes in steps, between which anything may happen.
 
+use crate::state::{Cleaners, Hasher};
 use crate::{World, first_state, small_limits};
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasherDefault, DefaultHasher};
+use std::collections::BTreeSet;
 use weir_core::batch::{ProducerStamp, synthetic};
-use weir_core::compaction::{Pass, Step};
+use weir_core::compaction::Pass;
 use weir_core::features::LEVEL_MAX;
 use weir_core::hash::mix;
 use weir_core::ids::{BrokerId, RaftGroupId};
@@ -14,19 +14,6 @@ use weir_core::machine::metadata::state::{Cleanup, CleanupPolicy, TopicSpec};
 use weir_core::replica::tail::LogBatch;
 use weir_core::storage::Store as _;
 use weir_records::{Compression, Record, Stamp};
-
-type Hasher = BuildHasherDefault<DefaultHasher>;
-
-/// The passes of all brokers.
-#[derive(Default)]
-pub(crate) struct Cleaners {
-    /// The running pass of each broker, with the step that it has read and not written yet.
-    passes: BTreeMap<BrokerId, (Pass<Hasher>, Option<Step>)>,
-    /// Brokers that run no pass.
-    idle: BTreeSet<BrokerId>,
-    /// The offset that each replica was last seen to have cleaned.
-    cleaned: BTreeMap<(BrokerId, RaftGroupId), u64>,
-}
 
 impl Cleaners {
     /// Forgets the pass of a broker's previous process.

@@ -213,7 +213,7 @@ fn sizes_and_progress_are_those_of_the_store_also_after_a_restart() {
     let mut world = World::compacted(1, 3, false);
     world.run(4_000, Faults::None);
     world.lull(u64::MAX / 2);
-    world.brokers().into_iter().for_each(|at| world.lack_room(at)); // passes continue
+    world.brokers().into_iter().for_each(|at| world.lower_disk_space(at)); // passes continue
     world.run(5_000, Faults::None);
     let (at, group) = (world.roles().1[0], world.group());
     for _ in 0..2 {

@@ -1,8 +1,8 @@
 //! Members of the consumer protocol (KIP-848), which revoke slowly, leave, hang and restart while
 //! their topic grows, and the properties that the answers of their coordinator must have.
 
-use super::{Client, Consumers, GROUP};
-use crate::clients::{Asked, SHARED, Sent};
+use super::GROUP;
+use crate::state::{Asked, Client, Consumers, MemberState, SHARED, Sent};
 use crate::{Faults, World};
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::machine::coordinator::records::{Assignor, Offset, TopicPartition, TopicSize};
@@ -10,19 +10,6 @@ use weir_core::machine::coordinator::requests::*;
 
 /// Time after which the topic has one more partition, until it has [`SHARED`].
 const GROWTH_MS: u64 = 3_000;
-
-/// What a client knows beside its id and its epoch.
-#[derive(Default)]
-pub(super) struct Member {
-    /// Partitions that it reads.
-    owned: Vec<TopicPartition>,
-    /// Its newest assignment.
-    assigned: Vec<TopicPartition>,
-    /// Its report in the heartbeat that it waits for.
-    reporting: Vec<TopicPartition>,
-    /// Its report in the last heartbeat, if that was answered.
-    reported: Option<Vec<TopicPartition>>,
-}
 
 impl World {
     /// As [`Self::with_consumer_group`], for members of the consumer protocol.
@@ -43,7 +30,7 @@ impl World {
             let instance_id = (at == 0).then(|| "static".to_owned());
             *caller =
                 Caller { member_id: format!("{at}-{serial}"), instance_id, ..Default::default() };
-            *member = Member::default(); // it restarts
+            *member = MemberState::default(); // it restarts
         }
         match roll {
             1 if is_faulty => {

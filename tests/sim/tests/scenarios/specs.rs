@@ -65,7 +65,7 @@ proptest! {
     }
 }
 
-/// Found by a user: the last of these values was treated as 384 ms.
+/// A conversion that wraps makes a fraction of a second of some of these values.
 #[test]
 fn an_endless_retention_keeps_everything() {
     for retention_ms in [u64::MAX, (i64::MAX as u64).wrapping_mul(1_000), i64::MAX as u64] {

@@ -1,0 +1,209 @@
+//! What a [`World`](crate::World) remembers of its clients, its administrator and its faults.
+
+use bytes::Bytes;
+use stateright::semantics::{LinearizabilityTester, SequentialSpec};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasherDefault, DefaultHasher};
+use weir_core::compaction::{Pass, Step};
+use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::machine::coordinator::records::TopicPartition;
+use weir_core::machine::coordinator::requests::Caller;
+
+/// A producer with one batch at a time.
+pub(crate) struct Producer {
+    pub(crate) id: u64,
+    pub(crate) partition: u32,
+    pub(crate) sequence: i32,
+    /// Value of the batch in flight, and the time at which it is sent again.
+    pub(crate) offer: Option<(u64, u64)>,
+}
+
+impl Producer {
+    pub(crate) fn new(id: u64, partition: u32) -> Self {
+        Self { id, partition, sequence: 0, offer: None }
+    }
+}
+
+/// A request to a broker.
+#[derive(Clone, Debug)]
+pub(crate) enum Asked {
+    /// Publish of the producer with this index.
+    Publish(usize),
+    /// Acknowledgement in this partition.
+    Ack(u32),
+    /// Allocation of producer ids, with the number of the operation.
+    Allocate(u64),
+    /// Request for the id of a new broker: its name, and the number of the request.
+    Join(String, u32),
+    /// Drain of a broker.
+    Drain,
+    /// Any other command of the administrator.
+    Administer,
+    /// Record or command of the newer version.
+    Newer,
+    /// Request of a member of the consumer group.
+    Group(Sent),
+}
+
+/// Number of partitions that the members of the consumer group share.
+pub(crate) const SHARED: usize = 4;
+
+/// A request of a member of the consumer group, with what was acknowledged before it was sent.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sent {
+    pub(crate) client: usize,
+    pub(crate) serial: u64,
+    pub(crate) generation: i32,
+    /// Partition and offset of a commit.
+    pub(crate) commit: Option<(usize, i64)>,
+    pub(crate) newest_generation: i32,
+    pub(crate) committed: [i64; SHARED],
+    /// Highest epoch in which each partition was assigned, and the client that received it.
+    pub(crate) holders: [(i32, usize); SHARED],
+}
+
+/// Specification of the allocation of producer ids: a counter that only grows.
+#[derive(Clone, Debug)]
+pub(crate) struct Counter(u64);
+
+impl SequentialSpec for Counter {
+    type Op = u64;
+    type Ret = u64;
+
+    fn invoke(&mut self, op: &u64) -> u64 {
+        let first = self.0;
+        self.0 += op;
+        first
+    }
+}
+
+pub(crate) struct Allocator {
+    pub tester: LinearizabilityTester<u64, Counter>,
+    pub(crate) next: u64,
+    pub(crate) open: usize,
+    pub unanswered: usize,
+    pub answered: usize,
+}
+
+impl Default for Allocator {
+    fn default() -> Self {
+        // The first id is 1.
+        let tester = LinearizabilityTester::new(Counter(1));
+        Self { tester, next: 0, open: 0, unanswered: 0, answered: 0 }
+    }
+}
+
+/// Number of clients. The first is a static member.
+pub(crate) const CLIENTS: usize = 3;
+
+/// The next request of a client.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum Stage {
+    #[default]
+    Join,
+    /// The group's leader knows the ids of the members.
+    Sync(Vec<String>),
+    /// It has these partitions.
+    Work(Bytes),
+}
+
+#[derive(Default)]
+pub(crate) struct Client {
+    pub(crate) caller: Caller,
+    pub(crate) stage: Stage,
+    /// Replaces `stage` in the consumer protocol.
+    pub(crate) member: MemberState,
+    /// Time of its next request.
+    pub(crate) due_ms: u64,
+    /// Number of its last request. It ignores answers to earlier ones.
+    pub(crate) serial: u64,
+}
+
+pub(crate) struct Consumers {
+    pub(crate) coordinator: RaftGroupId,
+    pub(crate) topic: u64,
+    pub(crate) clients: [Client; CLIENTS],
+    /// Offset of the last commit that was sent; each is higher than all before it.
+    pub(crate) last_offset: i64,
+    /// Highest acknowledged offset of each partition.
+    pub(crate) committed: [i64; SHARED],
+    /// Newest term in which a join was answered, and the newest generation.
+    pub(crate) newest: (u64, i32),
+    /// Clients by generation and partition.
+    pub(crate) owners: BTreeMap<(i32, u8), usize>,
+    pub(crate) is_classic: bool,
+    /// See [`Sent::holders`].
+    pub(crate) holders: [(i32, usize); SHARED],
+}
+
+/// What a client knows beside its id and its epoch.
+#[derive(Default)]
+pub(crate) struct MemberState {
+    /// Partitions that it reads.
+    pub(crate) owned: Vec<TopicPartition>,
+    /// Its newest assignment.
+    pub(crate) assigned: Vec<TopicPartition>,
+    /// Its report in the heartbeat that it waits for.
+    pub(crate) reporting: Vec<TopicPartition>,
+    /// Its report in the last heartbeat, if that was answered.
+    pub(crate) reported: Option<Vec<TopicPartition>>,
+}
+
+/// Generations of the policy and of the user; 0 before they exist.
+pub(crate) type Generations = [u64; 2];
+
+#[derive(Default)]
+pub(crate) struct Policies {
+    /// Last generation that was proposed.
+    pub(crate) proposed: u64,
+    /// The newest generations that any broker has applied.
+    pub(crate) newest: Generations,
+    /// The oldest generations by which a broker may decide: those that existed at its start, or
+    /// those by which it has decided since.
+    pub(crate) floors: BTreeMap<BrokerId, Generations>,
+}
+
+pub(crate) type Hasher = BuildHasherDefault<DefaultHasher>;
+
+/// The passes of all brokers.
+#[derive(Default)]
+pub(crate) struct Cleaners {
+    /// The running pass of each broker, with the step that it has read and not written yet.
+    pub(crate) passes: BTreeMap<BrokerId, (Pass<Hasher>, Option<Step>)>,
+    /// Brokers that run no pass.
+    pub(crate) idle: BTreeSet<BrokerId>,
+    /// The offset that each replica was last seen to have cleaned.
+    pub(crate) cleaned: BTreeMap<(BrokerId, RaftGroupId), u64>,
+}
+
+/// Kinds of random faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Faults {
+    /// None.
+    None,
+    /// Faults of networks and processes: crashes, power losses, pauses, cuts, bridges, loss,
+    /// duplication, reordering.
+    Crashes,
+    /// These, faults of disks and clocks, and drained, lost and added brokers.
+    All,
+}
+
+/// Condition of the network.
+#[derive(Default)]
+pub(crate) struct Weather {
+    pub loss_percent: u64,
+    pub no_acks_of: Option<BrokerId>,
+    /// A broker that exchanges no messages of the metadata group, and until when.
+    pub without_metadata: Option<(BrokerId, u64)>,
+}
+
+/// A broker with an empty disk that requests an id.
+pub(crate) struct Joining {
+    pub name: String,
+    /// Number of its requests. Only the answer to the last one counts.
+    pub asked: u32,
+    /// Time of the next request.
+    pub again_at: u64,
+    /// The broker that it replaces.
+    pub old: Option<BrokerId>,
+}

@@ -1,6 +1,8 @@
 //! Rules of the source tree that no compiler checks: who may import whom, and whether links lead
 //! somewhere. The tests are in this crate's `tests` folder; this file reads the tree.
 
+pub mod imports;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -1,12 +1,10 @@
-//! Which crate may import which (see ARCHITECTURE.md), read from cargo, and which module of a crate
-//! may import which, read from the paths in its source.
+//! Which crate may import which (see ARCHITECTURE.md), read from cargo, and which file of a crate
+//! may import which. [`weir_tidy::imports`] defines what an import between files is.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::process::Command;
+use weir_tidy::imports::{Graph, of_crate};
 use weir_tidy::{files, production, read, root};
-
-/// Crates or modules, each with those that it imports.
-type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// Every crate of the workspace, with the others that it imports outside of tests. Names lack the
 /// prefix `weir-`.
@@ -155,53 +153,6 @@ fn identifiers(code: &str) -> impl Iterator<Item = &str> {
     code.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
 }
 
-/// First segments of the paths that follow `prefix`, also of those in braces.
-fn named_after<'a>(prefix: &str, code: &'a str) -> Vec<&'a str> {
-    let mut names = Vec::new();
-    for rest in code.split(prefix).skip(1) {
-        names.extend(identifiers(rest).next());
-        let mut depth = 0;
-        for (at, c) in rest.char_indices() {
-            depth += i32::from(c == '{') - i32::from(c == '}');
-            if depth <= 0 {
-                break;
-            }
-            if c == ',' && depth == 1 && !rest[at + 1..].trim_start().starts_with('}') {
-                names.extend(identifiers(&rest[at..]).next());
-            }
-        }
-    }
-    names
-}
-
-/// Modules of the crate in the folder `source`. A folder counts as one module. A name that `lib.rs`
-/// re-exports counts as its module.
-fn modules(source: &str) -> Graph {
-    let lib = code(&format!("{source}lib.rs"));
-    let mut exported = BTreeMap::new();
-    for path in lib.split("pub use ").skip(1).filter_map(|rest| rest.split(';').next()) {
-        let mut names = identifiers(path).filter(|name| !["self", "crate"].contains(name));
-        let module = names.next().expect("a path");
-        exported.extend(names.map(|name| (name, module)));
-    }
-    let mut graph = Graph::new();
-    for file in files(&[".rs"]) {
-        let Some(path) = file.strip_prefix(source) else { continue };
-        let path: Vec<_> = identifiers(path).filter(|part| !["mod", "rs"].contains(part)).collect();
-        if ["lib", "main", "bin", "testing"].contains(&path[0]) || path.contains(&"tests") {
-            continue;
-        }
-        let code = code(&file).replace(&"super::".repeat(path.len()), "crate::");
-        let named = named_after("crate::", &code).into_iter();
-        let named = named.flat_map(|name| [name, exported.get(name).unwrap_or(&name)]);
-        let others = named.filter(|other| *other != path[0]).map(str::to_owned);
-        graph.entry(path[0].to_owned()).or_default().extend(others);
-    }
-    let known: BTreeSet<String> = graph.keys().cloned().collect();
-    graph.values_mut().for_each(|named| named.retain(|n| known.contains(n)));
-    graph
-}
-
 fn reachable<'a>(graph: &'a Graph, from: &'a str) -> BTreeSet<&'a str> {
     let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
     while let Some(module) = next.pop() {
@@ -210,50 +161,88 @@ fn reachable<'a>(graph: &'a Graph, from: &'a str) -> BTreeSet<&'a str> {
     seen
 }
 
-#[test]
-fn paths_are_found_within_braces() {
-    let code = "use crate::{\n a::{x, y},\n b,\n};\nuse crate::c::{z, w}; f(crate::d::E, g)";
-    assert_eq!(named_after("crate::", code), ["a", "b", "c", "d"]);
+/// Imports between the files of the crate that begins at `root_file`.
+fn imports(root_file: &str) -> Graph {
+    of_crate(root_file, &|file| std::fs::read_to_string(root().join(file)).ok())
+}
+
+/// The imports that are part of a cycle.
+fn cycles(graph: &Graph) -> Vec<String> {
+    let imports = graph.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to)));
+    let cyclic = imports.filter(|(from, to)| reachable(graph, to).contains(from.as_str()));
+    cyclic.map(|(from, to)| format!("{from} imports {to}")).collect()
 }
 
 #[test]
-fn modules_import_each_other_without_cycles() {
-    for lib in files(&["/src/lib.rs"]) {
-        let source = lib.trim_end_matches("lib.rs");
-        if ["broker/", "clients/", "lib/security/", "operator/"]
-            .iter()
-            .any(|folder| source.starts_with(folder))
-        {
-            let graph = modules(source);
-            let is_in_cycle =
-                |module: &&String| reachable(&graph, module).contains(module.as_str());
-            let found: Vec<_> = graph.keys().filter(is_in_cycle).collect();
-            assert!(found.is_empty(), "{source}: these modules are part of a cycle: {found:?}");
-        }
+fn an_import_leads_to_the_file_that_defines_the_item() {
+    let has_cycle = |a: &str| {
+        let sources = [
+            ("src/lib.rs", "mod a; mod b; pub use b::{B, f as g}; use a::A; struct Root;"),
+            ("src/b/mod.rs", "mod c; pub use c::*; pub fn f() { super::a::A }"),
+            ("src/b/c.rs", "pub struct B(crate::a::A); pub struct C;"),
+            ("src/a.rs", &format!("pub struct A; {a}")),
+        ];
+        let read = |file: &str| Some(sources.iter().find(|(name, _)| *name == file)?.1.to_owned());
+        !cycles(&of_crate("src/lib.rs", &read)).is_empty()
+    };
+    for import in [
+        "use super::Root;",
+        "use crate::{a::A, b::{c::{C}}};",
+        "use crate::B;",
+        "use crate::*; fn h() { g() }",
+        "use crate::b::{self}; fn h() { vec![b::f()] }",
+        "pub use crate::B; struct D { b: B }",
+        "fn h() { D { ..crate::g() } }",
+        "mod inner { use super::super::Root; }",
+        "struct D { #[cfg(test)] x: u8, b: crate::B }",
+    ] {
+        assert!(has_cycle(import), "{import}");
     }
+    for other in [
+        "pub use crate::B;",
+        "use crate::*; fn h(g: u8) { A.g() }",
+        "/// [`crate::B`]\nstruct D;",
+        "#[cfg(test)] mod tests { use crate::B; }",
+        "#[cfg(test)] fn h() -> Result<A, A> { crate::g() }",
+    ] {
+        assert!(!has_cycle(other), "{other}");
+    }
+}
+
+/// To break a cycle, move what one file takes from the other into a third.
+#[test]
+fn the_files_of_each_crate_import_each_other_without_cycles() {
+    let mut roots = files(&[".rs"]);
+    roots.retain(|f| {
+        f.ends_with("/src/lib.rs") || f.ends_with("/src/main.rs") || f.contains("/src/bin/")
+    });
+    let found: Vec<_> = roots.iter().flat_map(|root| cycles(&imports(root))).collect();
+    assert!(found.is_empty(), "these imports form cycles:\n{}", found.join("\n"));
 }
 
 #[test]
 fn the_leaves_of_the_core_import_only_each_other() {
-    let graph = modules("broker/core/src/");
-    let leaves = BTreeSet::from(["features", "hash", "ids", "limits"]);
+    let graph = imports("broker/core/src/lib.rs");
+    let file = |name: &str| format!("broker/core/src/{name}");
+    let leaves = ["features.rs", "hash.rs", "ids.rs", "limits.rs"].map(file);
     for leaf in &leaves {
-        assert!(reachable(&graph, leaf).is_subset(&leaves), "{leaf} imports {:?}", graph[*leaf]);
+        assert!(graph[leaf].iter().all(|f| leaves.contains(f)), "{leaf} imports {:?}", graph[leaf]);
     }
-    // effects carry the writes to the store and the answers of the state machines
-    let is_allowed = |m: &str| leaves.contains(m) || ["machine", "storage"].contains(&m);
-    assert!(graph["effects"].iter().all(|m| is_allowed(m)), "{:?}", graph["effects"]);
+    // effects carry the writes to the store and the responses of the state machines
+    let carried = ["machine/", "storage.rs"].map(file);
+    let is_allowed = |f: &&String| leaves.iter().chain(&carried).any(|start| f.starts_with(start));
+    assert_eq!(graph[&file("effects.rs")].iter().find(|f| !is_allowed(f)), None);
 }
 
 /// Tasks of the engine act without a session, so the facade is above all of them.
 #[test]
-fn within_the_engine_only_the_requests_of_the_facade_depend_on_it() {
-    let graph = modules("broker/engine/src/");
-    let above: Vec<_> = graph.keys().filter(|m| reachable(&graph, m).contains("broker")).collect();
-    assert_eq!(
-        above,
-        ["admin", "cluster", "fetch", "grants", "log", "lookup", "messages", "publish", "routes"]
-    );
+fn within_the_engine_only_the_facade_depends_on_the_broker() {
+    let graph = imports("broker/engine/src/lib.rs");
+    let broker = "broker/engine/src/facade/broker.rs";
+    assert!(graph.contains_key(broker));
+    let outside = graph.keys().filter(|file| !file.starts_with("broker/engine/src/facade/"));
+    let above: Vec<_> = outside.filter(|file| reachable(&graph, file).contains(broker)).collect();
+    assert!(above.is_empty(), "{above:?}");
 }
 
 /// The compiler keeps these types out of reach of a `Broker`. This test keeps the server from

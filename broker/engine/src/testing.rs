@@ -40,9 +40,12 @@ fn unreachable<T>() -> Result<T, Error> {
     Err(Error::new(ErrorKind::LeaderUnreachable, "there are no other brokers"))
 }
 
-impl Remote for Alone {
-    fn forward(&self, _: &Broker, _: Forwarded) -> BoxFuture<'_, Result<u64, Error>> {
-        Box::pin(ready(unreachable()))
+/// Other brokers that cannot be reached, except that a function takes the forwarded batches.
+pub(crate) struct Others<F>(pub(crate) F);
+
+impl<F: Fn(Forwarded) -> Result<u64, Error> + Send + Sync + 'static> Remote for Others<F> {
+    fn forward(&self, _: &Broker, batch: Forwarded) -> BoxFuture<'_, Result<u64, Error>> {
+        Box::pin(ready(self.0(batch)))
     }
 
     fn propose(&self, _: &Broker, _: Command) -> BoxFuture<'_, Result<Applied, Error>> {
@@ -110,8 +113,8 @@ pub(crate) async fn start_with(settings: watch::Receiver<Arc<Settings>>) -> Engi
     let (node, view) = open(&store, Limits::default(), 7, Clock::new());
     let (driver, metrics) = (Driver::default(), Arc::new(Metrics::default()));
     driver::start(&driver, node, store, view.clone(), metrics.clone(), Alone).unwrap();
-    when_ready(Engine::new(view, driver, metrics, Arc::new(Alone), settings, Default::default()))
-        .await
+    let others = Arc::new(Others(|_| unreachable()));
+    when_ready(Engine::new(view, driver, metrics, others, settings, Default::default())).await
 }
 
 /// Opens the data of a broker. Forms a cluster if the store is empty.

@@ -71,7 +71,7 @@ fn number(record: &Record, header: &str) -> Option<u64> {
 }
 
 /// Encodes messages, each with its delivery time in ms since the epoch. A message is refused if its
-/// headers leave no room for the one that is added when it is rewritten.
+/// headers would exceed their limit with the one that is added when it is rewritten.
 pub(super) fn encode(
     list: Vec<(Record, u64)>,
     owner: Option<Bytes>,
@@ -95,7 +95,6 @@ pub(super) fn encode(
 mod tests {
     use super::*;
 
-    /// Such a message was once accepted and stayed unpublished after it could not be rewritten.
     #[test]
     fn every_message_that_is_accepted_can_be_rewritten() {
         let with = |headers: u64| Record {

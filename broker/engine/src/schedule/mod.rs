@@ -11,19 +11,16 @@ mod publish;
 mod requests;
 
 pub use message::due_of;
+pub use requests::Schedules;
 
 use crate::engine::{Engine, Found};
 use crate::error::{Error, ErrorKind};
 use crate::publish::forward;
 use crate::runtime::driver::Leadership;
-use crate::runtime::tasks::Tasks;
 use crate::runtime::view::PartitionReader;
 use crate::subscribe;
-use futures::future::BoxFuture;
 use message::first_offset;
-use publish::Work;
-use requests::never_scheduled;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -50,14 +47,10 @@ const RENEWED_MAX: usize = 1_000_000;
 const HELD_MAX: usize = 200_000;
 /// Limit of due messages that are taken from the schedule at one time.
 const TAKEN_MAX: usize = 10_000;
-/// Limit of schedulers that read their logs at one time. Each may read a batch of the largest size.
-const READERS_MAX: usize = 2;
 /// Limit of messages in one batch.
 const BATCH_MAX: usize = 1_000;
 /// Limit of one read from the log, in bytes.
 const READ_BYTES: usize = 1 << 20;
-/// Capacity of the queue of cancellations.
-const CANCELS_MAX: usize = 64;
 /// Interval of checking which partitions are led here, and longest sleep of a task.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// Interval between two attempts to publish; it doubles while the topic of the messages is not
@@ -67,64 +60,43 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Additional size of a scheduled message for headers and batch, in bytes.
 pub const OVERHEAD_BYTES: u32 = 1_024;
 
-/// Request to cancel a scheduled message; the answer is an error if it is no longer scheduled.
+/// Request to cancel a scheduled message; the response is an error if it is no longer scheduled.
 pub struct Cancel {
     offset: u64,
     /// `None` if the caller may cancel the messages of every owner
     caller: Option<Session>,
-    answer: oneshot::Sender<Result<(), Error>>,
+    respond_to: oneshot::Sender<Result<(), Error>>,
 }
 
-/// Scheduled messages in the partitions that this broker leads.
-#[derive(Clone)]
-pub struct Schedules {
-    engine: Engine,
-    /// running schedulers, by Raft group
-    tasks: Tasks<RaftGroupId, Cancel>,
-    /// permits to read a log
-    readers: Arc<Semaphore>,
+/// The partition to which messages are published.
+struct Target {
+    topic: String,
+    /// nothing is published to a topic that was re-created under its name
+    topic_id: u64,
+    partition: u32,
 }
 
-impl Schedules {
-    /// Creates the state of the schedulers of a broker.
-    pub(crate) fn new(engine: Engine) -> Self {
-        let readers = Arc::new(Semaphore::new(READERS_MAX));
-        Self { engine, tasks: Tasks::default(), readers }
-    }
+/// Messages that are being published.
+#[derive(Default)]
+struct Work {
+    /// offsets of the remaining messages, in the order of publishing
+    offsets: VecDeque<u64>,
+    /// number of first messages that are the batch of a written plan
+    planned: usize,
+    /// the messages are rewritten at the end of their log instead
+    renews: bool,
+}
 
-    /// Starts a task for each partition of scheduled messages that is led here.
-    pub fn supervise(self) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let engine = &self.engine;
-            loop {
-                let meta = engine.view.metadata();
-                let schedules = meta.topics.values().filter(|t| !t.spec.schedule_for.is_empty());
-                for (topic, partition, group) in schedules.flat_map(|t| {
-                    t.groups.iter().enumerate().map(move |(at, g)| (t, at as u32, RaftGroupId(*g)))
-                }) {
-                    let position =
-                        meta.subscriptions.get(&topic.name).map(|s| SubscriptionId(s.id));
-                    let target = meta.topics.get(&topic.spec.schedule_for);
-                    let target = target.filter(|target| topic.schedules_for(target));
-                    let (Some(position), Some(target)) = (position, target) else { continue };
-                    if !engine.view.leads(group) {
-                        continue;
-                    }
-                    self.tasks.find_or_start(group, CANCELS_MAX, |cancels| {
-                        let (this, target) = (self.clone(), (target.name.clone(), target.id));
-                        async move {
-                            let ended =
-                                run(this, group, position, target, partition, cancels).await;
-                            if let Err(failure) = ended {
-                                tracing::debug!(%group, why = failure.message, "scheduler ended");
-                            }
-                        }
-                    });
-                }
-                crate::runtime::clock::pause(CHECK_EVERY).await;
-            }
-        })
-    }
+/// Error for an offset at which no message was scheduled; `end` is the end of the log.
+fn never_scheduled(topic: &str, partition: u32, offset: u64, end: u64) -> Error {
+    let there = match end.checked_sub(1) {
+        None => "nothing was scheduled there".to_owned(),
+        Some(last) => format!("use an offset from 0 to {last}"),
+    };
+    let text = format!(
+        "no message was scheduled at offset {offset} of partition {partition} of {topic}: {there}"
+    );
+    Error::new(ErrorKind::NeverScheduled, text)
 }
 
 struct Scheduler {
@@ -135,10 +107,7 @@ struct Scheduler {
     /// term of the leadership that this task belongs to; nothing is written in another term
     term: u64,
     position: SubscriptionId,
-    target: String,
-    /// id of the target topic: nothing is published to a topic that was re-created under its name
-    target_id: u64,
-    partition: u32,
+    target: Target,
     cursor: Cursor,
     schedule: Schedule,
     /// next offset to read
@@ -161,14 +130,13 @@ struct Scheduler {
 }
 
 async fn run(
-    schedules: Schedules,
+    engine: Engine,
+    readers: Arc<Semaphore>,
     group: RaftGroupId,
     position: SubscriptionId,
-    (target, target_id): (String, u64),
-    partition: u32,
+    target: Target,
     mut cancels: mpsc::Receiver<Cancel>,
 ) -> Result<(), Error> {
-    let Schedules { engine, readers, .. } = schedules;
     let (term, cursor) = subscribe::cursor(&engine, group, position).await?;
     let mut log = engine.led_partition(group).await?;
     let mut this = Scheduler {
@@ -178,8 +146,6 @@ async fn run(
         term,
         position,
         target,
-        target_id,
-        partition,
         next: cursor.position(),
         // after a seek there is no plan: previous publishes cannot be recognized as duplicates
         producer: forward::own_producer(group.0 ^ mix(cursor.seeks())),
@@ -202,8 +168,8 @@ async fn run(
         let Some(wait) = this.advance(&log).await? else { continue };
         tokio::select! {
             cancel = cancels.recv() => {
-                let Some(Cancel { offset, caller, answer }) = cancel else { return Ok(()) };
-                let _ = answer.send(this.cancel(&log, offset, caller).await);
+                let Some(Cancel { offset, caller, respond_to }) = cancel else { return Ok(()) };
+                let _ = respond_to.send(this.cancel(&log, offset, caller).await);
             }
             moved = log.progress.changed() => {
                 moved.map_err(|_| this.engine.view.not_leader(group))?;
@@ -262,7 +228,8 @@ impl Scheduler {
             }
             let mut skipped = Vec::new();
             for batch in batches {
-                let (start, end) = (batch.base_offset.max(self.next), batch.end_offset());
+                let start = batch.base_offset.max(self.next);
+                let end = batch.end_offset();
                 let data = batch.data.clone();
                 let decode = move || {
                     records::decode_as(&data, |_, record| (due_of(&record), first_offset(&record)))
@@ -282,15 +249,14 @@ impl Scheduler {
                     }
                     Err(why) if !self.cursor.is_acked(start) => {
                         self.engine.metrics.undecodable.with_label_values(&["skipped"]).inc();
-                        let (partition, last) = (self.partition, end - 1);
                         if let Some(left_out) =
-                            self.engine.metrics.log_limiter.admit("scheduled", &self.target)
+                            self.engine.metrics.log_limiter.admit("scheduled", &self.target.topic)
                         {
                             tracing::warn!(
-                                scheduled_for = self.target,
-                                partition,
+                                scheduled_for = self.target.topic,
+                                partition = self.target.partition,
                                 first = start,
-                                last,
+                                last = end - 1,
                                 why,
                                 left_out,
                                 "skipping scheduled records that cannot be decoded"
@@ -309,14 +275,16 @@ impl Scheduler {
     }
 
     fn find_target(&self) -> Result<Found, Error> {
-        self.engine.find_partition(&self.target, self.partition)?.of_topic(self.target_id)
+        let Target { topic, topic_id, partition } = &self.target;
+        self.engine.find_partition(topic, *partition)?.of_topic(*topic_id)
     }
 
     /// Begins to rewrite the oldest messages at the end if they prevent the deletion of published
     /// ones.
     async fn renew(&mut self) {
         self.renewed.retain(|_, offset| !self.cursor.is_acked(*offset));
-        let (group, start) = (self.group, self.cursor.position());
+        let group = self.group;
+        let start = self.cursor.position();
         let span = self.next.saturating_sub(start);
         if self.cursor.acked_above() * 2 < span || self.renewed.len() >= RENEWED_MAX {
             return;
@@ -374,9 +342,9 @@ impl Scheduler {
             return Ok(());
         }
         let why = "another principal has scheduled the message";
-        let request = (Action::Manage, Resource::Topic(&self.target));
+        let request = (Action::Manage, Resource::Topic(&self.target.topic));
         self.engine.access.record((by, Some(caller)), request, true, why);
-        let text = format!("{why}; to cancel it, {by} needs Manage on topic {}", self.target);
+        let text = format!("{why}; to cancel it, {by} needs Manage on topic {}", self.target.topic);
         Err(Error::new(ErrorKind::Denied, text))
     }
 
@@ -388,7 +356,7 @@ impl Scheduler {
     ) -> Result<(), Error> {
         let end = log.tail.high_watermark();
         if first >= end {
-            return Err(never_scheduled(&self.target, self.partition, first, end));
+            return Err(never_scheduled(&self.target.topic, self.target.partition, first, end));
         }
         if self.work.offsets.is_empty() {
             self.read(log).await?;
@@ -415,17 +383,15 @@ impl Scheduler {
 
 #[cfg(test)]
 mod tests {
+    use super::requests::READERS_MAX;
     use super::*;
     use crate::publish::forward::{self, Limit};
-    use crate::quota::Demand;
-    use crate::runtime::driver::Applied;
-    use crate::runtime::remote::{Forwarded, Remote};
-    use crate::testing::{self, Alone};
+    use crate::runtime::remote::Forwarded;
+    use crate::testing;
     use bytes::Bytes;
-    use futures::future::{BoxFuture, ready};
     use std::sync::Mutex;
     use weir_core::ids::BrokerId;
-    use weir_core::machine::metadata::command::{Command, CommandKind};
+    use weir_core::machine::metadata::command::CommandKind;
     use weir_core::machine::metadata::names;
     use weir_core::machine::metadata::state::Broker;
     use weir_records::Record;
@@ -468,71 +434,20 @@ mod tests {
         cancel(&schedules, 0, offset).await;
     }
 
-    /// The leader of `default/t`, which refuses batches with the value `bad`.
-    #[derive(Default)]
-    struct Refusing(Mutex<Vec<Bytes>>);
-
-    impl Remote for Refusing {
-        fn forward(&self, _: &Broker, sent: Forwarded) -> BoxFuture<'_, Result<u64, Error>> {
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_message_that_its_topic_refuses_is_kept_and_delays_no_others() {
+        let mut engine = testing::start().await;
+        let stored = Arc::new(Mutex::new(Vec::new()));
+        let at_leader = stored.clone();
+        engine.remote = Arc::new(testing::Others(move |sent: Forwarded| {
             let values = records::decode(&sent.batch).unwrap();
             let values: Vec<Bytes> = values.into_iter().filter_map(|r| r.value).collect();
             if values.iter().any(|value| value == "bad") {
-                let refused = Error::new(ErrorKind::InvalidBatch, "the topic refuses it");
-                return Box::pin(ready(Err(refused)));
+                return Err(Error::new(ErrorKind::InvalidBatch, "the topic refuses it"));
             }
-            self.0.lock().unwrap().extend(values);
-            Box::pin(ready(Ok(0)))
-        }
-
-        fn propose(&self, to: &Broker, command: Command) -> BoxFuture<'_, Result<Applied, Error>> {
-            Alone.propose(to, command)
-        }
-
-        fn pass_reply(
-            &self,
-            to: &Broker,
-            at: String,
-            reply: Record,
-        ) -> BoxFuture<'_, Result<(), Error>> {
-            Alone.pass_reply(to, at, reply)
-        }
-
-        fn report_demand(
-            &self,
-            to: &Broker,
-            demands: &[Demand],
-        ) -> BoxFuture<'_, Result<(), Error>> {
-            Alone.report_demand(to, demands)
-        }
-
-        fn committed(
-            &self,
-            leader: &Broker,
-        ) -> BoxFuture<'_, Result<Vec<(RaftGroupId, u64)>, Error>> {
-            Alone.committed(leader)
-        }
-
-        fn group_positions(
-            &self,
-            coordinator: &Broker,
-            names: Vec<String>,
-        ) -> BoxFuture<'_, Result<Vec<crate::runtime::remote::GroupPositions>, Error>> {
-            Alone.group_positions(coordinator, names)
-        }
-
-        fn positioned(
-            &self,
-            leader: &Broker,
-            subscription: SubscriptionId,
-        ) -> BoxFuture<'_, Result<Vec<RaftGroupId>, Error>> {
-            Alone.positioned(leader, subscription)
-        }
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_message_that_its_topic_refuses_is_kept_and_delays_no_others() {
-        let (mut engine, leader) = (testing::start().await, Arc::new(Refusing::default()));
-        engine.remote = leader.clone();
+            at_leader.lock().unwrap().extend(values);
+            Ok(0)
+        }));
         let schedules = &Schedules::new(engine.clone());
         let group = engine.create_topic(1).await[0];
         let Found { topic, topic_id, .. } = engine.find_partition("default/t", 0).unwrap();
@@ -548,13 +463,13 @@ mod tests {
         let other = engine.view.metadata().brokers.values().find(|b| b.name == "b").unwrap().id;
         engine.view.set_leader(group, Some((u64::MAX, BrokerId(other))), None);
         tokio::spawn(schedules.clone().supervise());
-        let published = || leader.0.lock().unwrap().len();
+        let published = || stored.lock().unwrap().len();
         let end = Instant::now() + PATIENCE;
         while published() < 3 || engine.metrics.scheduled_refused.get() < 1 {
             assert!(Instant::now() < end, "{} messages are published", published());
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        assert_eq!(*leader.0.lock().unwrap(), ["a", "b", "c"]);
+        assert_eq!(*stored.lock().unwrap(), ["a", "b", "c"]);
         cancel(schedules, 0, first.unwrap() + 1).await;
     }
 

@@ -2,7 +2,7 @@
 //! and their batches. Pure.
 
 use super::message::Message;
-use crate::subscribe::dispatcher::owned;
+use crate::subscribe::response::owned;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use weir_core::replica::tail::LogBatch;
@@ -91,8 +91,9 @@ impl Batch {
     /// Divides the messages into two batches.
     pub(super) fn split(mut self) -> (Self, Self) {
         let half = self.offsets.len() / 2;
-        let (offsets, records) = (self.offsets.split_off(half), self.records.split_off(half));
-        (self, Self { offsets, records })
+        let second =
+            Self { offsets: self.offsets.split_off(half), records: self.records.split_off(half) };
+        (self, second)
     }
 }
 

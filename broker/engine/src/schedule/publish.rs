@@ -3,7 +3,7 @@
 //! holds no messages while their topic is not available.
 
 use super::portion::{Batch, Portion, pack};
-use super::{BATCH_MAX, READ_BYTES, Scheduler, TAKEN_MAX};
+use super::{BATCH_MAX, READ_BYTES, Scheduler, TAKEN_MAX, Work};
 use crate::engine::Found;
 use crate::error::{Error, ErrorKind};
 use crate::memory::Reservation;
@@ -17,17 +17,6 @@ use weir_records::{self as records, Compression, Stamp};
 /// Limit of messages that one scheduler holds in memory, in bytes. A larger message is published
 /// alone.
 const PORTION_BYTES_MAX: usize = 4 << 20;
-
-/// Messages that are being published.
-#[derive(Default)]
-pub(super) struct Work {
-    /// offsets of the remaining messages, in the order of publishing
-    pub(super) offsets: VecDeque<u64>,
-    /// number of first messages that are the batch of a written plan
-    pub(super) planned: usize,
-    /// the messages are rewritten at the end of their log instead
-    pub(super) renews: bool,
-}
 
 fn ranges(mut offsets: Vec<u64>) -> Vec<OffsetRange> {
     offsets.sort_unstable();
@@ -50,7 +39,8 @@ impl Scheduler {
     pub(super) fn resume(&mut self) {
         let Some(plan) = self.cursor.plan().cloned() else { return };
         let PublishIntent { producer, sequence, offsets, renews } = plan;
-        (self.producer, self.sequence) = (producer, sequence);
+        self.producer = producer;
+        self.sequence = sequence;
         if offsets.iter().all(|offset| self.cursor.is_acked(*offset)) {
             self.sequence = sequence_add(sequence, offsets.len() as u32);
         } else {
@@ -198,13 +188,13 @@ impl Scheduler {
     /// Keeps a message that its topic refuses, without acknowledgement. The next leader of the
     /// partition tries to publish it again.
     fn keep_refused(&mut self, offset: u64, failure: &Error) {
-        let (topic, partition, why) = (&self.target, self.partition, &failure.message);
+        let topic = &self.target.topic;
         if let Some(left_out) = self.engine.metrics.log_limiter.admit("refused", topic) {
             tracing::warn!(
                 topic,
-                partition,
+                partition = self.target.partition,
                 offset,
-                why,
+                why = failure.message,
                 left_out,
                 "the topic refuses a scheduled message; it stays unpublished"
             );
@@ -221,7 +211,7 @@ impl Scheduler {
 
     /// Publishes the batch of a written plan.
     async fn publish_batch(&mut self, batch: &mut Batch) -> Result<PublishOutcome, Error> {
-        let topic = if self.work.renews { self.own_topic()? } else { self.target.clone() };
+        let topic = if self.work.renews { self.own_topic()? } else { self.target.topic.clone() };
         let bytes = records::batch_bytes_max(&batch.records);
         loop {
             let stamp = Stamp { id: self.producer as i64, epoch: 0, sequence: self.sequence };
@@ -237,7 +227,8 @@ impl Scheduler {
             };
             // accepted messages are published even if the topic's limit was reduced later
             self.find_target()?;
-            let sent = forward::send(&self.engine, &topic, self.partition, encoded, Limit::Carried);
+            let sent =
+                forward::send(&self.engine, &topic, self.target.partition, encoded, Limit::Carried);
             match sent.await {
                 Ok(_) => {
                     self.sequence = sequence_add(self.sequence, batch.offsets.len() as u32);

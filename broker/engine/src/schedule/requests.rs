@@ -1,19 +1,30 @@
-//! Requests to schedule messages and to cancel them.
+//! The schedules of a broker: it starts their tasks, and takes requests to schedule messages and to
+//! cancel them.
 
-use super::{Cancel, OVERHEAD_BYTES, RETRY, Schedules, message};
-use crate::engine::{Appended, BATCH_BYTES_DEFAULT, Found, check_bytes, no_key, placements};
+use super::{CHECK_EVERY, Cancel, OVERHEAD_BYTES, RETRY, Target, message, never_scheduled, run};
+use crate::engine::{
+    Appended, BATCH_BYTES_DEFAULT, Engine, Found, check_bytes, no_key, placements,
+};
 use crate::error::{Error, ErrorKind};
 use crate::publish::forward::{self, Limit};
 use crate::quota::{Charge, Usage};
-use tokio::sync::oneshot;
+use crate::runtime::tasks::Tasks;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::sleep;
 use weir_core::features::LEVEL_REACH;
-use weir_core::ids::TopicId;
+use weir_core::ids::{RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
 use weir_core::machine::metadata::names;
 use weir_core::machine::metadata::state::{Topic, TopicSpec};
 use weir_records::{self as records, Record, Stamp};
 use weir_security::{Action, Resource, Session};
+
+/// Limit of schedulers that read their logs at one time. Each may read a batch of the largest size.
+pub(super) const READERS_MAX: usize = 2;
+/// Capacity of the queue of cancellations.
+const CANCELS_MAX: usize = 64;
 
 /// Spec of the internal topic that stores the scheduled messages of a topic.
 fn schedule_spec(topic: &Topic, schedule: Option<&Topic>) -> TopicSpec {
@@ -37,23 +48,62 @@ fn fits(legacy: &Topic, topic: &Topic) -> bool {
     layout(&legacy.spec) == layout(&topic.spec)
 }
 
-/// Error for an offset at which no message was scheduled; `end` is the end of the log.
-pub(super) fn never_scheduled(topic: &str, partition: u32, offset: u64, end: u64) -> Error {
-    let there = match end.checked_sub(1) {
-        None => "nothing was scheduled there".to_owned(),
-        Some(last) => format!("use an offset from 0 to {last}"),
-    };
-    let text = format!(
-        "no message was scheduled at offset {offset} of partition {partition} of {topic}: {there}"
-    );
-    Error::new(ErrorKind::NeverScheduled, text)
-}
-
 fn missing_topic(topic: &str) -> Error {
     Error::new(ErrorKind::UnknownTopic, format!("topic {topic} does not exist"))
 }
 
+/// Scheduled messages in the partitions that this broker leads.
+#[derive(Clone)]
+pub struct Schedules {
+    pub(super) engine: Engine,
+    /// running schedulers, by Raft group
+    tasks: Tasks<RaftGroupId, Cancel>,
+    /// permits to read a log
+    readers: Arc<Semaphore>,
+}
+
 impl Schedules {
+    /// Creates the state of the schedulers of a broker.
+    pub(crate) fn new(engine: Engine) -> Self {
+        let readers = Arc::new(Semaphore::new(READERS_MAX));
+        Self { engine, tasks: Tasks::default(), readers }
+    }
+
+    /// Starts a task for each partition of scheduled messages that is led here.
+    pub fn supervise(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let engine = &self.engine;
+            loop {
+                let meta = engine.view.metadata();
+                let schedules = meta.topics.values().filter(|t| !t.spec.schedule_for.is_empty());
+                for (topic, partition, group) in schedules.flat_map(|t| {
+                    t.groups.iter().enumerate().map(move |(at, g)| (t, at as u32, RaftGroupId(*g)))
+                }) {
+                    let position =
+                        meta.subscriptions.get(&topic.name).map(|s| SubscriptionId(s.id));
+                    let target = meta.topics.get(&topic.spec.schedule_for);
+                    let target = target.filter(|target| topic.schedules_for(target));
+                    let (Some(position), Some(target)) = (position, target) else { continue };
+                    if !engine.view.leads(group) {
+                        continue;
+                    }
+                    self.tasks.find_or_start(group, CANCELS_MAX, |cancels| {
+                        let target =
+                            Target { topic: target.name.clone(), topic_id: target.id, partition };
+                        let readers = self.readers.clone();
+                        let task = run(engine.clone(), readers, group, position, target, cancels);
+                        async move {
+                            if let Err(failure) = task.await {
+                                tracing::debug!(%group, why = failure.message, "scheduler ended");
+                            }
+                        }
+                    });
+                }
+                crate::runtime::clock::pause(CHECK_EVERY).await;
+            }
+        })
+    }
+
     /// Name of the internal topic to which the offsets of a topic's scheduled messages refer. It
     /// does not exist before the first message.
     pub fn log_of(&self, topic_id: u64) -> String {
@@ -199,13 +249,13 @@ impl Schedules {
         let starting =
             || Error::new(ErrorKind::Starting, "the scheduler of the partition is starting; retry");
         let task = self.tasks.find(group).ok_or_else(starting)?;
-        let (answer, cancelled) = oneshot::channel();
+        let (respond_to, cancelled) = oneshot::channel();
         let manages = self.engine.access.shows(session, Action::Manage, Resource::Topic(topic));
         let caller = (!manages).then(|| session.clone());
         let resource = format!("{} partition {partition} offset {offset}", target.topic);
         let act = self.engine.metrics.audit.act(session, "CancelScheduled", &resource);
         let result = async {
-            task.send(Cancel { offset, caller, answer }).await.map_err(|_| starting())?;
+            task.send(Cancel { offset, caller, respond_to }).await.map_err(|_| starting())?;
             cancelled.await.map_err(|_| starting())?
         };
         act.end(result.await)

@@ -1,7 +1,7 @@
 //! A broker in a simulation. It has no threads, and its time is that of the runtime, whose clock is
 //! paused: one seed gives one schedule.
 
-use super::{Alone, open, when_ready};
+use super::{Alone, Others, open, unreachable, when_ready};
 use crate::Engine;
 use crate::memory::unpack::Unpacker;
 use crate::metrics::Metrics;
@@ -64,7 +64,7 @@ pub(crate) async fn simulate(
         view,
         driver,
         metrics,
-        Arc::new(Alone),
+        Arc::new(Others(|_| unreachable())),
         super::open_settings(),
         Default::default(),
     );

@@ -15,7 +15,7 @@ use weir_engine::memory::Reservation;
 use weir_engine::memory::budget::{Answers, Held};
 use weir_engine::memory::unpack::{LogRecord, Unpacker};
 use weir_engine::model::LogBatch;
-use weir_engine::subscribe::dispatcher::owned;
+use weir_engine::subscribe::response::owned;
 use weir_security::{Action, Session};
 
 /// Memory of decoded records after which a fetch ends, in bytes.

@@ -6,7 +6,7 @@ use crate::remote::RemoteBrokers;
 use futures::StreamExt as _;
 use http::{Request, Response};
 use http_body_util::{BodyStream, StreamBody};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
@@ -39,7 +39,8 @@ pub fn connector(view: Arc<BrokerView>, remote: Arc<RemoteBrokers>, dialer: Dial
         let header =
             BinaryMetadataValue::from_bytes(&forwarded::encode(session, remote.hello_to(to)));
         let header = http::HeaderValue::from_bytes(header.as_encoded_bytes());
-        let (header, pool) = (header.expect("base64 is a valid value"), pool.clone());
+        let header = header.expect("base64 is a valid value");
+        let pool = pool.clone();
         Ok(ForwardChannel::new(tower::service_fn(move |mut request: Request<Body>| {
             request.headers_mut().insert(forwarded::HEADER, header.clone());
             let found = pool.channel(to);
@@ -63,12 +64,9 @@ struct Open {
 }
 
 impl Pool {
-    fn open(&self) -> MutexGuard<'_, Open> {
-        self.open.lock()
-    }
-
     fn channel(&self, to: BrokerId) -> Result<(Channel, CancellationToken), Error> {
-        let (meta, mut open) = (self.view.metadata(), self.open());
+        let meta = self.view.metadata();
+        let mut open = self.open.lock();
         let broker = meta.broker(to).ok_or_else(|| unreachable("it is not a member"))?;
         if open.channels.get(&to).is_none_or(|(address, _)| *address != broker.peer_address) {
             let channel = (dial::endpoint(&broker.peer_address).map_err(unreachable)?)
@@ -92,7 +90,7 @@ impl Pool {
         while changes.changed().await.is_ok() {
             let current = authority(changes.borrow_and_update().as_ref());
             if std::mem::replace(&mut used, current) != used {
-                std::mem::take(&mut *self.open()).retired.cancel();
+                std::mem::take(&mut *self.open.lock()).retired.cancel();
             }
         }
     }

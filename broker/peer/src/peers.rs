@@ -270,7 +270,8 @@ impl Link {
                 }
             }
             if begun.elapsed() > WORKED_AFTER {
-                (wait, failed) = (WAIT_MIN, 0); // the address was correct
+                wait = WAIT_MIN; // the address was correct
+                failed = 0;
             } else {
                 failed += 1;
             }

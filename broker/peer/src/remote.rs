@@ -3,6 +3,7 @@
 use crate::dial::{self, Target};
 use crate::formation::Formation;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -38,7 +39,8 @@ impl RemoteBrokers {
     /// When the certificates change, each is closed after its open calls.
     pub fn new(formation: Arc<Formation>) -> Self {
         let clients = Arc::<Mutex<Clients>>::default();
-        let (mut changes, open) = (formation.dialer.changes(), clients.clone());
+        let mut changes = formation.dialer.changes();
+        let open = clients.clone();
         tokio::spawn(async move {
             while changes.changed().await.is_ok() {
                 open.lock().clear();
@@ -93,16 +95,25 @@ fn refusal(status: &Status) -> Error {
     })
 }
 
+/// Calls a method at a broker. The request is built with its hello and the fields given.
+macro_rules! call {
+    ($brokers:ident, $to:ident.$method:ident($request:ident { $($fields:tt)* })) => {{
+        let client = $brokers.client($to);
+        let hello = Some($brokers.hello_to(BrokerId($to.id)));
+        let request = v1::$request { hello, $($fields)* };
+        async move {
+            let response = client?.$method(request).await;
+            response.map(tonic::Response::into_inner).map_err(|status| refusal(&status))
+        }
+    }};
+}
+
 impl Remote for RemoteBrokers {
     fn forward(&self, leader: &Broker, batch: Forwarded) -> BoxFuture<'_, Result<u64, Error>> {
-        let (client, hello) = (self.client(leader), self.hello_to(BrokerId(leader.id)));
         let Forwarded { topic, partition, batch, limit } = batch;
         let carried = limit == Limit::Carried;
-        let request = v1::ForwardRequest { hello: Some(hello), topic, partition, batch, carried };
-        Box::pin(async move {
-            let answer = client?.forward(request).await.map_err(|status| refusal(&status))?;
-            Ok(answer.into_inner().base_offset)
-        })
+        let call = call!(self, leader.forward(ForwardRequest { topic, partition, batch, carried }));
+        call.map_ok(|response| response.base_offset).boxed()
     }
 
     fn propose(
@@ -110,7 +121,8 @@ impl Remote for RemoteBrokers {
         controller: &Broker,
         command: Command,
     ) -> BoxFuture<'_, Result<Applied, Error>> {
-        let (name, address) = (controller.name.clone(), controller.peer_address.clone());
+        let name = controller.name.clone();
+        let address = controller.peer_address.clone();
         let hello = Some(self.hello_to(BrokerId(controller.id)));
         let request = v1::ProposeRequest { command: command.to_bytes(), hello };
         Box::pin(async move {
@@ -121,8 +133,8 @@ impl Remote for RemoteBrokers {
             let target = Target::named(&name, &address);
             let mut client =
                 dial::connect(&self.formation.dialer, target).await.map_err(unreachable)?;
-            let answer = client.propose(request).await.map_err(|status| refusal(&status))?;
-            let v1::ProposeResponse { number, version } = answer.into_inner();
+            let response = client.propose(request).await.map_err(|status| refusal(&status))?;
+            let v1::ProposeResponse { number, version } = response.into_inner();
             Ok(Applied { number, version })
         })
     }
@@ -133,32 +145,20 @@ impl Remote for RemoteBrokers {
         address: String,
         reply: Record,
     ) -> BoxFuture<'_, Result<(), Error>> {
-        let (client, hello) = (self.client(to), self.hello_to(BrokerId(to.id)));
-        let (hello, message) = (Some(hello), Some(reply.into()));
-        let request = v1::PassReplyRequest { hello, address, message };
-        Box::pin(async move {
-            client?.pass_reply(request).await.map_err(|status| refusal(&status)).map(drop)
-        })
+        let message = Some(reply.into());
+        call!(self, to.pass_reply(PassReplyRequest { address, message })).map_ok(drop).boxed()
     }
 
     fn committed(&self, leader: &Broker) -> BoxFuture<'_, Result<Vec<(RaftGroupId, u64)>, Error>> {
-        let (client, hello) = (self.client(leader), self.hello_to(BrokerId(leader.id)));
-        let request = v1::CommittedRequest { hello: Some(hello) };
-        Box::pin(async move {
-            let answer = client?.committed(request).await.map_err(|status| refusal(&status))?;
-            let groups = answer.into_inner().groups.into_iter();
-            Ok(groups.map(|group| (RaftGroupId(group.group), group.index)).collect())
-        })
+        let group = |v1::CommittedGroup { group, index }| (RaftGroupId(group), index);
+        let call = call!(self, leader.committed(CommittedRequest {}));
+        call.map_ok(move |response| response.groups.into_iter().map(group).collect()).boxed()
     }
 
     fn report_demand(&self, to: &Broker, demands: &[Demand]) -> BoxFuture<'_, Result<(), Error>> {
-        let (client, hello) = (self.client(to), Some(self.hello_to(BrokerId(to.id))));
         let demand = |&(quota, per_second): &Demand| v1::QuotaDemand { quota, per_second };
-        let request =
-            v1::ReportDemandRequest { hello, demands: demands.iter().map(demand).collect() };
-        Box::pin(async move {
-            client?.report_demand(request).await.map_err(|status| refusal(&status)).map(drop)
-        })
+        let demands = demands.iter().map(demand).collect();
+        call!(self, to.report_demand(ReportDemandRequest { demands })).map_ok(drop).boxed()
     }
 
     fn group_positions(
@@ -166,29 +166,21 @@ impl Remote for RemoteBrokers {
         coordinator: &Broker,
         names: Vec<String>,
     ) -> BoxFuture<'_, Result<Vec<GroupPositions>, Error>> {
-        let (client, hello) = (self.client(coordinator), self.hello_to(BrokerId(coordinator.id)));
-        let request = v1::GroupPositionsRequest { hello: Some(hello), names };
         let group = |v1::GroupPositions { name, members, offsets }| GroupPositions {
             name,
             members: members as usize,
             offsets: offsets.into_iter().map(|(id, offset)| (RaftGroupId(id), offset)).collect(),
         };
-        Box::pin(async move {
-            let answer = client?.group_positions(request).await.map_err(|s| refusal(&s))?;
-            Ok(answer.into_inner().groups.into_iter().map(group).collect())
-        })
+        let call = call!(self, coordinator.group_positions(GroupPositionsRequest { names }));
+        call.map_ok(move |response| response.groups.into_iter().map(group).collect()).boxed()
     }
 
     fn positioned(
         &self,
         leader: &Broker,
-        subscription: SubscriptionId,
+        SubscriptionId(subscription): SubscriptionId,
     ) -> BoxFuture<'_, Result<Vec<RaftGroupId>, Error>> {
-        let (client, hello) = (self.client(leader), self.hello_to(BrokerId(leader.id)));
-        let request = v1::PositionedRequest { hello: Some(hello), subscription: subscription.0 };
-        Box::pin(async move {
-            let answer = client?.positioned(request).await.map_err(|status| refusal(&status))?;
-            Ok(answer.into_inner().groups.into_iter().map(RaftGroupId).collect())
-        })
+        let call = call!(self, leader.positioned(PositionedRequest { subscription }));
+        call.map_ok(|response| response.groups.into_iter().map(RaftGroupId).collect()).boxed()
     }
 }

@@ -122,16 +122,16 @@ impl PeerService {
         Ok(member.name.as_str().into())
     }
 
-    /// Returns the running broker if the sender of a call is a member.
+    /// Returns the running broker and the sender of a call, if that is a member.
     async fn called_by(
         &self,
         caller: &Caller,
         hello: Option<v1::PeerHello>,
-    ) -> Result<&PeerContext, Error> {
-        let context = self.running()?;
-        let from = self.named(hello)?;
-        check_member(context, caller, from).await?;
-        Ok(context)
+    ) -> Result<(&PeerContext, BrokerId), Status> {
+        let context = self.running().or_status()?;
+        let from = self.named(hello).or_status()?;
+        check_member(context, caller, from).await.or_status()?;
+        Ok((context, from))
     }
 }
 
@@ -221,6 +221,10 @@ fn next_for_join(
     }
 }
 
+fn status_of(error: impl Into<Error>) -> Status {
+    status::of(error.into())
+}
+
 fn no_controller(why: impl ToString) -> Error {
     Error::new(ErrorKind::NoController, why.to_string())
 }
@@ -271,10 +275,7 @@ impl Peer for PeerService {
         request: Request<v1::FormRequest>,
     ) -> Result<Response<v1::FormResponse>, Status> {
         let request = request.into_inner();
-        self.formation
-            .prepare(&request.cluster_id, request.state)
-            .map_err(Error::from)
-            .or_status()?;
+        self.formation.prepare(&request.cluster_id, request.state).map_err(status_of)?;
         Ok(Response::new(v1::FormResponse {}))
     }
 
@@ -282,10 +283,7 @@ impl Peer for PeerService {
         &self,
         request: Request<v1::FormRequest>,
     ) -> Result<Response<v1::FormResponse>, Status> {
-        self.formation
-            .activate(&request.into_inner().cluster_id)
-            .map_err(Error::from)
-            .or_status()?;
+        self.formation.activate(&request.into_inner().cluster_id).map_err(status_of)?;
         Ok(Response::new(v1::FormResponse {}))
     }
 
@@ -294,10 +292,11 @@ impl Peer for PeerService {
         request: Request<v1::JoinRequest>,
     ) -> Result<Response<v1::JoinResponse>, Status> {
         let context = self.running().or_status()?;
-        let (caller, mut request) = (Caller::of(&request)?, request.into_inner());
+        let caller = Caller::of(&request)?;
+        let mut request = request.into_inner();
         let is_passed_on = request.passed_on.is_some();
         if is_passed_on {
-            self.called_by(&caller, request.passed_on.take()).await.or_status()?;
+            self.called_by(&caller, request.passed_on.take()).await?;
         } else {
             caller.check_name(context, &request.name).or_status()?;
         }
@@ -307,9 +306,9 @@ impl Peer for PeerService {
             return Err(status::of(Error::new(ErrorKind::NotAPeer, text)));
         }
         request.rack = declare::rack(request.rack).or_status()?;
-        let (controller, here) = (context.view.controller(), context.view.broker);
+        let next = next_for_join(context.view.controller(), context.view.broker, is_passed_on);
         let meta = context.view.metadata();
-        if let Some(controller) = next_for_join(controller, here, is_passed_on).or_status()? {
+        if let Some(controller) = next.or_status()? {
             let target = meta.broker(controller).map(|b| Target::named(&b.name, &b.peer_address));
             let target = target
                 .ok_or_else(|| no_controller("the metadata group has no leader; retry"))
@@ -358,7 +357,7 @@ impl Peer for PeerService {
     ) -> Result<Response<v1::ProposeResponse>, Status> {
         let caller = Caller::of(&request)?;
         let v1::ProposeRequest { command, hello } = request.into_inner();
-        let context = self.called_by(&caller, hello).await.or_status()?;
+        let (context, _) = self.called_by(&caller, hello).await?;
         let command = Command::decode(command)
             .map_err(|e| Error::new(ErrorKind::InvalidCommand, e.to_string()))
             .or_status()?;
@@ -372,7 +371,8 @@ impl Peer for PeerService {
         request: Request<Streaming<v1::PeerFrame>>,
     ) -> Result<Response<v1::PeerDone>, Status> {
         let context = self.running().or_status()?.clone();
-        let (caller, mut frames) = (Caller::of(&request)?, request.into_inner());
+        let caller = Caller::of(&request)?;
+        let mut frames = request.into_inner();
         let first = frames.message().await?;
         let hello = first.and_then(|f| f.hello);
         let incarnation = Incarnation(hello.as_ref().map_or(0, |h| h.incarnation));
@@ -393,7 +393,7 @@ impl Peer for PeerService {
     ) -> Result<Response<v1::ForwardResponse>, Status> {
         let caller = Caller::of(&request)?;
         let v1::ForwardRequest { hello, topic, partition, batch, carried } = request.into_inner();
-        let context = self.called_by(&caller, hello).await.or_status()?;
+        let (context, _) = self.called_by(&caller, hello).await?;
         let _budget = context.budget.forwarded.take(batch.len()).await;
         let limit = if carried { Limit::Carried } else { Limit::Topic };
         let base_offset =
@@ -407,7 +407,7 @@ impl Peer for PeerService {
     ) -> Result<Response<v1::ReplyResponse>, Status> {
         let caller = Caller::of(&request)?;
         let v1::PassReplyRequest { hello, address, message } = request.into_inner();
-        let context = self.called_by(&caller, hello).await.or_status()?;
+        let (context, _) = self.called_by(&caller, hello).await?;
         let missing = || Error::new(ErrorKind::Empty, "the message is missing");
         let reply = message.ok_or_else(missing).or_status()?.into();
         context.inboxes.take_reply(&Session::broker(), &address, reply).or_status()?;
@@ -420,8 +420,7 @@ impl Peer for PeerService {
     ) -> Result<Response<v1::CommittedResponse>, Status> {
         let caller = Caller::of(&request)?;
         let hello = request.into_inner().hello;
-        let from = BrokerId(hello.as_ref().map_or(0, |h| h.broker_id));
-        let context = self.called_by(&caller, hello).await.or_status()?;
+        let (context, from) = self.called_by(&caller, hello).await?;
         let committed =
             context.driver.inspect(move |node| node.committed_for(from)).await.or_status()?;
         let groups = committed
@@ -437,8 +436,7 @@ impl Peer for PeerService {
     ) -> Result<Response<v1::ReportDemandResponse>, Status> {
         let caller = Caller::of(&request)?;
         let v1::ReportDemandRequest { hello, demands } = request.into_inner();
-        let from = BrokerId(hello.as_ref().map_or(0, |h| h.broker_id));
-        let context = self.called_by(&caller, hello).await.or_status()?;
+        let (context, from) = self.called_by(&caller, hello).await?;
         let demands: Vec<_> = demands.iter().map(|d| (d.quota, d.per_second)).collect();
         context.quotas.receive(from, &demands);
         Ok(Response::new(v1::ReportDemandResponse {}))
@@ -450,7 +448,7 @@ impl Peer for PeerService {
     ) -> Result<Response<v1::PositionedResponse>, Status> {
         let caller = Caller::of(&request)?;
         let v1::PositionedRequest { hello, subscription } = request.into_inner();
-        let context = self.called_by(&caller, hello).await.or_status()?;
+        let (context, _) = self.called_by(&caller, hello).await?;
         let groups = context.positioned_here(SubscriptionId(subscription)).await.or_status()?;
         let groups = groups.into_iter().map(|group| group.0).collect();
         Ok(Response::new(v1::PositionedResponse { groups }))
@@ -462,8 +460,7 @@ impl Peer for PeerService {
     ) -> Result<Response<v1::GroupPositionsResponse>, Status> {
         let caller = Caller::of(&request)?;
         let v1::GroupPositionsRequest { hello, names } = request.into_inner();
-        let leader = BrokerId(hello.as_ref().map_or(0, |hello| hello.broker_id));
-        let context = self.called_by(&caller, hello).await.or_status()?;
+        let (context, leader) = self.called_by(&caller, hello).await?;
         let groups = context.engine.group_positions(names, leader).await.or_status()?;
         let groups = groups.into_iter().map(|group| v1::GroupPositions {
             name: group.name,

@@ -1,7 +1,7 @@
 //! HTTP clients for push requests. Each sends one request at a time and keeps its connection for
 //! the next one to the same endpoint, so that the number of sockets is bounded.
 
-use super::response_limit::{self, Allowance, Limited, RESPONSE_BYTES_MAX};
+use super::response_limit::{self, BytesLeft, Limited, RESPONSE_BYTES_MAX};
 use super::targets::Addresses;
 use bytes::Bytes;
 use http::Request;
@@ -22,7 +22,7 @@ const SUBSCRIPTION_SHARE: usize = 4;
 /// HTTP client for one request at a time, with at most one connection.
 pub(super) struct Http {
     client: Client<HttpsConnector<Limited>, Full<Bytes>>,
-    allowance: Allowance,
+    allowance: BytesLeft,
     /// the only addresses to which it connects
     addresses: Addresses,
 }
@@ -88,7 +88,7 @@ impl Connections {
         idle.drain(..excess);
         drop(idle);
         let new = || {
-            let allowance = Allowance::default();
+            let allowance = BytesLeft::default();
             let tcp = response_limit::connector(addresses.clone(), allowance.clone());
             let client = Client::builder(TokioExecutor::new())
                 .pool_idle_timeout(Duration::from_secs(30))

@@ -27,6 +27,7 @@ pub use supervisor::supervise;
 
 use self::connections::{Connections, Http, Permit};
 use self::consumers::Consumers;
+use self::response_limit::CONNECT_MAX;
 use self::targets::Addresses;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -57,8 +58,6 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Longest `Retry-After` that an endpoint can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
-/// Timeout of connecting to an endpoint; the time for its response is added.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// A consumer that had to wait for its permit keeps it for this time while it has no message.
 const PERMIT_KEPT: Duration = Duration::from_millis(20);
 /// Limit of headers in a message; a message with more is refused.

@@ -2,7 +2,6 @@
 //! interim responses such as `100 Continue` without a limit of its own, so an endpoint that never
 //! stops would take a thread of the broker.
 
-use super::CONNECT_MAX;
 use super::targets::Addresses;
 use http::Request;
 use hyper::ext::on_informational;
@@ -14,10 +13,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tower::BoxError;
 use tower::util::BoxCloneSyncService;
+
+/// Timeout of connecting to an endpoint; the time for its response is added.
+pub(super) const CONNECT_MAX: Duration = Duration::from_secs(2);
 
 /// Bytes that an endpoint may send for one request, with the TLS handshake. Headers of responses
 /// usually have less than 8 KiB, and the body is not read.
@@ -31,9 +34,9 @@ pub(super) type Limited = BoxCloneSyncService<http::Uri, TokioIo<LimitedStream>,
 
 /// Bytes that the endpoint may still send, shared by a client and its connection.
 #[derive(Clone, Default)]
-pub(super) struct Allowance(Arc<AtomicUsize>);
+pub(super) struct BytesLeft(Arc<AtomicUsize>);
 
-impl Allowance {
+impl BytesLeft {
     /// Permits the response to a new request.
     pub(super) fn renew<B>(&self, request: &mut Request<B>) {
         self.0.store(RESPONSE_BYTES_MAX, Ordering::Relaxed);
@@ -49,9 +52,10 @@ impl Allowance {
 
 /// Returns a connector whose connections fail once the allowance is used up. It connects to one of
 /// the addresses, whichever host a request names.
-pub(super) fn connector(addresses: Addresses, allowance: Allowance) -> Limited {
+pub(super) fn connector(addresses: Addresses, allowance: BytesLeft) -> Limited {
     BoxCloneSyncService::new(tower::service_fn(move |_| {
-        let (addresses, allowance) = (addresses.clone(), allowance.clone());
+        let addresses = addresses.clone();
+        let allowance = allowance.clone();
         async move {
             let tcp = connect(&addresses).await?;
             Ok(TokioIo::new(LimitedStream { tcp, allowance }))
@@ -79,7 +83,7 @@ async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
 /// A connection to an endpoint.
 pub(super) struct LimitedStream {
     tcp: TcpStream,
-    allowance: Allowance,
+    allowance: BytesLeft,
 }
 
 impl Connection for LimitedStream {

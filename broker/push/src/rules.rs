@@ -50,7 +50,8 @@ pub(super) fn check_host(
     if authority.as_str().contains('@') {
         return Err(URL);
     }
-    let (name, domain) = (host.trim_end_matches('.'), rules.cluster_domain.trim_matches('.'));
+    let name = host.trim_end_matches('.');
+    let domain = rules.cluster_domain.trim_matches('.');
     let short = name.strip_suffix(domain).and_then(|name| name.strip_suffix('.')).unwrap_or(name);
     let is_listed = |name: &str| rules.allowed.iter().any(|pattern| matches(pattern, name));
     if !short.ends_with(".svc") {

@@ -74,14 +74,15 @@ fn led<'a>(cluster: &'a ClusterView<'_>, of: &'a Subscription) -> Vec<(&'a Topic
 
 impl Supervisor {
     fn update(&mut self, cluster: &ClusterView<'_>) {
-        let (settings, api_server) =
-            (self.broker.settings().borrow().clone(), self.api_server.clone());
+        let settings = self.broker.settings().borrow().clone();
+        let api_server = self.api_server.clone();
         let brokers = cluster.brokers().map(|broker| host(&broker.peer_address));
         let own: Vec<&str> = brokers.chain(api_server.as_deref()).collect();
         let mut before = std::mem::take(&mut self.pushers);
         // the task ends only after a panic of a consumer: all consumers of the partition restart
         before.retain(|_, pusher| pusher.task.try_join_next().is_none());
-        let (mut refusals, mut existing) = (HashMap::new(), HashSet::new());
+        let mut refusals = HashMap::new();
+        let mut existing = HashSet::new();
         for subscription in cluster.subscriptions(Unbounded).filter(|s| s.snapshot_of == 0) {
             existing.insert(subscription.id);
             let Some(push) = &subscription.spec.push else { continue };

@@ -51,7 +51,8 @@ impl Name {
         addresses.sort_unstable();
         addresses.truncate(ADDRESSES_MAX);
         self.local = addresses.iter().copied().filter(|address| is_local(*address)).collect();
-        (self.addresses, self.answered) = (Some(addresses), Some(Instant::now()));
+        self.addresses = Some(addresses);
+        self.answered = Some(Instant::now());
     }
 }
 
@@ -101,7 +102,8 @@ impl Targets {
     ) -> Result<Option<Addresses>, PushRefusal> {
         let (host, port) = rules::check_host(rules, namespace, endpoint)?;
         let name = self.name(&host);
-        let (addresses, mut own) = (name.addresses.clone(), name.local.clone());
+        let addresses = name.addresses.clone();
+        let mut own = name.local.clone();
         let mut is_complete = true;
         if !rules.unrestricted {
             for host in cluster {

@@ -221,7 +221,8 @@ where
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
         let connection = request.extensions().get::<Arc<Connection>>().cloned();
         let answers = self.budget.status(connection.unwrap_or_default());
-        let (bytes, answer) = (self.bytes, self.service.call(request));
+        let bytes = self.bytes;
+        let answer = self.service.call(request);
         Box::pin(async move {
             let held = Arc::new(answers.take(bytes).await);
             let own = move |bytes: Bytes| Bytes::from_owner(Owned { bytes, _held: held.clone() });

@@ -107,7 +107,8 @@ fn finish(
     open: Option<OpenCall>,
 ) -> http::Response<Body> {
     count(response.headers(), metrics);
-    let (replacement, metrics) = (answer::take_body(&mut response), metrics.clone());
+    let replacement = answer::take_body(&mut response);
+    let metrics = metrics.clone();
     response.map(|body| {
         Body::new(replacement.unwrap_or(body).map_frame(move |frame| {
             let _ = &open;

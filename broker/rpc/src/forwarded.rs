@@ -57,7 +57,8 @@ pub fn decode(
     };
     let groups = forwarded.groups.into_iter().map(Arc::from).collect();
     let methods = [ServiceAccount, Oidc, Certificate, Scram, Plain, Anonymous].map(Mechanism::name);
-    let (listener, peer) = (forwarded.listener.into(), forwarded.address.parse().ok());
+    let listener = forwarded.listener.into();
+    let peer = forwarded.address.parse().ok();
     Ok(Session {
         principal: Principal { groups, ..principal },
         // the channel with the fewest rights

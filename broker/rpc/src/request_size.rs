@@ -247,7 +247,8 @@ impl RequestReader {
     }
 
     fn begin(&mut self) {
-        (self.at, self.elements_bytes) = (0, 0);
+        self.at = 0;
+        self.elements_bytes = 0;
         (self.step, self.number, self.bits) = (Step::Tag, 0, 0);
         self.open.clear();
         if self.method.fields.is_empty() {
@@ -319,7 +320,8 @@ impl RequestReader {
 
     /// Skips the rest of a request that cannot be decoded.
     fn skip_request(&mut self) {
-        (self.number, self.bits) = (0, 0);
+        self.number = 0;
+        self.bits = 0;
         self.skip = self.length as usize - self.at - 1;
     }
 }

@@ -70,10 +70,11 @@ impl<'a> Method<'a> {
             _ => broker.settings().borrow().listener(&at.listener).is_none_or(|l| l.serves(api)),
         };
         (!is_offered).then(|| {
-            let (listener, api) = (&at.listener, api.name());
             let text = format!(
-                "listener {listener} does not offer the API {api}; add it to the apis of the \
-                 listener, or to --apis of weir serve"
+                "listener {} does not offer the API {}; add it to the apis of the listener, or to \
+                 --apis of weir serve",
+                at.listener,
+                api.name()
             );
             Status::unimplemented(text).into_http()
         })

@@ -57,11 +57,15 @@ impl GrpcContext {
     /// Puts the layer around services. Their requests get the extensions `Session` and
     /// `Arc<Login>`.
     pub(crate) fn authenticated(&self, services: Routes) -> Routes {
-        let (broker, mounted) = (Arc::new(self.broker.clone()), self.mounted.clone());
+        let broker = Arc::new(self.broker.clone());
+        let mounted = self.mounted.clone();
         let layer = tower::layer::layer_fn(move |route: Route| {
-            let (broker, mounted) = (broker.clone(), mounted.clone());
+            let broker = broker.clone();
+            let mounted = mounted.clone();
             tower::service_fn(move |request| {
-                let (broker, mounted, route) = (broker.clone(), mounted.clone(), route.clone());
+                let broker = broker.clone();
+                let mounted = mounted.clone();
+                let route = route.clone();
                 async move {
                     let response = call(&broker, &mounted, route, request).await;
                     Ok::<_, Infallible>(response.unwrap_or_else(|e| refuse(&broker, e).into_http()))
@@ -80,9 +84,9 @@ pub(crate) fn refuse(broker: &Broker, error: Error) -> Status {
 
 /// Writes the refusal of a forwarded session to the audit log.
 pub(crate) fn refuse_forwarded(broker: &Broker, from: &Origin, error: Error) -> Error {
-    let (action, reason) = ("forward".to_owned(), error.message.clone());
+    let reason = error.message.clone();
     let event = Event::new(Kind::Peer, Outcome::Deny).at(from);
-    broker.metrics().audit.record(Event { action, reason, ..event });
+    broker.metrics().audit.record(Event { action: "forward".to_owned(), reason, ..event });
     error
 }
 
@@ -118,7 +122,7 @@ async fn call(
     let header = method.take_credential(&mut parts.headers);
     let presented = header.as_ref().map_or(&[][..], |header| header.as_bytes());
     let login = broker.authenticator.login(connection, presented).await?;
-    let _counted = count(broker, &login, connection, (parts.uri.path(), method.is_stream))?;
+    let _counted = count(broker, &login, connection, parts.uri.path(), method.is_stream)?;
     parts.extensions.insert(login.session.clone());
     parts.extensions.insert(login.clone());
     let body = Body::new(Requests { body, end: login.end() });
@@ -126,7 +130,8 @@ async fn call(
     let Ok(mut response) = if needs == Needs::SessionAtStart {
         response.await
     } else {
-        let (mut end, broker) = (login.end(), broker.clone());
+        let mut end = login.end();
+        let broker = broker.clone();
         let guarded = std::future::poll_fn(|cx| end.guard(cx, |cx| response.as_mut().poll(cx)));
         let can_renew = method.can_renew();
         let Ok(response) = guarded.await.map_err(|error| reported(error, can_renew))?;
@@ -166,7 +171,8 @@ fn count(
     broker: &Broker,
     login: &Login,
     on: &Connection,
-    (path, is_stream): (&str, bool),
+    path: &str,
+    is_stream: bool,
 ) -> Result<Counted, Error> {
     if path != "/weir.v1.Session/Renew" {
         broker.quotas().count_connection(&login.session, on)?;

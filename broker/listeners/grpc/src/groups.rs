@@ -57,7 +57,8 @@ impl GrpcContext {
         session: &Session,
         name: &str,
     ) -> Result<v1::DescribeGroupResponse, GroupFailure> {
-        let (groups, name) = (&self.broker.groups, group_name(session, name)?);
+        let groups = &self.broker.groups;
+        let name = group_name(session, name)?;
         let membership = match groups.describe(session, &name).await {
             Err(GroupFailure::Broker(error))
                 if error.kind == ErrorKind::NotLeader && groups.coordinators() == 0 =>
@@ -104,7 +105,8 @@ impl Groups for GrpcContext {
         &self,
         request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
-        let (session, groups) = (self.session(&request), &self.broker.groups);
+        let session = self.session(&request);
+        let groups = &self.broker.groups;
         let v1::ListGroupsRequest { coordinator, page_token } = request.get_ref();
         let mut page =
             v1::ListGroupsResponse { coordinators: groups.coordinators(), ..Default::default() };
@@ -117,12 +119,11 @@ impl Groups for GrpcContext {
                 break;
             }
             let topics = found.stored.map(|stored| groups.visible_offsets(&session, &stored));
-            let (state, members) = (found.phase.name().to_owned(), found.members as u32);
             let group = v1::Group {
                 group_type: found.group_type.name().to_owned(),
                 name: found.name,
-                state,
-                members,
+                state: found.phase.name().to_owned(),
+                members: found.members as u32,
                 topics: to_wire(topics.unwrap_or_default()),
             };
             bytes += group.encoded_len();
@@ -153,12 +154,8 @@ impl Groups for GrpcContext {
         };
         let topics: Vec<_> =
             topics.into_iter().map(topic).collect::<Result<_, Error>>().or_status()?;
-        self.broker
-            .groups
-            .reset(&session, &name, &topics)
-            .await
-            .map_err(Error::from)
-            .or_status()?;
+        let reset = self.broker.groups.reset(&session, &name, &topics).await;
+        reset.map_err(Error::from).or_status()?;
         Ok(Response::new(v1::ResetGroupResponse {}))
     }
 }

@@ -92,7 +92,7 @@ impl GrpcContext {
         request.extensions().get().cloned().unwrap_or_default()
     }
 
-    /// Session of a request. One that has not passed `authentication.rs` is that of a stranger.
+    /// Session of a request. One that has not passed `authentication.rs` is anonymous.
     fn session<T>(&self, request: &tonic::Request<T>) -> Session {
         let unknown = || Arc::new(Origin { channel: Channel::Plain, ..Origin::default() });
         request.extensions().get().cloned().unwrap_or_else(|| Session::anonymous(unknown()))

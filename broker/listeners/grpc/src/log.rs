@@ -83,7 +83,8 @@ impl GrpcContext {
         request: Request<v1::FetchRequest>,
         wait: Option<Duration>,
     ) -> Result<Follow, Error> {
-        let (session, answers) = (self.session(&request), self.answers(&request));
+        let session = self.session(&request);
+        let answers = self.answers(&request);
         let request = request.into_inner();
         let requested = Duration::from_millis(request.wait_ms.min(WAIT_MS_MAX).into());
         let limits = (bounds::fetch_bytes(request.bytes_max)?, wait.unwrap_or(requested));
@@ -144,7 +145,8 @@ impl Log for GrpcContext {
         &self,
         request: Request<v1::GetLatestRequest>,
     ) -> Result<Response<v1::GetLatestResponse>, Status> {
-        let (session, answers) = (self.session(&request), self.answers(&request));
+        let session = self.session(&request);
+        let answers = self.answers(&request);
         let v1::GetLatestRequest { topic, key, partition, topic_id } = request.into_inner();
         let topic = Names(&session.namespace).any(&topic).or_status()?;
         let latest = self.gateway.latest(&session, (&topic, topic_id), partition, key);

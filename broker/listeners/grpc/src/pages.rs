@@ -130,7 +130,8 @@ pub(super) fn fill<T: Iterator<Item = v1::Topic>, S: Iterator<Item = v1::Subscri
     subscriptions: impl Fn(Bound<String>) -> S,
 ) -> v1::GetMetadataResponse {
     let mut space = PageSpace::beside(&head, ANSWER_BYTES_MAX);
-    let (mut page, mut done) = (head, behind);
+    let mut page = head;
+    let mut done = behind;
     let topics_from = match &done {
         Behind::Nothing => Some(Unbounded),
         Behind::Topic(name) => Some(Excluded(name.clone())),

@@ -17,7 +17,8 @@ pub(crate) fn apply(broker: &Arc<Broker>, to: &Arc<Origin>, mut response: Respon
     if *to.listener == *DEFAULT_LISTENER || rewrite(broker, to, response.headers_mut()) {
         return response;
     }
-    let (broker, to) = (broker.clone(), to.clone());
+    let broker = broker.clone();
+    let to = to.clone();
     response.map(|body| {
         Body::new(body.map_frame(move |mut frame| {
             if let Some(trailers) = frame.trailers_mut() {

@@ -30,11 +30,12 @@ impl Requester for GrpcContext {
         &self,
         request: Request<v1::InboxRequest>,
     ) -> Result<Response<Self::InboxStream>, Status> {
-        let (session, budget) = (self.session(&request), self.answers(&request));
+        let budget = self.answers(&request);
         let (sender, mut answers) = mpsc::channel(UNREAD_MAX);
-        let (to, within) = (sender.clone(), budget.clone());
+        let to = sender.clone();
+        let within = budget.clone();
         let receive = move |reply| enqueue(&to, &within, reply);
-        let inbox = self.inboxes.open(&session, receive).or_status()?;
+        let inbox = self.inboxes.open(&self.session(&request), receive).or_status()?;
         let first = v1::InboxMessage { address: inbox.address(), message: None };
         let held = budget.take(answer::wire_bytes(&first)).await;
         let _ = sender.try_send(EncodedAnswer::new(&first, held));

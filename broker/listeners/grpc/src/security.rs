@@ -40,12 +40,12 @@ fn page(
         let policies = security.policies.range::<_, str>((Excluded(last), Unbounded));
         page.policies.extend(policies.take(names_max).map(|(name, p)| named(name, &p.owner_uid)));
     }
-    let room = names_max - page.policies.len();
+    let free = names_max - page.policies.len();
     let users = security.users.range::<_, str>((Excluded(last_user), Unbounded));
-    page.users.extend(users.take(room).map(|(name, user)| named(name, &user.owner_uid)));
+    page.users.extend(users.take(free).map(|(name, user)| named(name, &user.owner_uid)));
     page.next_page_token = match (page.policies.last(), page.users.last()) {
-        (_, Some(user)) if page.users.len() == room => format!("user:{}", user.name),
-        (Some(policy), None) if room == 0 => format!("policy:{}", policy.name),
+        (_, Some(user)) if page.users.len() == free => format!("user:{}", user.name),
+        (Some(policy), None) if free == 0 => format!("policy:{}", policy.name),
         _ => String::new(),
     };
     Ok(page)

@@ -92,11 +92,12 @@ impl Listener for GrpcServer {
                     headers_bytes: HEADERS_BYTES_MAX,
                 },
             };
-            let (routes, strangers) = (self.routes.clone(), CallsWithoutSession::default());
+            let routes = self.routes.clone();
+            let without_session = CallsWithoutSession::default();
             let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
                 request.extensions_mut().insert(connection.clone());
                 if methods::needs(request.uri().path()) == Some(Needs::Nothing) {
-                    request.extensions_mut().insert(strangers.clone());
+                    request.extensions_mut().insert(without_session.clone());
                 }
                 let limit = request.headers().get("grpc-timeout");
                 let limit = limit.and_then(|value| parse_timeout(value.to_str().ok()?));

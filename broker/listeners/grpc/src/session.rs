@@ -45,7 +45,8 @@ impl Session for GrpcContext {
         &self,
         request: Request<v1::RenewRequest>,
     ) -> Result<Response<v1::RenewResponse>, Status> {
-        let (login, ids) = (login(&request)?, request.into_inner().sessions);
+        let login = login(&request)?;
+        let ids = request.into_inner().sessions;
         if ids.len() > RENEWED_MAX {
             let text = format!("the request lists more than {RENEWED_MAX} sessions; divide it");
             return Err(Error::new(ErrorKind::TooLarge, text)).or_status();
@@ -60,7 +61,8 @@ impl Session for GrpcContext {
         &self,
         request: Request<Streaming<v1::SaslRequest>>,
     ) -> Result<Response<Self::AuthenticateStream>, Status> {
-        let (context, origin) = (self.clone(), self.connection(&request).origin.clone());
+        let context = self.clone();
+        let origin = self.connection(&request).origin.clone();
         self.authenticator.offer_sasl(&origin).map_err(|error| refuse(self, error))?;
         let (responses, stream) = mpsc::unbounded(); // gets two at most
         // a task, so that the deadline also holds for a client that does not read
@@ -77,7 +79,7 @@ impl Session for GrpcContext {
 const UNFINISHED: &str = "the client did not finish the SCRAM exchange; begin again";
 
 impl GrpcContext {
-    /// Adds `Authenticate` as a route of its own. Strangers call it, so its requests are tiny and
+    /// Adds `Authenticate` as a route of its own. Anybody may call it, so its requests are tiny and
     /// take nothing from the memory budget of other calls.
     pub(crate) fn with_sasl(&self, services: Routes) -> Routes {
         let service = SessionServer::new(self.clone()).max_decoding_message_size(SASL_BYTES_MAX);

@@ -36,11 +36,11 @@ impl HttpServer {
         why_starting: impl Fn() -> String + Send + Sync + 'static,
         running: Arc<OnceLock<Broker>>,
     ) -> Arc<Self> {
-        let (disk_space, why_starting) = (Box::new(disk_space), Box::new(why_starting));
-        Arc::new(Self { disk_space, why_starting, running })
+        let disk_space = Box::new(disk_space);
+        Arc::new(Self { disk_space, why_starting: Box::new(why_starting), running })
     }
 
-    async fn answer(&self, request: Request<Incoming>, connection: &Connection) -> Response {
+    async fn respond(&self, request: Request<Incoming>, connection: &Connection) -> Response {
         let (status, text) = match request.uri().path() {
             _ if !request.method().is_safe() => {
                 (StatusCode::METHOD_NOT_ALLOWED, "use GET\n".into())
@@ -107,7 +107,7 @@ impl Listener for HttpServer {
     fn connection(&self, Accepted { stream, connection, .. }: Accepted) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let service = hyper::service::service_fn(|request| async {
-                Ok::<_, Infallible>(self.answer(request, &connection).await)
+                Ok::<_, Infallible>(self.respond(request, &connection).await)
             });
             // no connection is kept open between two scrapes
             let serving = Builder::new()

@@ -90,7 +90,8 @@ impl<'a> Parser<'a> {
             return Ok(format!("{} in headers", self.key()?));
         }
         self.expect(".").or(Err(". or :"))?;
-        let (key, is_negated) = (self.key()?, self.take("!="));
+        let key = self.key()?;
+        let is_negated = self.take("!=");
         if !is_negated && !self.take("=") {
             return Err("= or !=");
         }
@@ -117,7 +118,8 @@ impl<'a> Parser<'a> {
         if !self.rest.starts_with(['"', '\'']) {
             return Err("a string in quotes");
         }
-        let (quote, mut literal) = (self.character()?, String::new());
+        let quote = self.character()?;
+        let mut literal = String::new();
         loop {
             let c = match self.character()? {
                 c if c == quote => break,

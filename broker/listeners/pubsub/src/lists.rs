@@ -23,7 +23,8 @@ fn page<'a, T>(size: i32, mut objects: impl Iterator<Item = (&'a String, T)>) ->
 
 impl Call {
     pub(crate) fn list_topics(&self, request: wire::ListOfProject) -> Result<wire::Topics> {
-        let (prefix, cluster) = (project(&request.project)?, self.cluster(&self.session)?);
+        let prefix = project(&request.project)?;
+        let cluster = self.cluster(&self.session)?;
         let listed = cluster
             .topics(Excluded(request.page_token.max(prefix.clone())))
             .take_while(|t| t.name.starts_with(&prefix))
@@ -37,7 +38,8 @@ impl Call {
         &self,
         request: wire::ListOfProject,
     ) -> Result<wire::Subscriptions> {
-        let (prefix, cluster) = (project(&request.project)?, self.cluster(&self.session)?);
+        let prefix = project(&request.project)?;
+        let cluster = self.cluster(&self.session)?;
         let listed = cluster
             .subscriptions(Excluded(request.page_token.max(prefix.clone())))
             .take_while(|s| s.name.starts_with(&prefix))
@@ -62,7 +64,8 @@ impl Call {
     }
 
     pub(crate) fn list_snapshots(&self, request: wire::ListOfProject) -> Result<wire::Snapshots> {
-        let (prefix, cluster) = (project(&request.project)?, self.cluster(&self.session)?);
+        let prefix = project(&request.project)?;
+        let cluster = self.cluster(&self.session)?;
         let listed = snapshots(&cluster, request.page_token)
             .filter(|s| s.of.name.starts_with(&prefix))
             .map(|s| (&s.stored.name, s.describe()));

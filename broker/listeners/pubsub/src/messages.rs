@@ -65,7 +65,8 @@ fn delivery(received: ReceivedMessage) -> wire::Delivery {
 
 /// Converts messages, and divides them among responses.
 pub(crate) fn divide(messages: Vec<ReceivedMessage>) -> Vec<Vec<wire::Delivery>> {
-    let (mut parts, mut free) = (Vec::<Vec<_>>::new(), 0);
+    let mut parts = Vec::<Vec<_>>::new();
+    let mut free = 0;
     for delivery in messages.into_iter().map(delivery) {
         let bytes = wire_bytes(&delivery);
         match parts.last_mut() {
@@ -91,7 +92,8 @@ impl Call {
             let text = format!("the request has more than {MESSAGES_MAX} messages; divide it");
             return refuse(ErrorKind::TooLarge, text);
         }
-        let (now_ms, limit) = (weir_records::now_ms() as i64, topic.spec.message_bytes_max);
+        let now_ms = weir_records::now_ms() as i64;
+        let limit = topic.spec.message_bytes_max;
         let limit = if limit == 0 { BATCH_BYTES_DEFAULT } else { limit };
         let messages = request.messages.into_iter().map(|m| outgoing(m, now_ms, limit));
         let messages = messages.collect::<Result<_>>()?;
@@ -107,16 +109,16 @@ impl Call {
 
     pub(crate) async fn pull(&self, request: wire::PullRequest) -> Result<EncodedAnswer> {
         let of = self.subscription(Action::Consume, &request.subscription).await?;
-        let (one_per_key, name) = (specs::is_one_per_key(&of.spec), of.name);
+        let one_per_key = specs::is_one_per_key(&of.spec);
         let wanted = specs::within("max_messages", request.max_messages, 1..=i32::MAX)?;
         let wait = if request.return_immediately { Duration::ZERO } else { PULL_WAIT };
         let messages_max = wanted.min(MESSAGES_MAX);
         let spec = PullSpec { messages_max, wait, one_per_key, ..Default::default() };
-        let received = self.gateway.pull(&self.session, &name, spec, &self.answers()).await?;
+        let received = self.gateway.pull(&self.session, &of.name, spec, &self.answers()).await?;
         let mut parts = divide(received.messages).into_iter();
         let response = wire::PullResponse { received_messages: parts.next().unwrap_or_default() };
         let surplus = parts.flatten().map(|delivery| delivery.ack_id).collect();
-        self.settle(&name, surplus, |_| Ok(Settlement::Release)).await?;
+        self.settle(&of.name, surplus, |_| Ok(Settlement::Release)).await?;
         Ok(received.handover.complete_with(EncodedAnswer::new(&response, received.held)))
     }
 }

@@ -31,8 +31,10 @@ pub(crate) fn deadline(seconds: i32) -> Result<Settlement> {
 /// The error for failed ids. Some clients take every id that it does not list for settled, unless
 /// it lists none. So it lists all failed acknowledgements or none.
 fn failure(outcomes: wire::AckOutcomes, is_ack: bool) -> Refusal {
-    let (invalid, temporary) = (outcomes.invalid_ack_ids, outcomes.temporary_failed_ack_ids);
-    let (ended, open) = (invalid.len(), temporary.len());
+    let invalid = outcomes.invalid_ack_ids;
+    let temporary = outcomes.temporary_failed_ack_ids;
+    let ended = invalid.len();
+    let open = temporary.len();
     let text = format!("the leases of {ended} ack ids have ended, and {open} can be retried");
     let code = match open {
         // Some clients apply the code to the ids that are not listed. After a final code they drop
@@ -86,7 +88,8 @@ impl Call {
         another: Option<Settlement>,
     ) -> Result<wire::Empty> {
         let of = self.subscription(Consume, path).await?;
-        let (is_exact, is_ack) = (specs::is_exactly_once(&of.spec), another.is_none());
+        let is_exact = specs::is_exactly_once(&of.spec);
+        let is_ack = another.is_none();
         let how = another.unwrap_or(ack(is_exact));
         let outcomes = self.settle(&of.name, ids, |_| Ok(how.clone())).await?;
         let has_invalid = is_exact && !outcomes.invalid_ack_ids.is_empty();

@@ -51,7 +51,8 @@ fn missing<T>(path: &str) -> Result<T> {
 
 impl Call {
     fn snapshots_at(&self, path: &str) -> Result<Vec<Found>> {
-        let (full, cluster) = (SNAPSHOTS.name(path)?, self.cluster(&self.session)?);
+        let full = SNAPSHOTS.name(path)?;
+        let cluster = self.cluster(&self.session)?;
         let (namespace, name) = split(&full);
         let found = snapshots(&cluster, String::new())
             .filter(|s| s.stored.snapshot() == name && split(&s.of.name).0 == namespace)

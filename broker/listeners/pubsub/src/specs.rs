@@ -97,7 +97,8 @@ pub(crate) fn update_topic<'a>(
     not_offered(!given.message_transforms.is_empty(), "message transforms", OMIT)?;
     not_offered(given.message_storage_policy.is_some(), "storage policies", OMIT)?;
     not_offered(!given.kms_key_name.is_empty(), "KMS keys", "use encrypted volumes")?;
-    let (mut spec, mut own) = (declare::topic_declared(old), Annotation::read(&old.annotation));
+    let mut spec = declare::topic_declared(old);
+    let mut own = Annotation::read(&old.annotation);
     for field in fields {
         match field {
             "labels" => own.labels.clone_from(&given.labels),
@@ -150,8 +151,8 @@ pub(crate) fn update_subscription<'a>(
     not_offered(export.is_some(), "export subscriptions", "pull or push the messages")?;
     not_offered(!given.message_transforms.is_empty(), "message transforms", OMIT)?;
     not_offered(given.detached, "detached subscriptions", "delete the subscription")?;
-    let (mut spec, mut own) =
-        (declare::subscription_declared(old), Annotation::read(&old.annotation));
+    let mut spec = declare::subscription_declared(old);
+    let mut own = Annotation::read(&old.annotation);
     for field in fields {
         match field {
             "labels" => own.labels.clone_from(&given.labels),
@@ -194,7 +195,8 @@ pub(crate) fn update_subscription<'a>(
             _ => return immutable(field),
         }
     }
-    let (annotation, outlives_topic) = (own.stored()?, old.outlives_topic);
+    let annotation = own.stored()?;
+    let outlives_topic = old.outlives_topic;
     Ok(SubscriptionSpec { annotation, outlives_topic, ..declare::subscription(Some(spec))? })
 }
 
@@ -259,8 +261,8 @@ pub(crate) fn subscription(
     stored: &SubscriptionSpec,
     shows_endpoint: bool,
 ) -> wire::Subscription {
-    let (spec, own) =
-        (declare::subscription_declared(stored), Annotation::read(&stored.annotation));
+    let spec = declare::subscription_declared(stored);
+    let own = Annotation::read(&stored.annotation);
     let push_endpoint = spec.push.filter(|_| shows_endpoint).unwrap_or_default().endpoint;
     wire::Subscription {
         name: SUBSCRIPTIONS.path(name),

@@ -48,10 +48,10 @@ pub(crate) async fn open(
 ) -> Result<impl Stream<Item = std::result::Result<EncodedAnswer, Status>>> {
     let first = requests.message().await.map_err(Refusal)?.unwrap_or_default();
     let of = call.subscription(Consume, &first.subscription).await?;
-    let (spec, name) = (receive_spec(&first, &of.spec)?, of.name);
-    let receiver = call.gateway.receive(&call.session, &name, spec, &call.answers()).await?;
+    let spec = receive_spec(&first, &of.spec)?;
+    let receiver = call.gateway.receive(&call.session, &of.name, spec, &call.answers()).await?;
     let (replies, replied) = mpsc::channel(CONFIRMATIONS_MAX);
-    let open = Open { call, name };
+    let open = Open { call, name: of.name };
     let reader = open.clone();
     tokio::spawn(async move {
         tokio::select! {
@@ -90,7 +90,8 @@ impl Open {
 
     /// Waits for messages. It is safe to cancel.
     async fn deliver(&self, receiver: &mut Receiver) -> Result<EncodedAnswer> {
-        let (received, rest) = (receiver.next().await, self.response()?);
+        let received = receiver.next().await;
+        let rest = self.response()?;
         let Received { messages, held, handover } = received?;
         let response =
             |received_messages| wire::StreamResponse { received_messages, ..rest.clone() };
@@ -121,13 +122,15 @@ impl Open {
 
     /// Settles the ids of a request. With exactly-once delivery the response confirms them.
     async fn handle(&self, request: wire::StreamRequest) -> Result<wire::StreamResponse> {
-        let (ids, seconds) = (request.modify_deadline_ack_ids, request.modify_deadline_seconds);
+        let ids = request.modify_deadline_ack_ids;
+        let seconds = request.modify_deadline_seconds;
         if ids.len() != seconds.len() {
             let text =
                 "modify_deadline_seconds needs one entry for each of modify_deadline_ack_ids";
             return refuse(ErrorKind::InvalidDeadline, text);
         }
-        let (Self { call, name }, is_ping) = (self, ids.is_empty() && request.ack_ids.is_empty());
+        let Self { call, name } = self;
+        let is_ping = ids.is_empty() && request.ack_ids.is_empty();
         let mut response = self.response()?;
         let is_exact =
             response.subscription_properties.is_some_and(|p| p.exactly_once_delivery_enabled);

@@ -2,7 +2,7 @@
 //! then knows its filters, and renews the leases that it has received as a push consumer. Losing
 //! this state only lets leases expire.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,17 +79,17 @@ impl Renewal {
     pub(crate) fn renew(self, by: Gateway, subscription: &str, ids: &[AckId], duration: Duration) {
         let Self(clients, key, places) = self;
         let places = Arc::new(places);
-        let (subscription, begun) = (Arc::<str>::from(subscription), Instant::now());
+        let subscription = Arc::<str>::from(subscription);
+        let begun = Instant::now();
         let had_task = clients.with(&key, |client| {
             for id in ids {
-                let (subscription, _places) = (subscription.clone(), places.clone());
                 let lease = RenewedLease {
-                    subscription,
+                    subscription: subscription.clone(),
                     duration,
                     begun,
                     renewed: begun,
                     is_being_renewed: false,
-                    _places,
+                    _places: places.clone(),
                 };
                 client.leases.insert(*id, lease);
             }
@@ -134,13 +134,9 @@ impl Client {
 }
 
 impl Clients {
-    fn table(&self) -> MutexGuard<'_, HashMap<ClientKey, Client>> {
-        self.table.lock()
-    }
-
     /// Uses the state of a client. It is kept only while the client has a stream or leases.
     fn with<T>(&self, key: &ClientKey, change: impl FnOnce(&mut Client) -> T) -> T {
-        let mut table = self.table();
+        let mut table = self.table.lock();
         let client = table.entry(key.clone()).or_default();
         let result = change(client);
         if client.streams.is_empty() {
@@ -160,7 +156,10 @@ impl Clients {
 
     /// Replaces what a client has declared in its settings.
     pub(crate) fn declare(&self, key: &ClientKey, wants_fifo: bool, filters: HashMap<u64, u64>) {
-        self.with(key, |client| (client.wants_fifo, client.filters) = (wants_fifo, filters));
+        self.with(key, |client| {
+            client.wants_fifo = wants_fifo;
+            client.filters = filters;
+        });
     }
 
     pub(crate) fn wants_fifo(&self, key: &ClientKey) -> bool {
@@ -176,7 +175,10 @@ impl Clients {
     }
 
     pub(crate) fn is_filter_in_use(&self, subscription: u64, selector: u64) -> bool {
-        self.table().values().any(|client| client.filters.get(&subscription) == Some(&selector))
+        self.table
+            .lock()
+            .values()
+            .any(|client| client.filters.get(&subscription) == Some(&selector))
     }
 
     /// Reserves places for leases. Fails with `Overloaded` at the limit of the client.
@@ -214,8 +216,10 @@ impl Clients {
             let Some(session) = session else { continue };
             // a partition without a leader must not delay the others
             for ((subscription, ..), items) in due {
-                let (this, gateway, session, key) =
-                    (self.clone(), gateway.clone(), session.clone(), key.clone());
+                let this = self.clone();
+                let gateway = gateway.clone();
+                let session = session.clone();
+                let key = key.clone();
                 tokio::spawn(async move {
                     // After a failure, the leases are due again until they have expired.
                     let outcomes = gateway.settle(&session, &subscription, &items).await;

@@ -43,9 +43,11 @@ impl Call {
         group: &Option<v2::Resource>,
         topic: &Option<v2::Resource>,
     ) -> Result<Group, Refusal> {
-        let (name, topic) = (self.name(group, Code::IllegalConsumerGroup)?, self.topic(topic)?);
+        let name = self.name(group, Code::IllegalConsumerGroup)?;
+        let topic = self.topic(topic)?;
         let find = |name: &str| self.broker().subscription_if_visible(&self.session, name);
-        let (mut subscription, mut stored) = (name.clone(), find(&name));
+        let mut subscription = name.clone();
+        let mut stored = find(&name);
         let reads_topic = |found: &Subscription| found.spec.topic == topic;
         if !stored.as_ref().is_some_and(reads_topic) {
             let (names, short) = split(&name);
@@ -68,7 +70,8 @@ impl Call {
         group: &Group,
         selector: String,
     ) -> Result<SubscriptionSpec, Refusal> {
-        let (name, client) = (&group.subscription, self.client());
+        let name = &group.subscription;
+        let client = self.client();
         self.clients.note_filter(&client, hash(name), hash(&selector));
         let Some(Subscription { spec, owner_uid, .. }) = &group.stored else {
             return self.create(group, selector).await;
@@ -110,7 +113,8 @@ impl Call {
         let dead_letters = check_name((names, format!("%25DLQ%25{short}")))?;
         if dead_letters != group.topic {
             self.create_dead_letter_topic(&dead_letters, &topic.spec).await?;
-            (spec.dead_letter_topic, spec.deliveries_max) = (dead_letters, Some(DELIVERIES_MAX));
+            spec.dead_letter_topic = dead_letters;
+            spec.deliveries_max = Some(DELIVERIES_MAX);
         }
         self.apply(group, weir_rpc::declare::subscription(Some(spec))?).await
     }
@@ -130,7 +134,8 @@ impl Call {
 
     /// Stores a spec, unless the subscription was created or deleted in the meantime.
     async fn apply(&self, to: &Group, spec: SubscriptionSpec) -> Result<SubscriptionSpec, Refusal> {
-        let (name, id) = (&to.subscription, to.stored.as_ref().map_or(0, |stored| stored.id));
+        let name = &to.subscription;
+        let id = to.stored.as_ref().map_or(0, |stored| stored.id);
         let change =
             ApplySubscription { name: name.clone(), spec: spec.clone(), ..Default::default() };
         let applied = self.broker().apply_subscription_if(&self.session, change, Some(id)).await;

@@ -18,30 +18,8 @@ mod time;
 
 /// Code that is generated from `proto/rocketmq.proto`.
 #[allow(clippy::all)]
-pub mod v2 {
-    include!("gen/apache.rocketmq.v2.rs");
-}
+#[rustfmt::skip]
+#[path = "gen/apache.rocketmq.v2.rs"]
+pub mod v2;
 
-use tonic::service::Routes;
-use v2::messaging_service_server::MessagingServiceServer;
-use weir_gateway::Gateway;
-use weir_rpc::api::{CallKind, ForeignApi};
-use weir_security::settings::Api;
-
-/// The encoded `FileDescriptorSet` of the API.
-pub const DESCRIPTORS: &[u8] = include_bytes!("gen/descriptor.bin");
-
-/// Returns the API for a gRPC listener.
-pub fn api(gateway: Gateway) -> ForeignApi {
-    let server = MessagingServiceServer::new(service::Service::new(gateway));
-    let routes = Routes::new(server.max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX));
-    ForeignApi { api: Api::Rocketmq, routes, descriptors: DESCRIPTORS, method }
-}
-
-fn method(path: &str) -> Option<CallKind> {
-    Some(match path.strip_prefix("/apache.rocketmq.v2.MessagingService/")? {
-        "Telemetry" => CallKind::Stream,
-        "ReceiveMessage" | "PullMessage" => CallKind::Waiting,
-        _ => CallKind::Unary,
-    })
-}
+pub use service::{DESCRIPTORS, api};

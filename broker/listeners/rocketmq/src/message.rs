@@ -77,7 +77,8 @@ pub fn to_record(message: v2::Message) -> Result<Record, Refusal> {
     let v2::Message { topic: _, mut user_properties, system_properties, body } = message;
     let mut system = system_properties.unwrap_or_default();
     let key = system.message_group.take().filter(|group| !group.is_empty());
-    (system.body_digest, system.queue_id) = (None, 0);
+    system.body_digest = None;
+    system.queue_id = 0;
     check(&system, &user_properties)?;
     for (name, value) in derived(&system) {
         // a consumer that sends a message again copies the properties, but sets these fields anew

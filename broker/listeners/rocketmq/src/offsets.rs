@@ -26,11 +26,12 @@ fn offset(offset: i64) -> Result<u64, Refusal> {
 /// Returns the records that pass a selector. Each costly one takes a turn of long work, so a call
 /// that is cancelled causes no further work.
 async fn select(unpacker: &Unpacker, by: Arc<Selector>, records: Vec<LogRecord>) -> Vec<LogRecord> {
-    /// Only one pull waits for a turn, so that pulls do not crowd out other long work.
+    /// Only one pull waits for a turn, so that pulls do not displace other long work.
     static WAITING: Semaphore = Semaphore::const_new(1);
     let mut selected = Vec::new();
     for read in records {
-        let (is_costly, by) = (by.is_costly(&read.record), by.clone());
+        let is_costly = by.is_costly(&read.record);
+        let by = by.clone();
         let judge = move || by.selects(&read.record).then_some(read);
         if is_costly {
             let _place = WAITING.acquire().await;
@@ -49,7 +50,8 @@ impl Call {
         request: v2::PullMessageRequest,
     ) -> Result<EncodedAnswer, Refusal> {
         let queue = request.message_queue.unwrap_or_default();
-        let (topic, partition) = (self.topic(&queue.topic)?, partition(&queue)?);
+        let topic = self.topic(&queue.topic)?;
+        let partition = partition(&queue)?;
         let from = Position { topic, topic_id: 0, partition, offset: offset(request.offset)? };
         let selector = filter::selector(&request.filter_expression)?;
         let wait = call::wait(request.long_polling_timeout)?;
@@ -76,7 +78,8 @@ impl Call {
     ) -> Result<v2::QueryOffsetResponse, Refusal> {
         let policy = request.query_offset_policy();
         let queue = request.message_queue.unwrap_or_default();
-        let (topic, partition) = (self.topic(&queue.topic)?, partition(&queue)?);
+        let topic = self.topic(&queue.topic)?;
+        let partition = partition(&queue)?;
         let time_ms = request.timestamp.map(time::ms_of);
         let offsets = self.gateway.offsets(&self.session, &topic, partition, time_ms).await?;
         let offset = match (policy, time_ms) {
@@ -118,7 +121,8 @@ impl Call {
         &self,
         request: v2::UpdateOffsetRequest,
     ) -> Result<(), Refusal> {
-        let (session, target) = (self.admit().await?, Target::Offset(offset(request.offset)?));
+        let session = self.admit().await?;
+        let target = Target::Offset(offset(request.offset)?);
         let (group, partition) = self.place(request.group, request.message_queue).await?;
         self.gateway.seek(&session, &group.subscription, Some(partition), target).await?;
         Ok(())

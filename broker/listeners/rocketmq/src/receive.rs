@@ -46,7 +46,8 @@ impl Call {
         request: v2::ReceiveMessageRequest,
     ) -> Result<EncodedAnswer, Refusal> {
         let until = Instant::now() + call::wait(request.long_polling_timeout)?;
-        let (session, topic) = (self.admit().await?, request.message_queue.and_then(|q| q.topic));
+        let session = self.admit().await?;
+        let topic = request.message_queue.and_then(|q| q.topic);
         let group = self.group(&request.group, &topic)?;
         let wanted = invisible(request.invisible_duration)?;
         let stored = self.prepare(&group, filter::selector(&request.filter_expression)?).await?;
@@ -160,7 +161,10 @@ impl Call {
     }
 
     /// Returns the messages of a push consumer that stops, without counting their deliveries.
-    pub(crate) async fn terminate(&self) -> Result<(), Refusal> {
+    pub(crate) async fn terminate(
+        &self,
+        _: v2::NotifyClientTerminationRequest,
+    ) -> Result<(), Refusal> {
         for ((subscription, ..), releases) in self.clients.terminate(&self.client()) {
             self.gateway.settle(&self.session, &subscription, &releases).await?;
         }

@@ -12,8 +12,9 @@ use weir_gateway::{Outgoing, Publish, Published};
 fn parse_handle(topic: String, handle: &str) -> Option<(Position, &str)> {
     let mut parts = handle.splitn(4, '-');
     let mut number = || parts.next()?.parse::<u64>().ok();
-    let (topic_id, partition, offset) = (number()?, number()?.try_into().ok()?, number()?);
-    Some((Position { topic, topic_id, partition, offset }, parts.next()?))
+    let topic_id = number()?;
+    let partition = number()?.try_into().ok()?;
+    Some((Position { topic, topic_id, partition, offset: number()? }, parts.next()?))
 }
 
 impl Call {
@@ -28,7 +29,8 @@ impl Call {
         if sent[1..].iter().any(|message| message.topic != sent[0].topic) {
             return Err(Refusal::new(Code::BadRequest, "send to one topic in each request"));
         }
-        let (mut ids, mut messages) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut messages = Vec::new();
         for mut message in sent {
             ids.push(message.system_properties.get_or_insert_default().message_id.clone());
             messages.push(Outgoing::from_headers(message::to_record(message)?)?);

@@ -5,48 +5,58 @@ use crate::call::Call;
 use crate::clients::Clients;
 use crate::receive::RENEWED;
 use crate::refusal::{Refusal, ok};
-use crate::v2::messaging_service_server::MessagingService;
-use crate::v2::{self, *};
+use crate::v2::messaging_service_server::{MessagingService, MessagingServiceServer};
+use crate::v2::*;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
 use weir_gateway::Gateway;
 use weir_rpc::answer::{self, EncodedAnswer};
+use weir_rpc::api::{CallKind, ForeignApi};
+use weir_security::settings::Api;
 
+/// The encoded `FileDescriptorSet` of the API.
+pub const DESCRIPTORS: &[u8] = include_bytes!("gen/descriptor.bin");
 /// Responses up to this size in bytes are outside of the memory budget.
 const SMALL_BYTES_MAX: usize = 2 << 10;
 
 type Answer<T> = Result<Response<T>, Status>;
 type Parts<T> = BoxStream<'static, Result<T, Status>>;
 
-/// Unwraps the outcome of a call, or builds the response of its refusal.
-macro_rules! or_refusal {
-    ($call:ident, $outcome:expr, $response:ident) => {
-        $outcome.unwrap_or_else(|why| $response { status: $call.refuse(why), ..Default::default() })
-    };
+/// Returns the API for a gRPC listener.
+pub fn api(gateway: Gateway) -> ForeignApi {
+    let server = MessagingServiceServer::new(Service { gateway, clients: Clients::new() });
+    let routes = Routes::new(server.max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX));
+    ForeignApi { api: Api::Rocketmq, routes, descriptors: DESCRIPTORS, method }
 }
 
-pub(crate) struct Service {
+fn method(path: &str) -> Option<CallKind> {
+    Some(match path.strip_prefix("/apache.rocketmq.v2.MessagingService/")? {
+        "Telemetry" => CallKind::Stream,
+        "ReceiveMessage" | "PullMessage" => CallKind::Waiting,
+        _ => CallKind::Unary,
+    })
+}
+
+#[derive(Clone)]
+struct Service {
     gateway: Gateway,
     clients: Clients,
 }
 
 impl Service {
-    pub(crate) fn new(gateway: Gateway) -> Self {
-        Self { gateway, clients: Clients::default() }
-    }
-
     fn begin<T>(&self, request: Request<T>) -> Result<(Call, T), Status> {
         let (metadata, mut extensions, request) = request.into_parts();
-        let (Some(session), Some(connection)) = (extensions.remove(), extensions.remove()) else {
+        let Some((session, connection)) = extensions.remove().zip(extensions.remove()) else {
             return Err(Status::unauthenticated("the call has no session"));
         };
-        let (gateway, clients) = (self.gateway.clone(), self.clients.clone());
+        let Self { gateway, clients } = self.clone();
         Ok((Call { gateway, clients, session, connection, metadata }, request))
     }
 }
 
-/// Holds a response in the memory budget if it is large. Fails if the budget has no room.
+/// Holds a response in the memory budget if it is large. Fails if the budget is exhausted.
 fn reply<T: prost::Message + Default>(call: &Call, response: T) -> Answer<T> {
     let bytes = answer::wire_bytes(&response);
     if bytes <= SMALL_BYTES_MAX {
@@ -60,95 +70,79 @@ fn reply<T: prost::Message + Default>(call: &Call, response: T) -> Answer<T> {
     Ok(answer::once(T::default(), EncodedAnswer::new(&response, held)))
 }
 
-fn reply_in_parts<T: Send + 'static>(
-    call: &Call,
-    outcome: Result<EncodedAnswer, Refusal>,
-    of_status: fn(Option<v2::Status>) -> T,
-) -> Answer<Parts<T>> {
-    Ok(match outcome {
-        Ok(parts) => answer::once(stream::empty().boxed(), parts),
-        Err(why) => Response::new(stream::iter([Ok(of_status(call.refuse(why)))]).boxed()),
-    })
+/// Implements the service from a table. A row has a method, and the method of [`Call`] that serves it.
+macro_rules! service {
+    (
+        responses { $($method:ident($request:ident) -> $response:ident = $by:ident,)* }
+        statuses { $($action:ident($command:ident) -> $status:ident = $does:ident,)* }
+        streams { $($read:ident($query:ident) -> $part:ident = $from:ident,)* }
+        $($others:tt)*
+    ) => {
+        #[tonic::async_trait]
+        impl MessagingService for Service {
+            $(async fn $method(&self, request: Request<$request>) -> Answer<$response> {
+                let (call, request) = self.begin(request)?;
+                let refused = |why| $response { status: call.refuse(why), ..Default::default() };
+                reply(&call, call.$by(request).await.unwrap_or_else(refused))
+            })*
+
+            $(async fn $action(&self, request: Request<$command>) -> Answer<$status> {
+                let (call, request) = self.begin(request)?;
+                reply(&call, $status { status: call.status(call.$does(request).await) })
+            })*
+
+            $(async fn $read(&self, request: Request<$query>) -> Answer<Parts<$part>> {
+                let (call, request) = self.begin(request)?;
+                let status = match call.$from(request).await {
+                    Ok(parts) => return Ok(answer::once(stream::empty().boxed(), parts)),
+                    Err(why) => call.refuse(why),
+                };
+                let refusal = $part { status, ..Default::default() };
+                Ok(Response::new(stream::iter([Ok(refusal)]).boxed()))
+            })*
+
+            $($others)*
+        }
+    };
 }
 
-#[tonic::async_trait]
-impl MessagingService for Service {
+service! {
+    responses {
+        query_route(QueryRouteRequest) -> QueryRouteResponse = route,
+        query_assignment(QueryAssignmentRequest) -> QueryAssignmentResponse = assignment,
+        send_message(SendMessageRequest) -> SendMessageResponse = send,
+        recall_message(RecallMessageRequest) -> RecallMessageResponse = recall,
+        query_offset(QueryOffsetRequest) -> QueryOffsetResponse = query_offset,
+        get_offset(GetOffsetRequest) -> GetOffsetResponse = get_offset,
+    }
+    statuses {
+        update_offset(UpdateOffsetRequest) -> UpdateOffsetResponse = update_offset,
+        forward_message_to_dead_letter_queue(ForwardMessageToDeadLetterQueueRequest)
+            -> ForwardMessageToDeadLetterQueueResponse = reject,
+        notify_client_termination(NotifyClientTerminationRequest)
+            -> NotifyClientTerminationResponse = terminate,
+    }
+    streams {
+        receive_message(ReceiveMessageRequest) -> ReceiveMessageResponse = receive,
+        pull_message(PullMessageRequest) -> PullMessageResponse = pull,
+    }
+
     type ReceiveMessageStream = Parts<ReceiveMessageResponse>;
     type PullMessageStream = Parts<PullMessageResponse>;
     type TelemetryStream = Parts<TelemetryCommand>;
-
-    async fn query_route(&self, request: Request<QueryRouteRequest>) -> Answer<QueryRouteResponse> {
-        let (call, request) = self.begin(request)?;
-        reply(&call, or_refusal!(call, call.route(request).await, QueryRouteResponse))
-    }
-
-    async fn query_assignment(
-        &self,
-        request: Request<QueryAssignmentRequest>,
-    ) -> Answer<QueryAssignmentResponse> {
-        let (call, request) = self.begin(request)?;
-        reply(&call, or_refusal!(call, call.assignment(request).await, QueryAssignmentResponse))
-    }
-
-    async fn send_message(
-        &self,
-        request: Request<SendMessageRequest>,
-    ) -> Answer<SendMessageResponse> {
-        let (call, request) = self.begin(request)?;
-        reply(&call, or_refusal!(call, call.send(request).await, SendMessageResponse))
-    }
-
-    async fn recall_message(
-        &self,
-        request: Request<RecallMessageRequest>,
-    ) -> Answer<RecallMessageResponse> {
-        let (call, request) = self.begin(request)?;
-        reply(&call, or_refusal!(call, call.recall(request).await, RecallMessageResponse))
-    }
 
     async fn ack_message(&self, request: Request<AckMessageRequest>) -> Answer<AckMessageResponse> {
         let (call, request) = self.begin(request)?;
         // The simple consumer for Go would report a refused acknowledgement as successful.
         let ignores_status = call.header("x-mq-language").starts_with("GO")
             && matches!(&request.entries[..], [only] if !only.receipt_handle.ends_with(RENEWED));
-        let response = or_refusal!(call, call.acknowledge(request).await, AckMessageResponse);
-        if let Some(why) =
-            response.status.as_ref().filter(|s| ignores_status && s.code() != Code::Ok)
-        {
+        let refused = |why| AckMessageResponse { status: call.refuse(why), entries: Vec::new() };
+        let response = call.acknowledge(request).await.unwrap_or_else(refused);
+        let failure = response.status.as_ref().filter(|status| status.code() != Code::Ok);
+        if let Some(why) = failure.filter(|_| ignores_status) {
             return Err(Status::aborted(format!("{}: {}", why.code().as_str_name(), why.message)));
         }
         reply(&call, response)
-    }
-
-    async fn query_offset(
-        &self,
-        request: Request<QueryOffsetRequest>,
-    ) -> Answer<QueryOffsetResponse> {
-        let (call, request) = self.begin(request)?;
-        reply(&call, or_refusal!(call, call.query_offset(request).await, QueryOffsetResponse))
-    }
-
-    async fn get_offset(&self, request: Request<GetOffsetRequest>) -> Answer<GetOffsetResponse> {
-        let (call, request) = self.begin(request)?;
-        reply(&call, or_refusal!(call, call.get_offset(request).await, GetOffsetResponse))
-    }
-
-    async fn receive_message(
-        &self,
-        request: Request<ReceiveMessageRequest>,
-    ) -> Answer<Self::ReceiveMessageStream> {
-        let (call, request) = self.begin(request)?;
-        let refused = |status| ReceiveMessageResponse { status, ..Default::default() };
-        reply_in_parts(&call, call.receive(request).await, refused)
-    }
-
-    async fn pull_message(
-        &self,
-        request: Request<PullMessageRequest>,
-    ) -> Answer<Self::PullMessageStream> {
-        let (call, request) = self.begin(request)?;
-        let refused = |status| PullMessageResponse { status, ..Default::default() };
-        reply_in_parts(&call, call.pull(request).await, refused)
     }
 
     async fn change_invisible_duration(
@@ -162,33 +156,6 @@ impl MessagingService for Service {
         reply(&call, ChangeInvisibleDurationResponse { status, receipt_handle })
     }
 
-    async fn forward_message_to_dead_letter_queue(
-        &self,
-        request: Request<ForwardMessageToDeadLetterQueueRequest>,
-    ) -> Answer<ForwardMessageToDeadLetterQueueResponse> {
-        let (call, request) = self.begin(request)?;
-        let status = call.status(call.reject(request).await);
-        reply(&call, ForwardMessageToDeadLetterQueueResponse { status })
-    }
-
-    async fn update_offset(
-        &self,
-        request: Request<UpdateOffsetRequest>,
-    ) -> Answer<UpdateOffsetResponse> {
-        let (call, request) = self.begin(request)?;
-        let status = call.status(call.update_offset(request).await);
-        reply(&call, UpdateOffsetResponse { status })
-    }
-
-    async fn notify_client_termination(
-        &self,
-        request: Request<NotifyClientTerminationRequest>,
-    ) -> Answer<NotifyClientTerminationResponse> {
-        let (call, _) = self.begin(request)?;
-        let status = call.status(call.terminate().await);
-        reply(&call, NotifyClientTerminationResponse { status })
-    }
-
     async fn heartbeat(&self, request: Request<HeartbeatRequest>) -> Answer<HeartbeatResponse> {
         let (call, _) = self.begin(request)?;
         reply(&call, HeartbeatResponse { status: ok() })
@@ -199,8 +166,7 @@ impl MessagingService for Service {
         request: Request<EndTransactionRequest>,
     ) -> Answer<EndTransactionResponse> {
         let (call, _) = self.begin(request)?;
-        let status = call.refuse(Refusal::of_transactions());
-        reply(&call, EndTransactionResponse { status })
+        reply(&call, EndTransactionResponse { status: call.refuse(Refusal::of_transactions()) })
     }
 
     async fn sync_lite_subscription(

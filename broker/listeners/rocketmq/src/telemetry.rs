@@ -8,6 +8,7 @@ use crate::refusal::ok;
 use crate::time::duration;
 use crate::{filter, v2};
 use futures::{Stream, TryStreamExt as _};
+use prost_types::Duration;
 use std::collections::HashMap;
 use tonic::{Status, Streaming};
 use weir_engine::model::SubscriptionSpec;
@@ -18,11 +19,14 @@ const POLLING_MS: u64 = 5_000;
 /// First backoff of a push consumer whose subscription has none.
 const BACKOFF_MS_DEFAULT: u64 = 1_000;
 
+fn doubling(initial: Option<Duration>, max: Option<Duration>) -> Option<v2::ExponentialBackoff> {
+    Some(v2::ExponentialBackoff { initial, max, multiplier: 2.0 })
+}
+
 fn of_producer(wanted: Option<v2::RetryPolicy>) -> v2::Settings {
-    let (initial, max) = (Some(duration(10)), Some(duration(1_000)));
     let policy = v2::RetryPolicy {
         max_attempts: wanted.map(|policy| policy.max_attempts).filter(|n| *n > 0).unwrap_or(3),
-        exponential_backoff: Some(v2::ExponentialBackoff { initial, max, multiplier: 2.0 }),
+        exponential_backoff: doubling(Some(duration(10)), Some(duration(1_000))),
         customized_backoff: None,
     };
     // The broker applies the limit of each topic.
@@ -49,8 +53,7 @@ fn retry_policy(spec: Option<&SubscriptionSpec>) -> v2::RetryPolicy {
 /// a FIFO group after its first failure.
 fn as_exponential(mut policy: v2::RetryPolicy) -> v2::RetryPolicy {
     if let Some(v2::CustomizedBackoff { next }) = policy.customized_backoff.take() {
-        let (initial, max) = (next.first().copied(), next.last().copied());
-        policy.exponential_backoff = Some(v2::ExponentialBackoff { initial, max, multiplier: 2.0 });
+        policy.exponential_backoff = doubling(next.first().copied(), next.last().copied());
     }
     policy
 }
@@ -59,7 +62,9 @@ impl Call {
     /// A client has one policy for all its topics, so the subscription that allows most deliveries
     /// decides. Refusals are left to the calls that receive, where clients report them.
     fn of_consumer(&self, wanted: &v2::Subscription) -> v2::Settings {
-        let (mut filters, mut policies, mut is_fifo) = (HashMap::new(), Vec::new(), false);
+        let mut filters = HashMap::new();
+        let mut policies = Vec::new();
+        let mut is_fifo = false;
         for entry in wanted.subscriptions.iter().take(FILTERS_MAX) {
             let Ok(group) = self.group(&wanted.group, &entry.topic) else { continue };
             if let Ok(selector) = filter::selector(&entry.expression) {
@@ -83,7 +88,7 @@ impl Call {
         }
     }
 
-    fn answer_settings(&self, wanted: v2::Settings, is_node: bool) -> v2::TelemetryCommand {
+    fn settings_for(&self, wanted: v2::Settings, is_node: bool) -> v2::TelemetryCommand {
         let mut settings = match &wanted.subscription {
             Some(subscription) => self.of_consumer(subscription),
             None => of_producer(wanted.backoff_policy),
@@ -106,7 +111,7 @@ impl Call {
             let _ = &attachment;
             std::future::ready(Ok(command
                 .settings
-                .map(|wanted| self.answer_settings(wanted, is_node))))
+                .map(|wanted| self.settings_for(wanted, is_node))))
         })
     }
 }

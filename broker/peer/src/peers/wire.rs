@@ -93,21 +93,20 @@ pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
             |a: &v1::Asleep| Asleep { group: RaftGroupId(a.group), term: a.term, index: a.index };
         out.push(PeerMessage::Asleep(frame.asleep.iter().map(asleep).collect()));
     }
-    let (leaders, damaged) = (frame.leaders, frame.damaged);
-    if !leaders.is_empty() {
+    if !frame.leaders.is_empty() {
         let announcement = |l: &v1::LeaderAnnouncement| LeaderAnnouncement {
             group: RaftGroupId(l.group),
             term: l.term,
             settled_epoch: l.settled_epoch,
         };
-        out.push(PeerMessage::Leaders(leaders.iter().map(announcement).collect()));
+        out.push(PeerMessage::Leaders(frame.leaders.iter().map(announcement).collect()));
     }
-    if !damaged.is_empty() {
+    if !frame.damaged.is_empty() {
         let replica = |d: &v1::DamagedReplica| DamagedReplica {
             group: RaftGroupId(d.group),
             replica: ReplicaId(d.replica),
         };
-        out.push(PeerMessage::DamagedReplicas(damaged.iter().map(replica).collect()));
+        out.push(PeerMessage::DamagedReplicas(frame.damaged.iter().map(replica).collect()));
     }
     if !frame.cleaned.is_empty() {
         let report = |v1::CleanedReplica { group, replica, offset }| CleanedReplica {

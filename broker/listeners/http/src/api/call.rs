@@ -130,7 +130,9 @@ impl Call {
             if fits { Ok(()) } else { Err(Error::new(ErrorKind::TooLarge, text())) }
         };
         let announced = body.size_hint().lower();
-        let (mut pieces, mut all, memory) = (body.into_data_stream(), Vec::new(), self.memory());
+        let mut pieces = body.into_data_stream();
+        let mut all = Vec::new();
+        let memory = self.memory();
         let read = self.guard(async {
             check(announced)?;
             while let Some(piece) = pieces.next().await {

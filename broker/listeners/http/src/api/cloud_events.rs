@@ -131,7 +131,8 @@ fn structured(event: Bytes) -> Result<Record, Error> {
     if !event.starts_with(b"{") {
         return Err(invalid("an event must be a JSON object"));
     }
-    let (mut record, mut data) = (Record::default(), None);
+    let mut record = Record::default();
+    let mut data = None;
     for &[name, value] in json::parts(&event).as_chunks().0 {
         match (json::parse::<String>(name)?.as_str(), value) {
             ("data", _) => data = Some(value),

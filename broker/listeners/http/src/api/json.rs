@@ -21,7 +21,9 @@ const ELEMENT_BYTES: usize = 256;
 /// Lists the brackets, commas and colons outside of strings: their positions, and the depth of the
 /// array or object to which they belong.
 fn punctuation(json: &[u8]) -> impl Iterator<Item = (usize, usize)> {
-    let (mut depth, mut is_in_string, mut is_escaped) = (0usize, false, false);
+    let mut depth = 0usize;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     json.iter().enumerate().filter_map(move |(at, byte)| {
         let before = depth;
         match byte {

@@ -130,7 +130,8 @@ struct Header<'a>(&'a (String, Option<Bytes>));
 
 impl Serialize for Header<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let ((name, value), mut map) = (self.0, serializer.serialize_map(None)?);
+        let (name, value) = self.0;
+        let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("name", name)?;
         write_bytes(&mut map, ["value", "valueBase64"], value.as_ref())?;
         map.end()
@@ -183,21 +184,24 @@ struct Delivery<'a> {
 }
 
 impl<'a> Shown<'a> {
-    fn at((partition, offset): (u32, u64), time_ms: u64, record: &'a Record) -> Self {
-        let (offset, time) = (offset.to_string(), json::time_text(time_ms));
+    fn at(partition: u32, offset: u64, time_ms: u64, record: &'a Record) -> Self {
+        let offset = offset.to_string();
+        let time = json::time_text(time_ms);
         Self { delivery: None, partition, offset, time, content: Content::of(record) }
     }
 
     pub(super) fn stored(partition: u32, stored: &'a LogRecord) -> Self {
-        Self::at((partition, stored.offset), stored.append_time_ms, &stored.record)
+        Self::at(partition, stored.offset, stored.append_time_ms, &stored.record)
     }
 
     fn delivered(message: &'a ReceivedMessage) -> Self {
-        let (ack_id, attempt) = (message.ack_id.to_string(), message.delivery_attempt);
-        let place = (message.partition, message.offset);
+        let &ReceivedMessage { partition, offset, append_time_ms, .. } = message;
+        let ack_id = message.ack_id.to_string();
+        let delivery =
+            Delivery { ack_id, attempt: message.delivery_attempt, topic: &message.topic };
         Self {
-            delivery: Some(Delivery { ack_id, attempt, topic: &message.topic }),
-            ..Self::at(place, message.append_time_ms, &message.record)
+            delivery: Some(delivery),
+            ..Self::at(partition, offset, append_time_ms, &message.record)
         }
     }
 }

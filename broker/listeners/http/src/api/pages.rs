@@ -23,7 +23,8 @@ pub(super) fn admit(
 ) -> Result<Option<HeaderValue>, Error> {
     let text = "the listener does not accept requests of this web page; add its origin to \
                 cors.origins, or to --cors-origin of weir serve";
-    let (headers, denied) = (request.headers(), || Error::new(ErrorKind::Denied, text));
+    let headers = request.headers();
+    let denied = || Error::new(ErrorKind::Denied, text);
     if let Some(origin) = headers.get(ORIGIN) {
         let listed = listener.cors.origins.iter().find(|listed| *listed == origin);
         return listed.and_then(|listed| listed.parse().ok()).map(Some).ok_or_else(denied);
@@ -49,8 +50,8 @@ fn is_open_on_loopback(listener: &Listener, caller: &Origin) -> bool {
         && caller.peer.is_some_and(|ip| is_local(ip.to_canonical()))
 }
 
-/// Returns false for a name that a stranger could point at this machine. After such a DNS
-/// rebinding, the stranger's page has the origin of the listener, and its GET names no origin.
+/// Returns false for a name that an attacker could point at this machine. After such a DNS
+/// rebinding, the attacker's page has the origin of the listener, and its GET names no origin.
 fn has_own_host(listener: &Listener, request: &Request) -> bool {
     let header = || Authority::try_from(request.headers().get(HOST)?.as_bytes()).ok();
     let Some(authority) = request.uri().authority().cloned().or_else(header) else { return false };

@@ -71,7 +71,7 @@ pub(super) fn list(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Outgoing>, Er
 
 impl Call {
     /// Authorizes a publish before its body is read, and returns the limit of that body in bytes.
-    /// JSON needs room for escapes and base64.
+    /// JSON may be larger, for escapes and base64.
     fn body_bytes_max(&self, is_json: bool) -> Result<usize, Error> {
         let batch =
             self.broker().topic_route(self.session(), Action::Publish, &self.name)?.batch_bytes_max;

@@ -143,7 +143,7 @@ impl Listener for ApiServer {
                 Arc::new(Peer { server: self.clone(), connection, stop: stop.clone(), upgrade });
             let service = hyper::service::service_fn(move |request: Request<Incoming>| {
                 let peer = peer.clone();
-                Box::pin(async move { Ok::<_, Infallible>(peer.answer(request).await) })
+                Box::pin(async move { Ok::<_, Infallible>(peer.serve(request).await) })
             });
             let builder = self.builder();
             let mut serving =
@@ -174,7 +174,7 @@ impl Peer {
         Problem::counted(self.server.gateway.broker(), error)
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Response {
+    async fn serve(&self, request: Request<Incoming>) -> Response {
         let (request, unread) = Unread::of(request);
         let is_head = request.method() == Method::HEAD;
         let mut response = self.respond(request).await;
@@ -187,7 +187,8 @@ impl Peer {
     }
 
     async fn respond(&self, request: Request) -> Response {
-        let (origin, settings) = (&self.connection.origin, self.server.gateway.broker().settings());
+        let origin = &self.connection.origin;
+        let settings = self.server.gateway.broker().settings();
         let page = (settings.borrow().listener(&origin.listener).ok_or_else(Error::stopping))
             .and_then(|listener| pages::admit(listener, origin, &request));
         let response = match &page {
@@ -224,14 +225,15 @@ impl Peer {
             let problem = problem.with_status(StatusCode::METHOD_NOT_ALLOWED);
             return Ok(([(ALLOW, method)], problem.response()).into_response());
         }
-        let (gateway, connection) = (self.server.gateway.clone(), self.connection.clone());
+        let gateway = self.server.gateway.clone();
+        let connection = self.connection.clone();
         let presented = credential(route, &request)?;
         let login = gateway.broker().authenticator.login(&connection, &presented).await?;
         gateway.broker().quotas().count_connection(&login.session, &connection)?;
-        let (names, open) = (Names(&login.session.namespace), connection.calls.begin());
-        let name = names.full(&name)?;
-        let (deadlines, stop) = (self.server.deadlines, self.stop.clone());
-        let call = Call { gateway, connection, login, name, deadlines, stop };
+        let open = connection.calls.begin();
+        let name = Names(&login.session.namespace).full(&name)?;
+        let deadlines = self.server.deadlines;
+        let call = Call { gateway, connection, login, name, deadlines, stop: self.stop.clone() };
         let response = match route {
             Route::Messages => call.publish_messages(request).await?,
             Route::Events => call.publish_events(request).await?,

@@ -97,7 +97,8 @@ pub(super) fn token(headers: &HeaderMap) -> Option<&str> {
 }
 
 fn handshake(request: &mut Request) -> Option<(Response, OnUpgrade)> {
-    let (upgrade, headers) = (request.extensions_mut().remove()?, request.headers());
+    let upgrade = request.extensions_mut().remove()?;
+    let headers = request.headers();
     listed(headers, UPGRADE).find(|name| name.eq_ignore_ascii_case("websocket"))?;
     listed(headers, SEC_WEBSOCKET_VERSION).find(|version| *version == "13")?;
     listed(headers, SEC_WEBSOCKET_PROTOCOL).find(|name| *name == PROTOCOL)?;
@@ -121,7 +122,8 @@ impl Call {
             "invalid handshake; open a WebSocket over HTTP/1.1 with the sub-protocol weir.v1";
         let (response, upgrade) = handshake(&mut request).ok_or_else(|| invalid(text))?;
         let counted = self.broker().quotas().count_stream(self.session())?;
-        let (open, answers) = (self.connection.calls.begin(), self.answers());
+        let open = self.connection.calls.begin();
+        let answers = self.answers();
         let credit = Credit { messages: credit.unwrap_or(100), bytes: None };
         let lease = deadline.map(|span| Lease::Deadline { ms: span.ms() });
         let spec = ReceiveSpec { consumer, credit, lease, ..Default::default() };
@@ -214,27 +216,29 @@ impl SocketConsumer<'_> {
 
     async fn serve(&mut self, receiver: &mut Receiver) -> Result<Infallible, End> {
         let interval = self.call.deadlines.answer_within;
-        let (mut ping_at, mut is_pinged) = (Instant::now() + interval, false);
+        let mut ping_at = Instant::now() + interval;
+        let mut is_pinged = false;
         loop {
             let may_read = self.settling.len() < SETTLING_MAX;
             tokio::select! {
-                biased;
-                Some(reply) = self.settling.join_next() => {
-                    self.send(Data::Text, reply.map_err(|_| End::Lost)?).await?;
-                }
-                frame = self.socket.next(), if may_read => {
-                    is_pinged = false;
-                    self.on_frame(frame.ok_or(End::Lost)?, receiver)?;
-                }
-                () = tokio::time::sleep_until(ping_at), if may_read => {
-                    if is_pinged {
-                        return Err(End::Lost);
-                    }
-                    self.write(Message::Ping(Bytes::new())).await?;
-                    (ping_at, is_pinged) = (Instant::now() + interval, true);
-                }
-                next = receiver.next() => self.deliver(next.map_err(End::Ended)?).await?,
-            }
+                            biased;
+                            Some(reply) = self.settling.join_next() => {
+                                self.send(Data::Text, reply.map_err(|_| End::Lost)?).await?;
+                            }
+                            frame = self.socket.next(), if may_read => {
+                                is_pinged = false;
+                                self.on_frame(frame.ok_or(End::Lost)?, receiver)?;
+                            }
+                            () = tokio::time::sleep_until(ping_at), if may_read => {
+                                if is_pinged {
+                                    return Err(End::Lost);
+                                }
+                                self.write(Message::Ping(Bytes::new())).await?;
+                                ping_at = Instant::now() + interval;
+            is_pinged = true;
+                            }
+                            next = receiver.next() => self.deliver(next.map_err(End::Ended)?).await?,
+                        }
         }
     }
 
@@ -258,7 +262,8 @@ impl SocketConsumer<'_> {
     }
 
     fn obey(&mut self, text: &[u8], receiver: &Receiver) -> Result<(), Error> {
-        let (call, memory) = (self.call.clone(), self.call.memory());
+        let call = self.call.clone();
+        let memory = self.call.memory();
         memory.admit_json(text, json::DEPTH_MAX)?;
         match parse(text)? {
             Order::Credit(messages) => receiver.set_credit(Credit { messages, bytes: None }),

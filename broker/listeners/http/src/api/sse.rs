@@ -106,7 +106,8 @@ fn first_comment(from: &ReadFrom) -> &'static str {
 
 impl Call {
     pub(super) async fn stream(self, request: Request) -> Result<Response, Error> {
-        let (from, answers) = (start(&request)?, self.answers());
+        let from = start(&request)?;
+        let answers = self.answers();
         let comment = first_comment(&from);
         let counted = self.broker().quotas().count_stream(self.session())?;
         let read = self.gateway.read(self.session(), &self.name, from, &answers);
@@ -155,8 +156,10 @@ impl Call {
                 continue;
             };
             let Records { partition, records, held, .. } = next?;
-            let (mut position, held) = (reader.position().clone(), Arc::new(held));
-            let (mut records, mut piece) = (records.into_iter(), Vec::new());
+            let mut position = reader.position().clone();
+            let held = Arc::new(held);
+            let mut records = records.into_iter();
+            let mut piece = Vec::new();
             while let Some(record) = records.next() {
                 position.advance(partition, record.offset + 1);
                 let _ = write!(piece, "id: {position}\ndata: ");

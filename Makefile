@@ -10,16 +10,20 @@ TEST := cargo test --locked --workspace
 NEXTEST := cargo nextest run --locked --workspace
 # For tests that measure, or that drive a long load.
 OPTIMIZED_TEST := cargo test --release --locked --workspace
+# Runs system tests that are too long for CI, one at a time.
+LONG_TEST := $(OPTIMIZED_TEST) --test system -- --ignored --nocapture --test-threads 1
 SHIPPED := weir weir-broker weir-operator
 # With the program whose instructions are counted.
 PROGRAMS := $(SHIPPED) weir-bench-paths
 TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 # Folder in which scripts find the programs.
 export WEIR_BIN_DIR ?= $(TARGET_DIR)/release
+# Without root, the tests that need it are reported as skipped.
+export NEXTEST_PROFILE ?= $(if $(filter 0,$(shell id -u)),default,unprivileged)
 TOOLS := $(HOME)/.cache/weir/tools
 export PATH := $(TOOLS)/bin:$(PATH)
 
-.PHONY: help run test fast unit system examples clients kafka-clients kfake librdkafka stubs e2e image chart sim sim-nightly mutants fuzz soak memory away compaction bench bench-reach bench-kafka bench-kafka-tools bench-share bench-peers docs generate check-generated fmt lint deps deps-e2e rocksdb build
+.PHONY: $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' Makefile) programs-amd64 programs-arm64
 
 help: ## list these commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1|/p' $(MAKEFILE_LIST) | column -t -s'|'
@@ -64,27 +68,22 @@ examples: build ## run five examples of typical uses of a message queue against 
 	cargo build --profile test --locked --workspace --bins --test system
 	STORIES_DIR=$(TARGET_DIR)/debug ./examples/stories/run.sh
 
-.PHONY: nextest properties outage bench-programs
 nextest:
 	@./.ci/tool cargo-nextest 0.9.132 $(TOOLS)
 
 properties: deps rocksdb nextest ## run the property tests with fresh seeds for MINUTES (60)
 	./tests/properties.sh $(or $(MINUTES),60)
 
-bench-programs: build
-	cargo build --release --locked --workspace --bin weir-bench-peers
-
-clients: build ## test clients in Python, Go, Node and Java; ADAPTERS=a,b and SCENARIOS=c,d select by parts of names
-	$(OPTIMIZED_TEST) --test system -- --ignored --nocapture --test-threads 1 clients::$(if $(SCENARIOS),table) --skip reach::
+clients: build ## test clients in Python, Go, Node and Java; ONLY=name, ADAPTERS=a,b and SCENARIOS=c,d select by parts of names
+	$(LONG_TEST) $(or $(ONLY),clients::$(if $(SCENARIOS)$(ADAPTERS),table))
 	./tests/clients/packages/run.sh -m "outside or plain"
 
-# Each test runs with a Weir of its own, and then with one Kafka for all. Those in WITH_BOTH use both at once.
-WITH_BOTH := kafka::compared mirror_maker
-WITHOUT_KAFKA := streams_with_exactly_once
-KAFKA_TESTS = $(OPTIMIZED_TEST) --test system -- --ignored --nocapture --test-threads 1 $(or $(ONLY),kafka::)
-kafka-clients: bench-programs ## test Kafka's clients and applications with Weir and with Kafka; ONLY=name selects tests, ADAPTERS=a,b clients; sizes: tests/clients/README.md
-	$(KAFKA_TESTS) $(addprefix --skip ,$(WITH_BOTH))
-	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --beside-kafka '$(KAFKA_TESTS) $(addprefix --skip ,$(WITHOUT_KAFKA))'
+# Each test runs with Weir and then with Kafka, except for those that use both at once or need Weir.
+ONLY_ONCE := kafka::compared mirror_maker streams_with_exactly_once
+kafka-clients: PACKAGES += default-jdk-headless maven
+kafka-clients: build ## test Kafka's clients and applications with Weir and with Kafka; ONLY=name selects tests, ADAPTERS=a,b clients; sizes: tests/clients/README.md
+	$(LONG_TEST) $(or $(ONLY),kafka::)
+	AGAINST=kafka $(LONG_TEST) $(or $(ONLY),kafka::) $(addprefix --skip ,$(ONLY_ONCE))
 
 kfake: build ## run the behaviour tests of franz-go against Weir, and print the share that passes; ONLY=PATTERN selects
 	./tests/compat/kfake/run.sh '$(ONLY)'
@@ -95,7 +94,6 @@ librdkafka: build ## run the tests of librdkafka against Weir, and print the sha
 
 # Commit of the last release.
 RELEASED := 75e0bd3
-.PHONY: compat
 compat: build ## run the programs of the last release with the new ones: its client, and a roll there and back under load
 	released=$$(./tests/released/build.sh $(RELEASED)) && \
 	  WEIR_RELEASED_DIR=$$released $(TEST) --test system -- --ignored --nocapture --test-threads 1 compat::
@@ -110,7 +108,6 @@ e2e: build $(if $(KUBECONFIG),,deps-e2e) ## test on Kubernetes: the cluster of K
 outage: ## test a local Kubernetes whose API server is stopped for five minutes instead of one
 	ONLY=local_outage WEIR_E2E_OUTAGE=300 $(MAKE) e2e
 
-.PHONY: e2e-ipv6 e2e-oldest e2e-causes e2e-upgrade e2e-install prometheus-stack outside
 e2e-ipv6: build deps-e2e ## install, publish, consume and roll on a local Kubernetes with only IPv6
 	IP_FAMILY=IPv6 SUITE=platform ./e2e/run.sh
 
@@ -142,7 +139,6 @@ processor = $(subst amd64,x86_64,$(subst arm64,aarch64,$1))
 target = $(call processor,$1)-unknown-linux-gnu
 programs = $(if $(filter $1,$(NATIVE)),$(WEIR_BIN_DIR),$(TARGET_DIR)/$(call target,$1)/release)
 
-.PHONY: dist programs-amd64 programs-arm64 cargo-about
 dist: $(ARCHES:%=programs-%) cargo-about ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
 	@command -v helm > /dev/null || ./.ci/tool helm 3.15.1 $(TOOLS)
 	./packaging/dist.sh $(DIST) $(foreach arch,$(ARCHES),$(arch)=$(call programs,$(arch)))
@@ -164,7 +160,6 @@ image: build cargo-about ## build only the image, for this machine's processor, 
 	WEIR_LICENSES=$(TARGET_DIR)/licenses ./packaging/oci.sh weir:$(VERSION) weir.tar
 	@echo "weir.tar holds weir:$(VERSION); load it with: kind load image-archive weir.tar, or: ctr -n k8s.io images import weir.tar"
 
-.PHONY: sbom
 sbom: deps ## list the crates of the programs in weir.cdx.json (CycloneDX)
 	./packaging/sbom.sh > weir.cdx.json
 
@@ -182,63 +177,42 @@ fuzz: deps rocksdb ## fuzz each decoder of untrusted bytes with libFuzzer, from 
 	./tests/fuzz/run.sh
 
 soak: build ## run load, faults and checks for MINUTES (2); draw memory, open files and disk usage into OUT (soak/)
-	OUT=$(abspath $(or $(OUT),soak)) $(OPTIMIZED_TEST) --test system -- --ignored --nocapture soak::
+	OUT=$(abspath $(or $(OUT),soak)) $(LONG_TEST) soak::
 
-memory: build ## measure a broker's memory with slow readers and large batches, and the latency of other clients
-	LOAD_SECONDS=10 $(OPTIMIZED_TEST) --test system -- --nocapture --test-threads 1 memory::
+memory: build ## run a broker in a cgroup of 512 MiB with slow readers and large batches; fail if it is killed (needs root)
+	MEMORY_LIMIT_MIB=512 LOAD_SECONDS=10 $(OPTIMIZED_TEST) --test system -- --nocapture --test-threads 1 memory::
 
-.PHONY: security
 security: build ## run the tests of renewals, key floods and policies at full size (6 minutes); WEIR_E2E_… enlarge those of `make e2e`
 	WEIR_TOKEN_SECONDS=20 WEIR_RENEWAL_SECONDS=180 $(OPTIMIZED_TEST) --test system -- --nocapture renewed_tokens
 	WEIR_LOAD_SECONDS=120 $(OPTIMIZED_TEST) --test broker -- --nocapture a_thousand_unknown_key_ids
 	WEIR_POLICIES=10000 $(OPTIMIZED_TEST) --test broker -- --nocapture many_policies
+	$(TEST) --test broker -- --ignored an_anonymous_caller_and_a_large_request
+	$(TEST) --test scripted -- --ignored --nocapture ten_thousand_policies
 
-away: build ## stop a broker for AWAY seconds (90) under full load; measure the time until it is in sync, and disk sizes
-	AWAY=$(or $(AWAY),90) $(OPTIMIZED_TEST) --test system -- --ignored --nocapture away::
+away: build ## stop a broker for AWAY seconds (90) under full load; it must catch up while the load continues
+	$(LONG_TEST) away::
 
-compaction: build ## measure the compaction of a topic under load; check its keys on every replica after faults
-	$(OPTIMIZED_TEST) --test system -- --ignored --nocapture --test-threads 1 compaction::
+compaction: build ## compact a topic under load, and check its keys on every replica after faults
+	$(LONG_TEST) compaction::
 
-bench: deps rocksdb ## measure duration and allocations of the hot paths (criterion)
-	cargo bench --locked --workspace --bench paths
+# NATS needs Go, too.
+bench: PACKAGES += $(if $(filter systems share kafka-tools rocketmq-client,$(WHAT)),default-jdk-headless maven)
+bench: PACKAGES += $(if $(filter systems share,$(WHAT)),rabbitmq-server)
+bench: build ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); without WHAT, list them all
+	cargo build --release --locked --workspace --bin weir-measure
+	$(TARGET_DIR)/release/weir-measure $(or $(WHAT),--help)
 
-bench-reach: build ## measure forwarding, HTTP readers, many consumers and many subscriptions; ONLY=name selects one
-	$(OPTIMIZED_TEST) --test system -- --ignored --nocapture --test-threads 1 reach::$(ONLY)
-
-bench-kafka: bench-programs ## measure the Kafka port beside gRPC, idle fetch sessions and 10,000 groups; write docs/benchmarks.md, unless ONLY=produce,fetch,idle,groups selects
-	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --out docs --kafka-goals $(if $(ONLY),--only $(ONLY))
-
-bench-kafka-tools: PACKAGES += default-jdk-headless maven
-bench-kafka-tools: bench-programs ## compare Weir with Kafka through Kafka's own tools, in ROUNDS rounds (3) of SCALE (0.3); write docs/benchmarks.md
-	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --out docs --kafka-tools --rounds $(or $(ROUNDS),3) --scale $(or $(SCALE),0.3)
-
-bench-share: build ## compare a shared subscription with RabbitMQ (needs Debian's rabbitmq-server, a JVM and Maven)
-	./bench/share.sh
-
-# SCALE=0.2 uses a fifth of the records. Installs a JDK, Maven and rabbitmq-server; Go 1.21 or newer must be installed.
-bench-peers: PACKAGES += $(if $(TLS),,default-jdk-headless maven rabbitmq-server)
-bench-peers: bench-programs ## compare with Kafka, NATS, RabbitMQ, RocketMQ and ActiveMQ in ROUNDS rounds (5), or with TLS=1 secured with open; write docs/benchmarks.md
-	$(WEIR_BIN_DIR)/weir-bench-peers --weir $(WEIR_BIN_DIR)/weir --cache $(HOME)/.cache/weir/peers --out docs $(if $(TLS),--tls,--costs) --rounds $(or $(ROUNDS),5) --scale $(or $(SCALE),1)
-
-# Version of mdBook, which `make docs` installs from crates.io into the user's cache.
-MDBOOK_VERSION := 0.5.4
-MDBOOK := $(HOME)/.cache/weir/mdbook-$(MDBOOK_VERSION)/bin/mdbook
-
-docs: $(MDBOOK) ## build the documentation as a book: target/book/index.html
-	$(MDBOOK) build docs
-
-$(MDBOOK):
-	@echo "compiling mdBook $(MDBOOK_VERSION), once: up to 10 minutes"
-	cargo install --locked --root $(HOME)/.cache/weir/mdbook-$(MDBOOK_VERSION) --version $(MDBOOK_VERSION) mdbook
+docs: ## build the documentation as a book: target/book/index.html
+	@./.ci/tool mdbook 0.5.4 $(TOOLS)
+	mdbook build docs
 
 generate: export WEIR_BLESS := 1
 generate: check-generated ## write the gRPC code, the resource definitions and the tables of the book's reference
 	./clients/generate.sh
 check-generated: rocksdb
 	$(TEST) --test generated
-	$(TEST) --bin weir --bin weir-broker --bin weir-operator reference_is_current
+	$(TEST) --bin weir --bin weir-broker --bin weir-operator --bin weir-measure reference_is_current
 
-.PHONY: proto instructions
 proto: ## write only the gRPC code; this works while other crates do not compile
 	WEIR_BLESS=1 cargo test --locked -p weir-proto --test generated
 
@@ -248,7 +222,6 @@ instructions: build ## record the instruction counts of the hot paths in bench/i
 chart: rocksdb ## record the rendered chart; needs Helm, installed or built by `make e2e`
 	WEIR_BLESS=1 HELM=$$(command -v helm || echo $(HOME)/.cache/weir/e2e/helm) $(TEST) --test chart -- --ignored
 
-.PHONY: buf
 buf: ## install buf, with which the tests compare the gRPC API with its releases
 	@./.ci/tool buf 1.66.0 $(TOOLS)
 

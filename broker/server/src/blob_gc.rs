@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use weir_core::node::Node;
 use weir_engine::runtime::driver::Driver;
 use weir_store::rocks::RocksStore;
-use weir_store::room;
+use weir_store::space;
 
 /// Interval between two checks.
 const CHECK_EVERY: Duration = Duration::from_secs(60);
@@ -24,7 +24,7 @@ pub async fn collect(driver: Driver, store: Weak<RocksStore>, data: PathBuf) {
     let mut last = Outcome::default();
     while let Ok(kept) = driver.inspect(Node::kept_bytes).await {
         let Some(store) = store.upgrade() else { return };
-        let (free, whole) = room::of(&data).unwrap_or_default();
+        let (free, whole) = space::of(&data).unwrap_or_default();
         let held = store.blob_bytes();
         // compaction fails at a damaged file, and later writes fail with it
         let whole_store = store.damage().is_none();
@@ -44,7 +44,7 @@ pub async fn collect(driver: Driver, store: Weak<RocksStore>, data: PathBuf) {
             }
         }
         drop(store);
-        let is_low = free < 2 * room::reserve_of(whole);
+        let is_low = free < 2 * space::reserve_of(whole);
         tokio::time::sleep(if is_low { CHECK_EVERY_LOW } else { CHECK_EVERY }).await;
     }
 }
@@ -77,7 +77,7 @@ fn is_mostly_garbage(held: u64, kept: u64, whole: u64) -> bool {
 /// Returns true if the kept payloads can be written once more. If little is kept, a full disk has
 /// enough space too: tables that are not compacted yet may hold all payloads of a deleted topic.
 fn has_space(free: u64, kept: u64, whole: u64) -> bool {
-    free > kept + room::reserve_of(whole) || free / 4 > kept
+    free > kept + space::reserve_of(whole) || free / 4 > kept
 }
 
 async fn collect_blobs(store: &Arc<RocksStore>) {

@@ -21,7 +21,7 @@ use weir_core::storage::StoreError;
 use weir_engine::metrics::Metrics;
 use weir_engine::runtime::exit;
 use weir_store::rocks::RocksStore;
-use weir_store::{room, synced, torn};
+use weir_store::{space, synced, torn};
 
 /// Exit code that requests a restart; EX_TEMPFAIL of sysexits.h.
 pub const EXIT_RESTART: i32 = 75;
@@ -232,7 +232,7 @@ pub struct Opened {
 pub async fn open(
     data: &Path,
     accepted: Option<u64>,
-    memory: room::StoreMemory,
+    memory: space::StoreMemory,
     can_replace: CanReplace,
 ) -> anyhow::Result<Opened> {
     match format(data) {
@@ -394,7 +394,7 @@ pub async fn watch_renamed(data: PathBuf, metrics: Arc<Metrics>) {
         let stores = tokio::task::spawn_blocking(move || renamed_sizes(&folder)).await;
         let stores = stores.unwrap_or_default();
         metrics.renamed_bytes.set(stores.iter().map(|(bytes, _)| *bytes as i64).sum());
-        let is_low = room::of(&data).is_some_and(|(free, whole)| free < whole / FREE_PART_MIN);
+        let is_low = space::of(&data).is_some_and(|(free, whole)| free < whole / FREE_PART_MIN);
         if is_low && warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
             for (bytes, store) in stores {
                 warned = Some(Instant::now());

@@ -13,7 +13,7 @@ use weir_core::node::Node;
 use weir_engine::metrics::Metrics;
 use weir_engine::runtime::driver::Driver;
 use weir_store::rocks::RocksStore;
-use weir_store::room::{DISK_BYTES_MIN, of, reserve_of};
+use weir_store::space::{DISK_BYTES_MIN, of, reserve_of};
 
 /// Interval between two measurements of a disk with enough free space.
 const CHECK_EVERY: Duration = Duration::from_millis(200);

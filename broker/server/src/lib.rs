@@ -51,7 +51,7 @@ use weir_peer::peers::Peers;
 use weir_peer::remote::RemoteBrokers;
 use weir_peer::service::{self, PeerService};
 use weir_store::rocks::RocksStore;
-use weir_store::room::StoreMemory;
+use weir_store::space::StoreMemory;
 
 /// A broker running in this process.
 pub struct Running {

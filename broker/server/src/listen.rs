@@ -189,7 +189,7 @@ fn http_server(
         "" => "waiting to form or join a cluster".to_owned(),
         error => format!("waiting for valid certificates: {error}"),
     };
-    HttpServer::new(move || weir_store::room::of(&data), why_starting, running)
+    HttpServer::new(move || weir_store::space::of(&data), why_starting, running)
 }
 
 fn warn_if_exposed(config: &Config, settings: &Settings) {

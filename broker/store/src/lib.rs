@@ -16,7 +16,7 @@ mod removal;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
 #[cfg(feature = "rocksdb")]
-pub mod room;
+pub mod space;
 #[cfg(feature = "rocksdb")]
 pub mod synced;
 #[cfg(feature = "rocksdb")]

@@ -28,7 +28,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Interval of these checks while it is idle.
 const LOOK_IDLE: Duration = Duration::from_secs(1);
 /// With less free disk space than this, deleted files are freed at once.
-const ROOM_BYTES: u64 = 2 << 30;
+const FREE_BYTES_MIN: u64 = 2 << 30;
 
 /// Suffixes of the files that grow large.
 const KINDS: [&str; 3] = ["log", "blob", "sst"];
@@ -147,7 +147,7 @@ impl Files {
         }
         let is_low = || {
             rustix::fs::statvfs(&self.folder)
-                .is_ok_and(|disk| disk.f_bavail * disk.f_frsize < ROOM_BYTES)
+                .is_ok_and(|disk| disk.f_bavail * disk.f_frsize < FREE_BYTES_MIN)
         };
         if !self.removed.is_empty() && is_low() {
             self.removed.clear();

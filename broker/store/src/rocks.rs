@@ -24,7 +24,7 @@ use crate::direct;
 use crate::keys::offsets::OffsetRow;
 use crate::keys::{self, incarnations, log, offsets, state};
 use crate::removal::Removal;
-use crate::room::{Sizes, StoreMemory};
+use crate::space::{Sizes, StoreMemory};
 use crate::synced::{self, Synced};
 use crate::torn;
 use bytes::Bytes;

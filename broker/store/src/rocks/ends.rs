@@ -158,7 +158,7 @@ impl RocksStore {
 mod tests {
     use super::*;
     use crate::rocks::{LOG, options};
-    use crate::room::Sizes;
+    use crate::space::Sizes;
     use crate::synced;
     use rocksdb::{DB, WriteBatch};
 

@@ -1,7 +1,7 @@
 //! Options of the database and of its column families, each with its reason.
 
 use crate::open_files::{files_limit, tables_open_max};
-use crate::room::{Sizes, Small};
+use crate::space::{Sizes, Small};
 use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBRecoveryMode, Options};
 
 pub(super) const LOG: &str = "log";

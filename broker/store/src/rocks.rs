@@ -25,10 +25,9 @@ use crate::keys::offsets::OffsetRow;
 use crate::keys::{self, incarnations, log, offsets, state};
 use crate::removal::Removal;
 use crate::space::{Sizes, StoreMemory};
-use crate::synced::{self, Synced};
+use crate::synced::{self, Ends, Synced};
 use crate::torn;
 use bytes::Bytes;
-use ends::Ends;
 use options::{LOG, META, OFFSETS, STATE, database_options, families};
 use rocksdb::{
     BottommostLevelCompaction, Cache, ColumnFamily, CompactOptions, DB, DBRecoveryMode, Direction,
@@ -504,7 +503,7 @@ impl Store for RocksStore {
     }
 
     fn try_write(&self, ops: &[WriteOp]) -> Result<bool, StoreError> {
-        if ops.iter().any(|op| rows::removed_entries(op).is_some()) {
+        if ops.iter().any(|op| Self::removed_entries(op).is_some()) {
             return Ok(false); // deleting files waits for the disk
         }
         let mut options = WriteOptions::default();

@@ -10,14 +10,36 @@
 //! | 12..20 | sum of the partitions' end offsets at that write, big-endian; all ones if unknown |
 //! | 20..24 | CRC-32C of the preceding bytes, big-endian |
 
+use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
 use std::io::Result;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use weir_core::ids::RaftGroupId;
 
 /// Name of the file in a database's folder.
 const NAME: &str = "SYNCED";
 const BYTES: usize = 24;
+
+/// The partitions' end offsets as written, and their sum.
+#[derive(Default)]
+pub(crate) struct Ends {
+    each: HashMap<RaftGroupId, u64>,
+    pub(crate) sum: u64,
+    /// Writes that have begun and are not counted yet.
+    pub(crate) writing: u32,
+}
+
+impl Ends {
+    pub(crate) fn of(&self, group: RaftGroupId) -> u64 {
+        self.each.get(&group).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn set(&mut self, group: RaftGroupId, end: u64) {
+        let before = if end == 0 { self.each.remove(&group) } else { self.each.insert(group, end) };
+        self.sum = self.sum.saturating_add(end).saturating_sub(before.unwrap_or(0));
+    }
+}
 
 /// Position of the last sync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! The index of offsets, compared with the log. Both are in the same order, so that one pass over
 //! them needs no more memory than a piece of the log.
 
-use super::{Remedy, ReplicaReport, Report, remedy_of};
+use super::findings::{Remedy, ReplicaReport, Report, remedy_of};
 use std::iter::Peekable;
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;

@@ -2,33 +2,12 @@
 
 use super::{OFFSETS, RocksStore};
 use crate::keys::{self, offsets};
-use crate::synced::{Mark, Synced};
+use crate::synced::{Ends, Mark, Synced};
 use parking_lot::MutexGuard;
-use std::collections::HashMap;
 use std::path::Path;
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::ids::RaftGroupId;
 use weir_core::storage::{HardState, Store as _, StoreError, WriteOp};
-
-/// The partitions' end offsets as written, and their sum.
-#[derive(Default)]
-pub(super) struct Ends {
-    each: HashMap<RaftGroupId, u64>,
-    sum: u64,
-    /// Writes that have begun and are not counted yet.
-    pub(super) writing: u32,
-}
-
-impl Ends {
-    fn of(&self, group: RaftGroupId) -> u64 {
-        self.each.get(&group).copied().unwrap_or(0)
-    }
-
-    fn set(&mut self, group: RaftGroupId, end: u64) {
-        let before = if end == 0 { self.each.remove(&group) } else { self.each.insert(group, end) };
-        self.sum = self.sum.saturating_add(end).saturating_sub(before.unwrap_or(0));
-    }
-}
 
 impl RocksStore {
     /// Returns an error if the database lacks synced writes. It is opened for reading, because
@@ -208,7 +187,8 @@ mod tests {
         RocksStore::check_synced(path, mark).unwrap();
         let sizes = Sizes::at(path);
         let options = options::database_options(false, sizes);
-        drop(DB::open_cf_descriptors(&options, path, options::families(false, sizes)).unwrap());
+        let families = options::families(false, sizes, &rocksdb::Cache::new_lru_cache(1 << 20));
+        drop(DB::open_cf_descriptors(&options, path, families).unwrap());
         assert_eq!(RocksStore::open(path).err(), None);
     }
 }

@@ -15,17 +15,17 @@ use weir_core::storage::{Checkpoint, Store as _, StoreError, WriteOp};
 /// fixed fields of the log.
 const ENTRY_BYTES_MORE: usize = 160;
 
-/// The group whose oldest entries an operation removes, and the index of the last of them.
-pub(super) fn removed_entries(op: &WriteOp) -> Option<(RaftGroupId, u64)> {
-    match op {
-        WriteOp::Truncate { group, index, .. } => Some((*group, *index)),
-        WriteOp::Install { group, checkpoint } => Some((*group, checkpoint.index)),
-        WriteOp::Destroy { group, .. } => Some((*group, u64::MAX)),
-        _ => None,
-    }
-}
-
 impl RocksStore {
+    /// The group whose oldest entries an operation removes, and the index of the last of them.
+    pub(super) fn removed_entries(op: &WriteOp) -> Option<(RaftGroupId, u64)> {
+        match op {
+            WriteOp::Truncate { group, index, .. } => Some((*group, *index)),
+            WriteOp::Install { group, checkpoint } => Some((*group, checkpoint.index)),
+            WriteOp::Destroy { group, .. } => Some((*group, u64::MAX)),
+            _ => None,
+        }
+    }
+
     pub(super) fn write_by(
         &self,
         ops: &[WriteOp],
@@ -58,7 +58,7 @@ impl RocksStore {
     pub(super) fn delete_files(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
         let mut removed = BTreeMap::new();
         for op in ops {
-            removed.extend(removed_entries(op));
+            removed.extend(Self::removed_entries(op));
             if let WriteOp::Create { group, .. } = op {
                 removed.remove(group); // the new replica writes under the same keys
             }

@@ -32,7 +32,8 @@ pub async fn collect(driver: Driver, store: Weak<RocksStore>, data: PathBuf) {
         if whole_store && is_due && has_space(free, kept, whole) {
             collect_blobs(&store).await;
             let Ok(kept_now) = driver.inspect(Node::kept_bytes).await else { return };
-            let (left, kept) = (store.blob_bytes(), kept.max(kept_now));
+            let left = store.blob_bytes();
+            let kept = kept.max(kept_now);
             last = Outcome::new(left, kept, whole, Instant::now());
             if last.retry_at.is_some() {
                 let text =

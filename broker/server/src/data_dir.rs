@@ -104,7 +104,8 @@ fn read(data: &Path, name: &str) -> Result<Option<String>, String> {
 /// Refuses a path to which this process does not have `access`.
 fn check_access(path: &Path, access: Access) -> Result<(), String> {
     rustix::fs::access(path, access).map_err(|error| {
-        let (path, user) = (path.display(), rustix::process::getuid().as_raw());
+        let path = path.display();
+        let user = rustix::process::getuid().as_raw();
         let error = std::io::Error::from(error);
         format!("the broker runs as user {user}, which needs access to {path}: {error}")
     })

@@ -112,7 +112,8 @@ impl DiskReserve {
             } else {
                 drop(store);
             }
-            let (disk, batch_bytes_max) = (self.disk, self.batch_bytes_max);
+            let disk = self.disk;
+            let batch_bytes_max = self.batch_bytes_max;
             if (disk == DiskSpace::Available) != (reported == DiskSpace::Available) {
                 metrics.disk_full.set((disk != DiskSpace::Available).into());
                 let folder = self.folder.display();

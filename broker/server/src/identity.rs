@@ -41,7 +41,8 @@ pub(crate) fn others_can_replace(
 ) -> CanReplace {
     let asked = Arc::new((peers, name, dialer));
     Arc::new(move || {
-        let (asked, cluster_id) = (asked.clone(), data_dir::cluster_id(&data));
+        let asked = asked.clone();
+        let cluster_id = data_dir::cluster_id(&data);
         Box::pin(async move {
             let (peers, name, dialer) = &*asked;
             for (peer, address) in peers.iter().filter(|(n, _)| n != name && !cluster_id.is_empty())

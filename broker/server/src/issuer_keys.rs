@@ -44,7 +44,8 @@ pub(crate) async fn keep_current(engine: Engine, api: Broker, interval: Duration
     // When each claim was first seen here. The clocks of brokers may differ, so the time in a claim
     // only identifies it.
     let mut claims: HashMap<(String, u64), Instant> = HashMap::new();
-    let (mut running, mut fetches) = (HashSet::new(), FuturesUnordered::new());
+    let mut running = HashSet::new();
+    let mut fetches = FuturesUnordered::new();
     loop {
         tokio::select! {
             () = tokio::time::sleep(interval / CHECKS_PER_INTERVAL) => {}
@@ -86,7 +87,8 @@ async fn claim_and_fetch(engine: &Engine, issuer: Arc<Issuer>, previous_ms: Opti
         if let Err(error) = result
             && let Some(left_out) = engine.metrics.log_limiter.admit("key fetch", &issuer.name)
         {
-            let (issuer, error) = (&issuer.name, format!("{error:#}"));
+            let issuer = &issuer.name;
+            let error = format!("{error:#}");
             tracing::warn!(issuer, error, left_out, "cannot fetch keys; the former stay in use");
         }
     }

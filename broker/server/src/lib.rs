@@ -123,15 +123,21 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     }
     let ports = Ports::open(&config, shares, &metrics).await?;
     let reserve = disk_space::DiskReserve::open(&config.data);
-    let (name, data, dialer) = (config.name.clone(), config.data.clone(), ports.dialer.clone());
-    let can_replace = identity::others_can_replace(peers.clone(), name, data, dialer.clone());
+    let dialer = ports.dialer.clone();
+    let can_replace = identity::others_can_replace(
+        peers.clone(),
+        config.name.clone(),
+        config.data.clone(),
+        dialer.clone(),
+    );
     let memory = StoreMemory {
         memtables: budget.memtables.limit() as u64,
         block_cache: budget.block_cache.limit(),
     };
     let data_dir::Opened { store, rebuilt } =
         data_dir::open(&config.data, config.accept_loss, memory, can_replace.clone()).await?;
-    let (expected, me) = (expected_cluster_id(&config), own_entry(&config, &ports));
+    let expected = expected_cluster_id(&config);
+    let me = own_entry(&config, &ports);
     let formation = Arc::new(identity::open(me.clone(), peers, expected, store.clone(), dialer)?);
     let for_peers = Arc::new(OnceLock::new());
     report_recovery(&store, rebuilt, &metrics);
@@ -253,8 +259,10 @@ fn start_core(
     introductions: &Arc<Introductions>,
     metrics: Arc<Metrics>,
 ) -> anyhow::Result<(Arc<BrokerView>, Driver)> {
-    let (broker, cluster_id) = (BrokerId(identity.broker_id), identity.cluster_id.clone());
-    let (driver, clock) = (Driver::default(), Clock::new());
+    let broker = BrokerId(identity.broker_id);
+    let cluster_id = identity.cluster_id.clone();
+    let driver = Driver::default();
+    let clock = Clock::new();
     let core = open_core(config, budget, identity, store.clone(), &clock)?;
     let not_opened =
         core.damaged().keys().copied().filter(|id| core.not_opened(*id).is_some()).collect();
@@ -268,8 +276,12 @@ fn start_core(
         );
     }
     if let Some(known) = core.metadata().broker(broker).filter(|b| b.name != config.name) {
-        let (name, given) = (&known.name, &config.name);
-        tracing::warn!(name, given, "--name does not rename a broker; its cluster keeps the name");
+        let given = &config.name;
+        tracing::warn!(
+            name = known.name,
+            given,
+            "--name does not rename a broker; its cluster keeps the name"
+        );
     }
     let runtime = tokio::runtime::Handle::current();
     let mut peers = Peers::new(view.clone(), runtime, cluster_id, introductions.clone());
@@ -306,7 +318,9 @@ fn spawn_monitors(
     reserve: DiskReserve,
     can_replace: CanReplace,
 ) {
-    let (driver, metrics, store) = (|| driver.clone(), || metrics.clone(), || store.clone());
+    let driver = || driver.clone();
+    let metrics = || metrics.clone();
+    let store = || store.clone();
     let garbage = blob_gc::collect(driver(), store(), data.to_owned());
     exit::spawn("blob garbage collection", garbage);
     exit::spawn("the disk-space monitor", reserve.watch(driver(), store(), metrics()));
@@ -329,7 +343,8 @@ fn open_core(
     let feature_level_max = FeatureLevel::new(config.feature_level_max);
     let tail_bytes_max = budget.tails.limit() as u64;
     let limits = Limits { feature_level_max, tail_bytes_max, ..Default::default() };
-    let (id, seed) = (identity.broker_id, uuid::Uuid::new_v4().as_u64_pair().0);
+    let id = identity.broker_id;
+    let seed = uuid::Uuid::new_v4().as_u64_pair().0;
     let mut core = match Node::open(BrokerId(id), store, limits, seed, clock.now()) {
         Err(StoreError::Unsupported(record)) => exit::too_old(record),
         Err(error) if error.is_damage() => {
@@ -391,7 +406,7 @@ fn update_of(known: &Broker, me: &Broker) -> Option<Broker> {
 }
 
 impl Running {
-    /// Returns the part of the answer to `GetSecurity` that is about ports and certificates.
+    /// Returns the part of the response to `GetSecurity` that is about ports and certificates.
     pub fn report(&self) -> weir_proto::v1::SecurityReport {
         (self.report)()
     }

@@ -68,11 +68,14 @@ impl Ports {
         let (admins, admin) = bind(config.admin_listen, "administrators")?;
         let (scrapers, metrics_at) = bind(config.metrics_listen, "metrics")?;
         let limits = |max| Limits::new(max, config.deadlines, metrics.clone());
-        let (servers, running) = (Servers::default(), Arc::<OnceLock<_>>::default());
-        let (clients, of_scrapers) = (limits(shares.clients), limits(shares.metrics));
+        let servers = Servers::default();
+        let running = Arc::<OnceLock<_>>::default();
+        let clients = limits(shares.clients);
+        let of_scrapers = limits(shares.metrics);
         let open = opener(servers.clone(), clients.clone(), of_scrapers.clone());
         let mut reloader = Reloader::new(config.clone(), metrics.clone(), open);
-        let (settings, in_use) = (reloader.settings.subscribe(), reloader.in_use.subscribe());
+        let settings = reloader.settings.subscribe();
+        let in_use = reloader.in_use.subscribe();
         let plain = watch::Sender::new(Arc::new(Transport::plain(Callers::Clients)));
         let port = |name: &str, limits: &Arc<Limits>, transport: &watch::Sender<_>| Port {
             name: name.into(),
@@ -100,7 +103,8 @@ impl Ports {
 
     /// Returns the source of the report about ports and certificates.
     pub(crate) fn report(&self) -> Report {
-        let (in_use, internal) = (self.in_use.clone(), self.internal.clone());
+        let in_use = self.in_use.clone();
+        let internal = self.internal.clone();
         Arc::new(move || {
             let mut counts = BTreeMap::new();
             internal.iter().for_each(|port| port.connections_by_authority(&mut counts));
@@ -136,18 +140,29 @@ impl Ports {
             weir_rocketmq::api(context.gateway().clone()),
         ];
         let context = &context.clone().with_apis(apis);
-        let (clients, admins) = (context.client_services()?, context.admin_services()?);
+        let clients = context.client_services()?;
+        let admins = context.admin_services()?;
         let taken = || format!("another broker in this process has the name '{}'", config.name);
         let local = || GrpcContext::in_process(clients.clone());
         let register = || inproc::register(&config.name, local()).with_context(taken);
         let registration = config.inproc.then(register).transpose()?;
-        self.servers.forwarded.start(context);
+        // without `..`, so that a new server must be set here
+        let Servers {
+            clients: for_clients,
+            web: for_web,
+            kafka,
+            admins: for_admins,
+            forwarded,
+            peers: _,
+            http: _,
+        } = &self.servers;
+        forwarded.start(context);
         let _ = self.running.set(Broker::clone(context));
         let web = ApiServer::new(context.gateway().clone(), clients.clone(), config.deadlines);
-        let _ = self.servers.web.set(web);
-        let _ = self.servers.kafka.set(KafkaServer::new(Broker::clone(context)));
-        let _ = self.servers.clients.set(GrpcServer::new(clients, config.deadlines));
-        let _ = self.servers.admins.set(GrpcServer::new(admins, config.deadlines));
+        let _ = for_web.set(web);
+        let _ = kafka.set(KafkaServer::new(Broker::clone(context)));
+        let _ = for_clients.set(GrpcServer::new(clients, config.deadlines));
+        let _ = for_admins.set(GrpcServer::new(admins, config.deadlines));
         Ok(registration)
     }
 }

@@ -67,19 +67,18 @@ impl Reloader {
     pub(crate) fn new(config: Config, metrics: Arc<Metrics>, open: Open) -> Self {
         let closed = Transport { admits_plain: false, ..Transport::plain(Callers::Clients) };
         let [peer, admin] = [closed.clone(), closed].map(Arc::new).map(watch::Sender::new);
-        let (settings, in_use, dialer, contents, certificates, served) = Default::default();
         Self {
-            settings,
-            in_use,
+            settings: watch::Sender::default(),
+            in_use: watch::Sender::default(),
             peer,
             admin,
-            dialer,
+            dialer: Default::default(),
             config,
             metrics,
             open,
-            contents,
-            certificates,
-            served,
+            contents: Default::default(),
+            certificates: BTreeMap::new(),
+            served: Default::default(),
         }
     }
 
@@ -255,7 +254,8 @@ impl Reloader {
             ..Default::default()
         };
         let addresses = |listener: &Listener| {
-            let (name, bound) = (listener.name.clone(), self.served[&listener.name].bound);
+            let name = listener.name.clone();
+            let bound = self.served[&listener.name].bound;
             Addresses { name, bound, advertised: self.config.advertised_for(listener, bound) }
         };
         let of_clients = settings.listeners.iter().filter(|l| l.name != METRICS_LISTENER);

@@ -89,7 +89,8 @@ impl Contents {
         };
         let mut previous = None;
         loop {
-            let (path, broker) = (path.clone(), config.name.clone());
+            let path = path.clone();
+            let broker = config.name.clone();
             let read = tokio::task::spawn_blocking(move || Self::read_once(&path, &broker)).await?;
             if previous.as_ref() == Some(&read) || read.as_ref().is_ok_and(|r| Some(r) == known) {
                 return read.map_err(anyhow::Error::msg);
@@ -119,7 +120,9 @@ impl Contents {
         let Some(path) = &config.settings else { return Ok(None) };
         let mut files = self.files.clone();
         for name in bundles(&self.settings) {
-            let (path, owned_name, broker) = (path.clone(), name.clone(), config.name.clone());
+            let path = path.clone();
+            let owned_name = name.clone();
+            let broker = config.name.clone();
             let read = tokio::task::spawn_blocking(move || read_named(&path, &owned_name, &broker));
             if let (Ok(newer), Some(Ok(known))) = (read.await?, files.get_mut(name)) {
                 let new = revocation_lists(&newer).filter(|list| !known.contains(list));
@@ -139,9 +142,14 @@ impl Contents {
         now_ms: u64,
     ) -> Result<Loaded> {
         let members = Callers::Members { trust_domain: String::new(), authorities: Vec::new() };
-        let (peer, admin) = (Transport::plain(members.clone()), Transport::plain(members));
-        let (certificates, listeners, dials_as, bundle) = Default::default();
-        let loaded = Loaded { certificates, listeners, peer, admin, dials_as, bundle };
+        let loaded = Loaded {
+            certificates: BTreeMap::new(),
+            listeners: Vec::new(),
+            peer: Transport::plain(members.clone()),
+            admin: Transport::plain(members),
+            dials_as: None,
+            bundle: Vec::new(),
+        };
         let mut loader = Loader { contents: self, config, in_use, now_ms, loaded };
         if let Some(internal) = &self.settings.internal {
             loader.internal(internal)?;
@@ -178,7 +186,8 @@ impl Loader<'_> {
     }
 
     fn internal(&mut self, internal: &Internal) -> Result<()> {
-        let (trust_domain, name) = (internal.trust_domain.clone(), self.config.name.clone());
+        let trust_domain = internal.trust_domain.clone();
+        let name = self.config.name.clone();
         let bundle = self.text(&internal.bundle).context("internal.bundle")?;
         let authorities = Certificate::parse_all(&bundle).context("internal.bundle")?;
         let Checked { certificate, identity, .. } =

@@ -175,7 +175,8 @@ fn read(store: &RocksStore, report: &mut Report) {
 /// Reads all that the broker keeps of itself, and compares it with its metadata: with the cluster,
 /// and with the broker that the replica of the metadata belongs to.
 fn read_own(store: &RocksStore, cluster_id: &str, broker: Option<BrokerId>, report: &mut Report) {
-    let (mut identity, mut known) = (Identity::default(), BTreeSet::new());
+    let mut identity = Identity::default();
+    let mut known = BTreeSet::new();
     for row in store.own_rows() {
         let (key, value) = match row {
             Ok(row) => row,
@@ -276,7 +277,8 @@ fn partition(
 
 /// Reads every entry of a log, and compares the index of offsets with it.
 fn read_log(store: &RocksStore, id: RaftGroupId, first: u64, last: u64, found: &mut ReplicaReport) {
-    let (mut next, mut failed) = (first, 0);
+    let mut next = first;
+    let mut failed = 0;
     let mut offsets = Offsets::of(store, id);
     while next <= last {
         let error = match store.entries(id, next, last + 1, PIECE_BYTES) {

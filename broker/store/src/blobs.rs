@@ -47,7 +47,8 @@ fn check(path: &Path, found: &mut Vec<Flaw>) -> Result<()> {
         found.push(flaw(0));
         return Ok(());
     }
-    let (mut at, mut payload) = (HEADER_BYTES, Vec::new());
+    let mut at = HEADER_BYTES;
+    let mut payload = Vec::new();
     while at + RECORD_BYTES <= end {
         let mut record = [0; RECORD_BYTES as usize];
         file.read_exact(&mut record)?;

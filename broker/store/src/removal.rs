@@ -48,10 +48,11 @@ pub(crate) struct Removal {
 impl Removal {
     /// Starts to watch a database's folder.
     pub(crate) fn of(folder: &Path) -> std::io::Result<Self> {
-        let (written, ended) =
-            (Arc::new(AtomicU64::new(LOOK_BYTES)), Arc::new(AtomicBool::new(false)));
+        let written = Arc::new(AtomicU64::new(LOOK_BYTES));
+        let ended = Arc::new(AtomicBool::new(false));
         let mut files = Files { folder: folder.to_owned(), ..Files::default() };
-        let (counted, over) = (written.clone(), ended.clone());
+        let counted = written.clone();
+        let over = ended.clone();
         let thread = std::thread::Builder::new().name("weir-removal".into()).spawn(move || {
             while !over.load(Ordering::Relaxed) {
                 let busy = counted.load(Ordering::Relaxed) >= LOOK_BYTES;

@@ -29,13 +29,14 @@ use crate::synced::{self, Ends, Synced};
 use crate::torn;
 use bytes::Bytes;
 use options::{LOG, META, OFFSETS, STATE, database_options, families};
+use parking_lot::Mutex;
 use rocksdb::{
     BottommostLevelCompaction, Cache, ColumnFamily, CompactOptions, DB, DBRecoveryMode, Direction,
     ErrorKind, IteratorMode, LogLevel, ReadOptions, WriteOptions,
 };
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use weir_core::entry::entry_bytes;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId};
@@ -463,7 +464,8 @@ impl Store for RocksStore {
         {
             return Ok(None);
         }
-        let (mut low, mut high) = (0, keys::u64_at(&key, 8).unwrap_or(0));
+        let mut low = 0;
+        let mut high = keys::u64_at(&key, 8).unwrap_or(0);
         while low < high {
             let middle = low + (high - low) / 2;
             match self.offset_row(group, middle)? {

@@ -101,7 +101,9 @@ fn ending_with(record: &[u8]) -> Option<Found> {
 /// Returns the number of bytes up to the end, or 0 if all of them are zero, as in preallocated
 /// space.
 fn rest_bytes(mut log: impl Read) -> Result<u64> {
-    let (mut block, mut bytes, mut is_zero) = (vec![0; BLOCK_BYTES], 0, true);
+    let mut block = vec![0; BLOCK_BYTES];
+    let mut bytes = 0;
+    let mut is_zero = true;
     loop {
         let length = log.read(&mut block)?;
         if length == 0 {
@@ -145,8 +147,8 @@ fn each_fragment(
         let mut at = 0;
         // (the end of a block is padding if it is too small for a header)
         while let Some(header) = block.get(at..at + HEADER_BYTES) {
-            let (length, kind) =
-                (usize::from(u16::from_le_bytes([header[4], header[5]])), header[6]);
+            let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
+            let kind = header[6];
             if kind == 0 && length == 0 {
                 return Ok(true); // preallocated space
             }

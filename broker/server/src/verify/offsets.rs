@@ -44,7 +44,8 @@ impl<'a> Offsets<'a> {
             return;
         };
         let last_offset = batch.end_offset().saturating_sub(1);
-        let (group, append_time_ms) = (found.group, batch.append_time_ms);
+        let group = found.group;
+        let append_time_ms = batch.append_time_ms;
         let right = OffsetRow { group, last_offset, index: entry.index, append_time_ms };
         let mut is_there = false;
         while let Some(place) = self.next(last_offset, found) {

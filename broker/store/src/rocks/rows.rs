@@ -67,7 +67,8 @@ impl RocksStore {
             self.sync()?;
         }
         for (group, last) in removed {
-            let (from, to) = (log::key(group.0, 0), log::key(group.0, last));
+            let from = log::key(group.0, 0);
+            let to = log::key(group.0, last);
             // If this fails, compaction removes the files.
             let _ = self.db.delete_file_in_range_cf(self.family(LOG), from, to);
         }
@@ -83,7 +84,8 @@ impl RocksStore {
             }
             WriteOp::Append { group, entries, replace_from } => {
                 if let Some((index, offset)) = replace_from {
-                    let (from, to) = (log::key(group.0, *index), log::key(group.0, u64::MAX));
+                    let from = log::key(group.0, *index);
+                    let to = log::key(group.0, u64::MAX);
                     self.delete_range(batch, LOG, from, to);
                     let from = offsets::key(group.0, *offset);
                     self.delete_range(batch, OFFSETS, from, offsets::key(group.0, u64::MAX));
@@ -111,8 +113,8 @@ impl RocksStore {
                     offsets::key(group.0, 0),
                     offsets::key(group.0, *offset),
                 );
-                let (from, to) =
-                    (state::checkpoint_key(group.0, 0), state::checkpoint_key(group.0, *index));
+                let from = state::checkpoint_key(group.0, 0);
+                let to = state::checkpoint_key(group.0, *index);
                 self.delete_range(batch, STATE, from, to);
             }
             WriteOp::Install { group, checkpoint } => {
@@ -189,8 +191,8 @@ impl RocksStore {
             offsets::key(group.0, 0),
             offsets::key(group.0, u64::MAX),
         );
-        let (from, to) =
-            (state::checkpoint_key(group.0, 0), state::checkpoint_key(group.0, u64::MAX));
+        let from = state::checkpoint_key(group.0, 0);
+        let to = state::checkpoint_key(group.0, u64::MAX);
         self.delete_range(batch, STATE, from, to);
     }
 

@@ -21,7 +21,7 @@ use raft::eraftpb::{Entry, EntryType};
 pub const CONTEXT_BYTES: usize = 21;
 
 /// What kind of payload an entry has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum EntryKind {
     /// A record batch.
     Batch = 1,
@@ -68,15 +68,8 @@ impl EntryContext {
         }
         let malformed = || UnknownRecord::Malformed("its context is not one".to_owned());
         let bytes: &[u8; CONTEXT_BYTES] = bytes.try_into().map_err(|_| malformed())?;
-        let kind = match bytes[0] {
-            1 => EntryKind::Batch,
-            2 => EntryKind::Control,
-            3 => EntryKind::Metadata,
-            4 => EntryKind::Coordinator,
-            _ => return Err(UnknownRecord::Kind),
-        };
         let context = Self {
-            kind,
+            kind: EntryKind::try_from(i32::from(bytes[0])).map_err(|_| UnknownRecord::Kind)?,
             base_offset: u64::from_be_bytes(bytes[1..9].try_into().expect("8 bytes")),
             count: u32::from_be_bytes(bytes[9..13].try_into().expect("4 bytes")),
             append_time_ms: u64::from_be_bytes(bytes[13..21].try_into().expect("8 bytes")),

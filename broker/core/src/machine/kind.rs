@@ -5,7 +5,7 @@ use crate::features::UnknownRecord;
 use crate::ids::{METADATA_GROUP, RaftGroupId};
 
 /// Kind of the state machine of a Raft group. Assignments and checkpoints store its number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum MachineKind {
     /// Brokers, topics, assignments and subscriptions of the cluster.
     Metadata = 1,
@@ -38,10 +38,10 @@ impl MachineKind {
     /// # Errors
     /// [`UnknownRecord::Kind`] for a kind of a newer version.
     pub fn read(stored: u32, group: RaftGroupId) -> Result<Self, UnknownRecord> {
-        match (stored, group == METADATA_GROUP) {
-            (0 | 1, true) => Ok(Self::Metadata),
-            (0 | 2, false) => Ok(Self::Partition),
-            (3, false) => Ok(Self::Coordinator),
+        match (stored, Self::try_from(stored as i32), group == METADATA_GROUP) {
+            (0 | 1, _, true) => Ok(Self::Metadata),
+            (0, _, false) => Ok(Self::Partition),
+            (_, Ok(kind), false) if kind != Self::Metadata => Ok(kind),
             _ => Err(UnknownRecord::Kind),
         }
     }

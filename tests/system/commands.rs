@@ -9,7 +9,7 @@ use std::time::Duration;
 use weir_harness::command_lines::{COMMANDS, PATH};
 use weir_harness::{Cluster, Signal, Spawned, eventually_blocking};
 
-fn json(cluster: &Cluster, args: &[&str]) -> Value {
+fn json_of(cluster: &Cluster, args: &[&str]) -> Value {
     let out = good(cluster, args, "");
     serde_json::from_str(&out).unwrap_or_else(|e| panic!("weir {args:?}: {e}: {out}"))
 }
@@ -103,16 +103,16 @@ fn every_command_succeeds_and_has_output_for_scripts() {
     );
     // listing
     assert!(good(&served, &["topic", "list"], "").contains("default/orders"));
-    let topic = json(&served, &["topic", "describe", "orders", "-o", "json"]);
+    let topic = json_of(&served, &["topic", "describe", "orders", "-o", "json"]);
     assert_eq!(
         (&topic["partitions"], &topic["assignment"][0]["highWatermark"]),
         (&1.into(), &3.into())
     );
     assert!(good(&served, &["subscription", "list"], "").contains("default/mail"));
     eventually_blocking("the acknowledgements are stored", || {
-        json(&served, &["subscription", "describe", "mail", "-o", "json"])["backlog"] == 0
+        json_of(&served, &["subscription", "describe", "mail", "-o", "json"])["backlog"] == 0
     });
-    let status = json(&served, &["cluster", "status", "-o", "json"]);
+    let status = json_of(&served, &["cluster", "status", "-o", "json"]);
     assert_eq!(
         (&status["leaderless"], &status["brokers"][0]["name"]),
         (&0.into(), &"weir-0".into())
@@ -150,7 +150,7 @@ fn every_command_succeeds_and_has_output_for_scripts() {
         vec!["bench", "consume", "--topic", "orders", "--records", "500"],
         vec!["bench", "latency", "--topic", "orders", "--records", "20", "--rate", "200"],
     ] {
-        let found = json(&served, &[args.as_slice(), &["-o", "json"]].concat());
+        let found = json_of(&served, &[args.as_slice(), &["-o", "json"]].concat());
         for field in ["records", "bytes", "seconds", "records_per_second", "megabytes_per_second"] {
             assert!(found[field].as_f64().is_some_and(|n| n > 0.0), "{args:?}: {found}");
         }
@@ -178,7 +178,7 @@ fn changed_manifests_are_applied_and_an_invalid_one_does_not_affect_the_others()
     let log = tempfile::NamedTempFile::new().unwrap();
     let served = Cluster::builder().manifests(&manifests).log(&log).start();
     let retention =
-        || json(&served, &["topic", "describe", "orders", "-o", "json"])["retentionMs"].as_u64();
+        || json_of(&served, &["topic", "describe", "orders", "-o", "json"])["retentionMs"].as_u64();
     eventually_blocking("applied", || run(&served, &["topic", "describe", "orders"], "").0 == 0);
     assert_eq!(retention(), Some(3_600_000));
     // changed and changed back
@@ -190,7 +190,7 @@ fn changed_manifests_are_applied_and_an_invalid_one_does_not_affect_the_others()
     // error; valid objects in the same files are applied
     write("a.yaml", &ORDERS.replace("partitions: 1", "partitions: 3"));
     eventually_blocking("grown", || {
-        json(&served, &["topic", "describe", "orders", "-o", "json"])["partitions"] == 3
+        json_of(&served, &["topic", "describe", "orders", "-o", "json"])["partitions"] == 3
     });
     write("a.yaml", ORDERS);
     write(
@@ -233,7 +233,7 @@ fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_
     let plain = MAIL.replace("mail", "plain");
     let mail = MAIL.replace("{topic: orders, start: earliest}", spec);
     good(&served, &["topic", "apply", "-f", "-"], format!("{ORDERS}---\n{mail}---\n{plain}"));
-    let json = json(&served, &["subscription", "describe", "mail", "-o", "json"]);
+    let json = json_of(&served, &["subscription", "describe", "mail", "-o", "json"]);
     let right = serde_json::json!({"mode": "shared", "priorities": true, "filter": "size > 3", "routingKeys": ["*.paid.#", "b"],
         "messagesPerSecond": 1000, "bytesPerSecond": 1048576, "burst": 7, "ackDeadlineMs": 90000, "minBackoffMs": 100,
         "maxBackoffMs": 300000, "maxInFlight": 500, "maxInFlightPerConsumer": 10, "maxDeliveries": 5,
@@ -255,7 +255,7 @@ fn a_subscription_is_described_with_its_mode_filter_routing_keys_rate_deadlines_
     ] {
         assert!(text.lines().any(|l| l == line), "{line}\n{text}");
     }
-    let json = json(&served, &["subscription", "describe", "plain", "-o", "json"]);
+    let json = json_of(&served, &["subscription", "describe", "plain", "-o", "json"]);
     let right = serde_json::json!({"mode": "exclusive", "filter": null, "routingKeys": [], "messagesPerSecond": null,
         "ackDeadlineMs": 30000, "maxDeliveries": null, "pushEndpoint": null});
     assert!(has(&json, &right), "{json}");
@@ -295,10 +295,10 @@ fn a_seek_in_the_mode_group_sets_the_offsets_of_the_adopted_group() {
     good(&served, &["topic", "apply", "-f", "-"], format!("{ORDERS}---\n{mail}"));
     good(&served, &["publish", "orders"], "a\nb\nc\n");
     let is_at = |offset: u64| {
-        let group = json(&served, &["group", "describe", "billing", "-o", "json"]);
+        let group = json_of(&served, &["group", "describe", "billing", "-o", "json"]);
         assert_eq!(group["partitions"][0]["offset"], offset);
         eventually_blocking("the subscription follows its group", || {
-            json(&served, &["subscription", "describe", "mail", "-o", "json"])["backlog"]
+            json_of(&served, &["subscription", "describe", "mail", "-o", "json"])["backlog"]
                 == 3 - offset
         });
     };
@@ -428,7 +428,7 @@ fn manifests_are_read_from_files_folders_and_standard_input() {
         said.contains("default/orders gets replicas: 1"),
         "the difference from the manifest is not reported: {said}"
     );
-    let topic = json(&served, &["topic", "describe", "orders", "-o", "json"]);
+    let topic = json_of(&served, &["topic", "describe", "orders", "-o", "json"]);
     assert_eq!((&topic["partitions"], &topic["replicas"]), (&6.into(), &1.into()));
     // a folder: an invalid file is named, and the others are applied
     let folder = tempfile::tempdir().unwrap();
@@ -478,7 +478,7 @@ fn the_manifest_in_the_readme_works_unchanged() {
         "{applied} {said}"
     );
     let begun = || {
-        json(&served, &["subscription", "describe", "recommendation", "-o", "json"])["partitions"]
+        json_of(&served, &["subscription", "describe", "recommendation", "-o", "json"])["partitions"]
             .clone()
     };
     eventually_blocking("the subscription starts in all partitions", || {
@@ -510,7 +510,7 @@ fn draining_a_broker_that_is_needed_is_refused_with_the_reason() {
         assert!(said.contains(part), "{said}");
     }
     assert_eq!(
-        json(&served, &["cluster", "status", "-o", "json"])["brokers"][0]["phase"],
+        json_of(&served, &["cluster", "status", "-o", "json"])["brokers"][0]["phase"],
         "active"
     );
     assert!(good(&served, &["cluster", "add", "weir-0"], "").contains("has joined"));
@@ -518,7 +518,7 @@ fn draining_a_broker_that_is_needed_is_refused_with_the_reason() {
     // a broker that has not joined is not counted, and is removed immediately
     assert!(good(&served, &["cluster", "add", "weir-1"], "").contains("registered; start it"));
     assert!(refused(&["cluster", "drain", "1"]).contains("no other broker is active"));
-    let status = json(&served, &["cluster", "status", "-o", "json"]);
+    let status = json_of(&served, &["cluster", "status", "-o", "json"]);
     let id = status["brokers"].as_array().unwrap().iter().find(|b| b["name"] == "weir-1").unwrap()
         ["id"]
         .to_string();
@@ -534,7 +534,7 @@ fn a_seek_that_is_invalid_for_one_partition_moves_no_partition() {
         good(&served, &["publish", "orders", "--key", key], "one\n");
     }
     let positions = || -> Vec<u64> {
-        let json = json(&served, &["subscription", "describe", "mail", "-o", "json"]);
+        let json = json_of(&served, &["subscription", "describe", "mail", "-o", "json"]);
         json["partitions"]
             .as_array()
             .unwrap()
@@ -542,7 +542,7 @@ fn a_seek_that_is_invalid_for_one_partition_moves_no_partition() {
             .map(|p| p["position"].as_u64().unwrap())
             .collect()
     };
-    let most = json(&served, &["topic", "describe", "orders", "-o", "json"])["assignment"]
+    let most = json_of(&served, &["topic", "describe", "orders", "-o", "json"])["assignment"]
         .as_array()
         .unwrap()
         .iter()
@@ -717,14 +717,16 @@ fn a_port_that_is_not_for_clients_is_reported_with_its_service_and_the_right_por
     assert_eq!(good(&served, &read, ""), "one\n");
 }
 
-/// Returns the row of docs/cli.md for the output of a command.
+/// Returns the row of docs/cli.md for the output of a command, and the limits if it links to them.
 fn documented(command: &str) -> String {
-    let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md")).unwrap();
+    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
+    let read = |page| std::fs::read_to_string(format!("{docs}/{page}")).unwrap();
+    let (page, limits) = (read("cli.md"), "reference/limits.md");
     let row = page
         .lines()
         .find(|l| l.split('|').nth(1).is_some_and(|c| c.contains(&format!("`{command}`"))));
-    row.unwrap_or_else(|| panic!("docs/cli.md has no row of {command}")).to_owned()
+    let row = row.unwrap_or_else(|| panic!("docs/cli.md has no row of {command}"));
+    row.replace(limits, &read(limits))
 }
 
 /// Collects the names of all fields of a JSON value, except names that a user chooses.
@@ -922,7 +924,7 @@ fn the_latest_value_of_a_key_is_printed_also_after_a_restart() {
     assert_eq!(good(&served, &["topic", "get", "addresses", "ann"], ""), "Rome\n");
     good(&served, &["publish", "addresses", "--key", "ann"], "Bern\n");
     let served = served.stop().start();
-    let printed = json(&served, &["topic", "get", "addresses", "ann", "-o", "json"]);
+    let printed = json_of(&served, &["topic", "get", "addresses", "ann", "-o", "json"]);
     let expected = serde_json::json!({"topic": "default/addresses", "offset": 2, "value": "Bern"});
     assert!(has(&printed, &expected), "{printed}");
     let (mut found, documented) = (Vec::new(), documented("topic get") + &documented("consume"));

@@ -3,12 +3,13 @@
 //! tables. The text around them is written by hand. No program links this crate.
 
 mod command;
+mod constants;
 mod schema;
 
 pub use command::command;
 pub use schema::{chart_values, resource, settings};
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const END: &str = "<!-- end of generated text -->";
 
@@ -18,14 +19,28 @@ const END: &str = "<!-- end of generated text -->";
 /// # Panics
 /// Panics if the section is missing or stale.
 pub fn check(page: &str, section: &str, text: &str) {
+    update(page, section, |written, _| {
+        let begin = format!("<!-- `make generate` writes: {section} -->");
+        let (before, rest) =
+            written.split_once(&begin).unwrap_or_else(|| panic!("{page}: no {begin}"));
+        let (_, after) = rest.split_once(END).unwrap_or_else(|| panic!("{page}: no {END}"));
+        format!("{before}{begin}\n\n{}\n\n{END}{after}", text.trim())
+    });
+}
+
+/// As [`check`], for each element `<data value="PATH NAME">` of a page. Its text is the value of the
+/// constant, or the default of the field, with this name in this file or folder.
+pub fn check_constants(page: &str) {
+    update(page, "constants", constants::fill_in);
+}
+
+/// `current` gets the text of the page and the root of the repository.
+fn update(page: &str, section: &str, current: impl Fn(&str, &Path) -> String) {
     let package = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("run by cargo"));
-    let mut files = package.ancestors().map(|at| at.join("docs/reference").join(page));
-    let file = files.find(|file| file.exists()).unwrap_or_else(|| panic!("{page} not found"));
-    let written = std::fs::read_to_string(&file).expect("the page is readable");
-    let begin = format!("<!-- `make generate` writes: {section} -->");
-    let (before, rest) = written.split_once(&begin).unwrap_or_else(|| panic!("{page}: no {begin}"));
-    let (_, after) = rest.split_once(END).unwrap_or_else(|| panic!("{page}: no {END}"));
-    let current = format!("{before}{begin}\n\n{}\n\n{END}{after}", text.trim());
+    let root = package.ancestors().find(|at| at.join("docs/reference").exists()).expect("a manual");
+    let file = root.join("docs/reference").join(page);
+    let written = std::fs::read_to_string(&file).unwrap_or_else(|error| panic!("{page}: {error}"));
+    let current = current(&written, root);
     if written != current {
         let may_write = std::env::var_os("WEIR_BLESS").is_some();
         assert!(may_write, "{page} is stale ({section}): run `make generate`");

@@ -2,6 +2,10 @@
 //! a terminal or while a pipe is full, and no thread of a server may wait for that. After
 //! [`start`], a thread of its own writes the lines. In programs that never call it, the caller
 //! does. [`output`] has what commands print.
+//!
+//! `tracing-appender` cannot keep these bounds. It limits waiting lines by number and not by bytes.
+//! It flushes only by ending its thread, so nothing is logged after a panic that the process
+//! survives. With a full queue, that flush prints to standard output, which may block as well.
 
 pub mod output;
 
@@ -22,7 +26,7 @@ struct Queue {
     /// whether a thread writes them
     is_started: bool,
     waiting: Vec<u8>,
-    /// number of lines that found no room after those in `waiting`
+    /// number of lines that did not fit after those in `waiting`
     dropped: u64,
     is_writing: bool,
 }

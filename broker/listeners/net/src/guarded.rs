@@ -68,7 +68,8 @@ pub struct Guarded {
 impl Guarded {
     pub(crate) fn new(
         stream: Box<dyn Stream>,
-        (start, lifetime): (Instant, Lifetime),
+        start: Instant,
+        lifetime: Lifetime,
         connection: Arc<Connection>,
         limits: Arc<Limits>,
     ) -> Self {
@@ -212,16 +213,21 @@ mod tests {
     use weir_engine::memory::budget::{ANSWER_BYTES_MAX, Budget};
 
     #[tokio::test]
-    async fn a_connection_that_reads_no_answers_is_closed_once_others_need_the_memory() {
+    async fn a_connection_that_reads_no_responses_is_closed_once_others_need_the_memory() {
         let deadlines = Deadlines { unread: Duration::ZERO, ..Default::default() };
         let limits = Limits::new(10_000, deadlines, Arc::default());
         let budget = Budget::default();
         let mut paused = Vec::new();
         loop {
             let (client, server) = tokio::io::duplex(64);
-            let life = (Instant::now(), Lifetime::Brief);
-            let mut connection =
-                Guarded::new(Box::new(server), life, Arc::default(), limits.clone());
+            let life = Lifetime::Brief;
+            let mut connection = Guarded::new(
+                Box::new(server),
+                Instant::now(),
+                life,
+                Arc::default(),
+                limits.clone(),
+            );
             let answers = budget.answers(connection.connection.clone());
             let Some(held) = answers.try_take(ANSWER_BYTES_MAX) else { break };
             if paused.is_empty() {
@@ -241,8 +247,9 @@ mod tests {
         use tokio::io::AsyncWriteExt as _;
         let limits = Limits::new(10, Deadlines::default(), Arc::default());
         let ((mut client, server), idle_max) = (tokio::io::duplex(64), Duration::from_secs(600));
-        let life = (Instant::now(), Lifetime::Quiet { idle_max });
-        let mut quiet = Guarded::new(Box::new(server), life, Arc::default(), limits);
+        let life = Lifetime::Quiet { idle_max };
+        let mut quiet =
+            Guarded::new(Box::new(server), Instant::now(), life, Arc::default(), limits);
         let is_kept = tokio::time::timeout(idle_max / 2, quiet.read_u8()).await.is_err();
         assert!(is_kept, "also before its first byte");
         client.write_u8(0).await.unwrap();

@@ -3,8 +3,8 @@
 
 #![warn(missing_docs)]
 
-mod crowd;
 mod guarded;
+mod handshakes;
 mod limits;
 mod port;
 mod socket;

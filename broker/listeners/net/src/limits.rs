@@ -3,7 +3,7 @@
 //! for the longest time. So idle and unfinished connections keep out neither clients nor probes. If
 //! all others have calls, the new connection is closed.
 
-use crate::crowd::Crowd;
+use crate::handshakes::OpenHandshakes;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -19,11 +19,11 @@ use weir_security::settings::AddressLimits;
 
 /// Longest wait for a connection that is closed for another one.
 const CLOSING_MAX: Duration = Duration::from_millis(200);
-/// A drain has a step at this interval. Each dismisses 1/100 of the connections, and so a tenth
+/// A drain has a step at this interval. Each stops 1/100 of the connections, and so a tenth
 /// each second.
 const DRAIN_STEP: Duration = Duration::from_millis(100);
 const DRAIN_STEPS: usize = 100;
-/// Connections that a step may always dismiss. Few clients cannot overload the other brokers.
+/// Connections that a step may always stop. Few clients cannot overload the other brokers.
 const DRAIN_STEP_MIN: usize = 10;
 /// Steps of handshakes that may be computed before other tasks run.
 const TURNS: usize = 16;
@@ -31,7 +31,7 @@ const TURNS: usize = 16;
 /// Deadlines after which inactive connections are closed.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadlines {
-    /// Time for the TLS handshake and the first bytes of the protocol together. A crowd gets more.
+    /// Time for the TLS handshake and the first bytes of the protocol together. A burst gets more.
     pub beginning: Duration,
     /// Idle time before a client is pinged.
     pub ping_after: Duration,
@@ -99,7 +99,8 @@ impl Places {
             return false;
         }
         if self.second.is_none_or(|since| now - since >= Duration::from_secs(1)) {
-            (self.second, self.arrivals) = (Some(now), HashMap::new());
+            self.second = Some(now);
+            self.arrivals = HashMap::new();
         }
         let count = self.arrivals.entry(address).or_default();
         *count += 1;
@@ -124,7 +125,7 @@ struct Closing {
     /// another connection gets its place
     requested: CancellationToken,
     /// the broker stops
-    dismissed: CancellationToken,
+    drained: CancellationToken,
     /// notified when the place is free
     closed: Notify,
 }
@@ -134,7 +135,7 @@ pub struct Limits {
     max: usize,
     pub(crate) deadlines: Deadlines,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) crowd: Crowd,
+    pub(crate) handshakes: OpenHandshakes,
     places: Mutex<Places>,
     turns: Semaphore,
 }
@@ -142,8 +143,14 @@ pub struct Limits {
 impl Limits {
     /// Allows `max` connections at one time.
     pub fn new(max: usize, deadlines: Deadlines, metrics: Arc<Metrics>) -> Arc<Self> {
-        let (places, turns) = (Mutex::default(), Semaphore::new(TURNS));
-        Arc::new(Self { max, deadlines, metrics, crowd: Crowd::default(), places, turns })
+        Arc::new(Self {
+            max,
+            deadlines,
+            metrics,
+            handshakes: OpenHandshakes::default(),
+            places: Mutex::default(),
+            turns: Semaphore::new(TURNS),
+        })
     }
 
     /// Adds the open connections to `counts`, by the fingerprint of the internal CA of their
@@ -154,7 +161,7 @@ impl Limits {
         }
     }
 
-    /// Admits no further connection, and dismisses the open ones a few at a time, so that their
+    /// Admits no further connection, and stops the open ones a few at a time, so that their
     /// clients do not all reconnect at once. Returns when all are closed, after about 12 s at most.
     pub async fn drain(&self) {
         self.places().is_draining = true;
@@ -163,7 +170,7 @@ impl Limits {
             if step > 0 {
                 tokio::time::sleep(DRAIN_STEP).await;
             }
-            some.iter().for_each(|closing| closing.dismissed.cancel());
+            some.iter().for_each(|closing| closing.drained.cancel());
         }
         while !self.places().open.is_empty() {
             tokio::time::sleep(DRAIN_STEP / 20).await;
@@ -174,7 +181,7 @@ impl Limits {
         self.places.lock()
     }
 
-    /// Runs cryptography in turns with other tasks, so that a crowd of new clients does not delay
+    /// Runs cryptography in turns with other tasks, so that a burst of new clients does not delay
     /// open connections. Work that waits for its client holds no turn, and so keeps nobody out.
     pub(crate) async fn in_turns<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
@@ -207,12 +214,12 @@ impl Limits {
                 if places.is_draining {
                     return None;
                 }
-                let crowded = address.filter(|address| places.count(*address) >= share);
-                if places.open.len() < self.max && crowded.is_none() {
+                let at_share = address.filter(|address| places.count(*address) >= share);
+                if places.open.len() < self.max && at_share.is_none() {
                     return Some(self.take_place(&mut places, address));
                 }
                 self.metrics.rejected.with_label_values(&["CONNECTIONS"]).inc();
-                places.longest_idle(crowded)?
+                places.longest_idle(at_share)?
             };
             closing.requested.cancel();
             let _ = tokio::time::timeout(CLOSING_MAX, closing.closed.notified()).await;
@@ -225,15 +232,21 @@ impl Limits {
         address: Option<IpAddr>,
     ) -> ConnectionPermit {
         places.accepted += 1;
-        let (number, calls, closing) = (places.accepted, Calls::default(), Arc::default());
-        let permit = ConnectionPermit { limits: self.clone(), address, number, calls, closing };
-        let (calls, closing) = (permit.calls.clone(), permit.closing.clone());
-        places.open.insert(number, ConnectionSlot { address, calls, closing, authority: None });
+        let number = places.accepted;
+        let calls = Calls::default();
+        let closing = Arc::<Closing>::default();
+        let slot = ConnectionSlot {
+            address,
+            calls: calls.clone(),
+            closing: closing.clone(),
+            authority: None,
+        };
+        places.open.insert(number, slot);
         if let Some(address) = address {
             *places.each.entry(address).or_default() += 1;
         }
         self.metrics.connections.inc();
-        permit
+        ConnectionPermit { limits: self.clone(), address, number, calls, closing }
     }
 }
 
@@ -253,8 +266,8 @@ impl ConnectionPermit {
     }
 
     /// Waits until a drain reaches this connection.
-    pub(crate) async fn dismissed(&self) {
-        self.closing.dismissed.cancelled().await;
+    pub(crate) async fn drained(&self) {
+        self.closing.drained.cancelled().await;
     }
 
     /// Records the end of the handshake.
@@ -339,13 +352,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_drain_dismisses_a_tenth_of_the_connections_each_second_and_admits_no_new_one() {
+    async fn a_drain_stops_a_tenth_of_the_connections_each_second_and_admits_no_new_one() {
         let (limits, start) = (Silent::new(3_000).limits, Instant::now());
         let mut clients = tokio::task::JoinSet::new();
         for _ in 0..2_000 {
             let permit = limits.admit(None, AddressLimits::default()).await.unwrap();
             clients.spawn(async move {
-                permit.dismissed().await;
+                permit.drained().await;
                 start.elapsed().as_secs() as usize
             });
         }

@@ -1,8 +1,8 @@
 //! The life of a connection: it is admitted within the limits, completes its handshake, and is
 //! served until it ends, another one needs its place, or the port no longer admits it.
 
-use crate::crowd::Handshake;
 use crate::guarded::{Guarded, Lifetime};
+use crate::handshakes::Handshake;
 use crate::limits::{ConnectionPermit, Limits};
 use crate::socket::{self, Incoming, Socket};
 use crate::transport::{Callers, Proof, Transport};
@@ -35,7 +35,7 @@ const ALERT_WITHIN: Duration = Duration::from_millis(200);
 /// Time for the open calls of a connection that is no longer trusted.
 const DISTRUSTED_WITHIN: Duration = Duration::from_secs(1);
 /// Time for the open calls of a connection once the drain of its broker has reached it.
-const DISMISSED_WITHIN: Duration = Duration::from_secs(1);
+const DRAINED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The server of a protocol.
 pub trait Listener: Send + Sync + 'static {
@@ -75,7 +75,8 @@ pub struct Port {
 /// Accepts connections until the port is removed. Each is served in a task of its own.
 pub fn serve(socket: Socket, port: Port, listener: Arc<dyn Listener>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (mut changes, metrics) = (port.transport.clone(), &port.limits.metrics);
+        let mut changes = port.transport.clone();
+        let metrics = &port.limits.metrics;
         metrics.tls.handshake_failures.with_label_values(&[&port.name]);
         loop {
             let (incoming, address) = tokio::select! {
@@ -85,13 +86,14 @@ pub fn serve(socket: Socket, port: Port, listener: Arc<dyn Listener>) -> BoxFutu
             };
             let per_address = port.transport.borrow().per_address;
             let Some(permit) = port.limits.admit(address, per_address).await else { continue };
-            let (port, listener) = (port.clone(), listener.clone());
+            let port = port.clone();
+            let listener = listener.clone();
             tokio::spawn(async move {
-                let overdue = permit.dismissed().then(|()| tokio::time::sleep(DISMISSED_WITHIN));
+                let overdue = permit.drained().then(|()| tokio::time::sleep(DRAINED_WITHIN));
                 tokio::select! {
                     biased;
-                    () = seldom(permit.displaced()) => {}
-                    () = seldom(overdue) => {}
+                    () = when_woken(permit.displaced()) => {}
+                    () = when_woken(overdue) => {}
                     _ = port.connection(incoming, &permit, &*listener) => {}
                 }
             });
@@ -100,7 +102,7 @@ pub fn serve(socket: Socket, port: Port, listener: Arc<dyn Listener>) -> BoxFutu
 }
 
 /// Polls a future only after it was woken, and not with each message of its connection.
-async fn seldom(future: impl Future<Output = ()>) {
+async fn when_woken(future: impl Future<Output = ()>) {
     FuturesUnordered::from_iter([future]).next().await;
 }
 
@@ -119,8 +121,9 @@ impl Port {
             // a silent client has not chosen yet, and may be one without a handshake
             timeout(idle_max, stream.peek(&mut [0])).await.ok()?.ok()?;
         }
-        let (transport, peer) = (self.transport.borrow_and_update().clone(), permit.address);
-        let mut open = self.limits.crowd.join(self.limits.deadlines.beginning);
+        let transport = self.transport.borrow_and_update().clone();
+        let peer = permit.address;
+        let mut open = self.limits.handshakes.begin(self.limits.deadlines.beginning);
         let (stream, proof) = match incoming {
             Incoming::Unix(stream, user) => (Box::new(stream) as _, Proof::Unix(user)),
             // boxed, so that an open connection does not keep the memory of its handshake
@@ -143,19 +146,25 @@ impl Port {
         let origin = Origin { protocol, listener: self.name.clone(), peer, channel };
         let mut connection = Connection::of(origin);
         connection.calls = permit.calls.clone();
-        let (connection, stop) = (Arc::new(connection), CancellationToken::new());
+        let connection = Arc::new(connection);
+        let stop = CancellationToken::new();
         let accepted = &self.limits.metrics.listeners.accepted;
         accepted.with_label_values(&[&self.name, protocol]).inc();
-        let life = (start, listener.lifetime());
-        let stream = Guarded::new(stream, life, connection.clone(), self.limits.clone());
+        let stream = Guarded::new(
+            stream,
+            start,
+            listener.lifetime(),
+            connection.clone(),
+            self.limits.clone(),
+        );
         let accepted = Accepted { stream, connection: connection.clone(), stop: stop.clone() };
         let serving = listener.connection(accepted);
         let ending = async {
             let grace = tokio::select! {
                 grace = self.excludes(&proof, peer) => grace,
-                () = permit.dismissed() => {
+                () = permit.drained() => {
                     connection.end_sessions();
-                    DISMISSED_WITHIN
+                    DRAINED_WITHIN
                 }
             };
             stop.cancel();
@@ -163,7 +172,7 @@ impl Port {
         };
         tokio::select! {
             biased;
-            () = seldom(ending) => {}
+            () = when_woken(ending) => {}
             () = serving => {}
         }
         Some(())
@@ -191,17 +200,15 @@ impl Port {
         if !is_tls && transport.admits_plain {
             return Some((Box::new(stream), Proof::Plain));
         }
-        seldom(tokio::task::yield_now()).await; // until the runtime has polled the new socket
+        when_woken(tokio::task::yield_now()).await; // until the runtime has polled the new socket
         let handshake = async {
             // a client that has left while it waited for its turn is not worth a signature
             let state = stream.ready(Interest::READABLE).await;
             let has_left = state.is_ok_and(|state| state.is_read_closed());
             let stream = ReadAhead::new(stream);
             if has_left {
-                return Err((
-                    std::io::Error::other("the client has closed the connection"),
-                    stream,
-                ));
+                let error = std::io::Error::other("the client has closed the connection");
+                return Err((error, stream));
             }
             TlsAcceptor::from(config).accept(stream).into_fallible().await
         };
@@ -210,16 +217,12 @@ impl Port {
                 let (_, tls) = stream.get_mut();
                 tls.set_buffer_limit(Some(SEND_BUFFER_BYTES));
                 let chain = tls.peer_certificates().unwrap_or_default().to_vec();
-                return Some((
-                    Box::new(stream),
-                    Proof::Tls { chain, verified_at: UnixTime::now() },
-                ));
+                let proof = Proof::Tls { chain, verified_at: UnixTime::now() };
+                return Some((Box::new(stream), proof));
             }
             Some(Err((error, mut stream))) => {
-                self.refuse(
-                    peer,
-                    if is_tls { error.to_string() } else { "TLS is required".into() },
-                );
+                let reason = if is_tls { error.to_string() } else { "TLS is required".into() };
+                self.refuse(peer, reason);
                 let _ = stream.shutdown().await;
                 let mut ignored = tokio::io::sink();
                 let _ = timeout(ALERT_WITHIN, tokio::io::copy(&mut stream, &mut ignored)).await;
@@ -254,7 +257,8 @@ impl Port {
             Callers::Clients => Kind::Authn,
             Callers::Members { .. } => Kind::Peer,
         };
-        let (listener, action) = (self.name.to_string(), action.to_owned());
+        let listener = self.name.to_string();
+        let action = action.to_owned();
         let event = Event { listener, remote, action, reason, ..Event::new(kind, Outcome::Deny) };
         self.limits.metrics.audit.record(event);
     }

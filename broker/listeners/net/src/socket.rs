@@ -63,7 +63,8 @@ impl Socket {
             }
             Listening::Unix(listener) => {
                 let (stream, _) = listener.accept().await?;
-                let (user, own) = (stream.peer_cred()?.uid(), rustix::process::geteuid().as_raw());
+                let user = stream.peer_cred()?.uid();
+                let own = rustix::process::geteuid().as_raw();
                 Ok((Incoming::Unix(stream, (user != own).then_some(user)), None))
             }
         }

@@ -1,6 +1,6 @@
-//! The deadline of a handshake, which grows with the number of open handshakes. The members of a
-//! crowd share processors, at the broker and at their own machines, so all of them finish late. A
-//! fixed deadline would close them shortly before the end, and their retries would keep the crowd.
+//! The deadline of a handshake, which grows with the number of open handshakes. They share
+//! processors, at the broker and at their clients, so in a burst all of them finish late. A fixed
+//! deadline would close them shortly before the end, and their retries would prolong the burst.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
@@ -14,30 +14,30 @@ const DELAY_MAX: Duration = Duration::from_secs(25);
 
 /// Counts open handshakes.
 #[derive(Default)]
-pub(crate) struct Crowd(AtomicU32);
+pub(crate) struct OpenHandshakes(AtomicU32);
 
 /// An open handshake.
 pub(crate) struct Handshake<'a> {
-    crowd: &'a Crowd,
+    open: &'a OpenHandshakes,
     accepted_at: Instant,
-    /// time that it has without a crowd
+    /// time that it has without a burst
     within: Duration,
-    /// additional time for the largest crowd that it has seen
+    /// additional time for the largest burst that it has seen
     delay: Duration,
 }
 
-impl Crowd {
+impl OpenHandshakes {
     /// Counts a handshake until the result is dropped.
-    pub(crate) fn join(&self, within: Duration) -> Handshake<'_> {
+    pub(crate) fn begin(&self, within: Duration) -> Handshake<'_> {
         self.0.fetch_add(1, Relaxed);
-        Handshake { crowd: self, accepted_at: Instant::now(), within, delay: Duration::ZERO }
+        Handshake { open: self, accepted_at: Instant::now(), within, delay: Duration::ZERO }
     }
 }
 
 impl Handshake<'_> {
     /// Returns the time from which the deadlines of the connection count. It never falls.
     pub(crate) fn start(&mut self) -> Instant {
-        let delay = DELAY_EACH * self.crowd.0.load(Relaxed).saturating_sub(USUAL_MAX);
+        let delay = DELAY_EACH * self.open.0.load(Relaxed).saturating_sub(USUAL_MAX);
         self.delay = delay.clamp(self.delay, DELAY_MAX);
         self.accepted_at + self.delay
     }
@@ -58,7 +58,7 @@ impl Handshake<'_> {
 
 impl Drop for Handshake<'_> {
     fn drop(&mut self) {
-        self.crowd.0.fetch_sub(1, Relaxed);
+        self.open.0.fetch_sub(1, Relaxed);
     }
 }
 
@@ -67,17 +67,17 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_crowd_that_arrives_later_extends_the_deadline_up_to_a_limit() {
-        let (crowd, within) = (Crowd::default(), Duration::from_secs(5));
+    async fn a_burst_that_arrives_later_extends_the_deadline_up_to_a_limit() {
+        let (open, within) = (OpenHandshakes::default(), Duration::from_secs(5));
         for (size, seconds) in [(100_000, 30), (3_000, 15), (1_000, 5), (1, 5)] {
-            let (begun, mut first) = (Instant::now(), crowd.join(within));
+            let (begun, mut first) = (Instant::now(), open.begin(within));
             let stalled = async {
-                let _others: Vec<_> = (1..size).map(|_| crowd.join(within)).collect();
+                let _others: Vec<_> = (1..size).map(|_| open.begin(within)).collect();
                 std::future::pending::<()>().await;
             };
             assert_eq!(first.in_time(stalled).await, None);
             assert_eq!(begun.elapsed().as_secs(), seconds);
-            assert_eq!(first.start() + within, Instant::now(), "also after the crowd has left");
+            assert_eq!(first.start() + within, Instant::now(), "also after the burst has ended");
         }
     }
 }

@@ -33,7 +33,7 @@ const CUT_OFF_MAX: Duration = Duration::from_millis(1_500);
 /// Limit of repetitions of a command whose metadata changed concurrently.
 const STALE_MAX: u32 = 5;
 /// Default limit of a batch, in bytes. It is Kafka's, which its producers can fill by default.
-pub const BATCH_BYTES_DEFAULT: u32 = (1 << 20) + 12;
+pub const BATCH_BYTES_DEFAULT: u32 = weir_core::limits::fields::BATCH_BYTES.default as u32;
 
 /// A running broker without its listeners. It acts without a session, so only the server and the
 /// code between brokers hold it. Clones share all state.
@@ -113,7 +113,12 @@ impl Found {
 
 pub(crate) fn check_topic_id(topic: &str, id: u64, wanted: u64) -> Result<(), Error> {
     let rule = "offsets and sequences of the earlier topic are invalid, start again";
-    check_id(("topic", topic), id, wanted, (ErrorKind::TopicRecreated, rule))
+    Recreated { kind: ErrorKind::TopicRecreated, noun: "topic", rule }.check(topic, id, wanted)
+}
+
+/// Largest batch that a topic accepts, in bytes.
+pub(crate) fn batch_bytes_max(spec: &TopicSpec) -> u32 {
+    if spec.message_bytes_max == 0 { BATCH_BYTES_DEFAULT } else { spec.message_bytes_max }
 }
 
 pub(crate) fn no_partition(topic: &str, count: usize, partition: u32) -> Error {
@@ -136,20 +141,26 @@ pub(crate) fn check_bytes(topic: &str, bytes: usize, most: usize) -> Result<(), 
     Err(Error::new(ErrorKind::TooLarge, text))
 }
 
-/// Refuses a request for an earlier object of the same name. `wanted` is the expected id; 0 accepts
-/// any. `refusal` is the kind of the error, and `rule` the consequence for the client.
-pub(crate) fn check_id(
-    (kind, name): (&str, &str),
-    id: u64,
-    wanted: u64,
-    (refusal, rule): (ErrorKind, &str),
-) -> Result<(), Error> {
-    if wanted == 0 || wanted == id {
-        return Ok(());
+/// The refusal of a request for an earlier object of the same name.
+pub(crate) struct Recreated {
+    pub(crate) kind: ErrorKind,
+    pub(crate) noun: &'static str,
+    /// The consequence for the client.
+    pub(crate) rule: &'static str,
+}
+
+impl Recreated {
+    /// Compares the id of an object with the expected one; 0 accepts any.
+    pub(crate) fn check(self, name: &str, id: u64, wanted: u64) -> Result<(), Error> {
+        if wanted == 0 || wanted == id {
+            return Ok(());
+        }
+        let Self { kind, noun, rule } = self;
+        let text = format!(
+            "{noun} {name} was deleted and re-created: it has id {id}, not {wanted}; {rule}"
+        );
+        Err(Error::new(kind, text))
     }
-    let text =
-        format!("{kind} {name} was deleted and re-created: it has id {id}, not {wanted}; {rule}");
-    Err(Error::new(refusal, text))
 }
 
 /// Refuses an offset that is outside of the log of a partition.
@@ -166,7 +177,8 @@ pub(crate) async fn check_range(
             return Err(engine.view.not_leader(partition.group));
         }
     }
-    let (start, end) = (partition.tail.start_offset(), partition.tail.high_watermark());
+    let start = partition.tail.start_offset();
+    let end = partition.tail.high_watermark();
     if (start..=end).contains(&offset) {
         return Ok(());
     }
@@ -225,6 +237,16 @@ impl Engine {
         self.access.authorize(session, action, on)
     }
 
+    /// Authorizes a request that its leader authorizes again. Only a refusal is recorded here.
+    pub(crate) fn authorize_ahead(
+        &self,
+        session: &Session,
+        action: Action,
+        on: Resource<'_>,
+    ) -> Result<(), Error> {
+        self.access.check(session, action, on).or_else(|_| self.authorize(session, action, on))
+    }
+
     /// Finds a partition of the topic with this full name, for a request of a client.
     pub(crate) fn resolve_partition(
         &self,
@@ -240,28 +262,23 @@ impl Engine {
     /// As [`Self::resolve_partition`], for the broker itself.
     pub(crate) fn find_partition(&self, topic: &str, partition: u32) -> Result<Found, Error> {
         let meta = self.view.metadata();
-        let Some(found) = meta.topics.get(topic) else {
-            let text = format!("topic {topic} does not exist");
-            return Err(self.not_found(ErrorKind::UnknownTopic, text));
-        };
+        let found = meta.topics.get(topic).ok_or_else(|| self.unknown_topic(topic))?;
         let Some(group) = found.groups.get(partition as usize) else {
             return Err(no_partition(topic, found.groups.len(), partition));
         };
-        let limit = found.spec.message_bytes_max;
-        let batch_bytes_max = if limit == 0 { BATCH_BYTES_DEFAULT } else { limit };
-        let (group, topic) = (RaftGroupId(*group), topic.to_owned());
-        let is_limited = found.spec.publish_bytes_per_second > 0;
-        let needs_keys = found.spec.compaction().is_some();
-        let (log_append_time, topic_id) = (found.spec.log_append_time, found.id);
         Ok(Found {
-            group,
-            batch_bytes_max,
-            is_limited,
-            needs_keys,
-            log_append_time,
-            topic,
-            topic_id,
+            group: RaftGroupId(*group),
+            batch_bytes_max: batch_bytes_max(&found.spec),
+            is_limited: found.spec.publish_bytes_per_second > 0,
+            needs_keys: found.spec.compaction().is_some(),
+            log_append_time: found.spec.log_append_time,
+            topic: topic.to_owned(),
+            topic_id: found.id,
         })
+    }
+
+    pub(crate) fn unknown_topic(&self, topic: &str) -> Error {
+        self.not_found(ErrorKind::UnknownTopic, format!("topic {topic} does not exist"))
     }
 
     /// Error for an object that the local metadata does not contain. A broker that is not ready may
@@ -309,7 +326,8 @@ impl Engine {
         let applied = self.remote.propose(controller, command.into()).await;
         let applied = applied.map_err(|error| match error.kind {
             ErrorKind::LeaderUnreachable => {
-                let (address, why) = (&controller.peer_address, &error.message);
+                let address = &controller.peer_address;
+                let why = &error.message;
                 let text = format!("cannot reach the metadata leader at {address}: {why}");
                 Error::new(ErrorKind::NoController, text)
             }

@@ -41,8 +41,10 @@ impl Inbox {
 
     /// Waits until the requester may no longer have an inbox. Its stream must then end.
     pub async fn revocation(&self) -> Error {
-        let request = (Action::Consume, Resource::Inboxes);
-        self.inboxes.engine.access.revocation(self.generation, &self.requester, request).await
+        let access = &self.inboxes.engine.access;
+        access
+            .revocation(self.generation, &self.requester, Action::Consume, Resource::Inboxes)
+            .await
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_client::{Error as LinkError, follow};
 use weir_engine::error::Error;
-use weir_engine::facade::fetch::{Offsets, Position, TopicPartition};
+use weir_engine::facade::fetch::{FetchLimits, Offsets, Position, TopicPartition};
 use weir_engine::memory::budget::Answers;
 use weir_engine::memory::unpack::LogRecord;
 use weir_engine::model::{BrokerId, LogBatch};
@@ -180,8 +180,8 @@ impl Leader {
         answers: &Answers,
     ) -> Result<(Vec<LogBatch>, u64), Error> {
         let Self::Remote(peer) = self else {
-            let (fetched, _) =
-                by.broker().fetch(&by.session, from, (FETCH_BYTES, wait), answers).await?;
+            let limits = FetchLimits { bytes_max: FETCH_BYTES, wait };
+            let (fetched, _) = by.broker().fetch(&by.session, from, limits, answers).await?;
             return Ok((fetched.batches, fetched.high_watermark));
         };
         let request = v1::FetchRequest {

@@ -224,8 +224,7 @@ impl Leader {
             let place = source.permit()?;
             caller.broker().quotas().admit_pull(&caller.session).await?;
             let all = &caller.broker().subscriptions;
-            let pulled =
-                all.pull_leased(&place, consumer, (max.into(), Duration::ZERO), lease, answers);
+            let pulled = all.pull(&place, consumer, max.into(), Duration::ZERO, lease, answers);
             let (messages, Some((held, release))) = pulled.await? else { return Ok(None) };
             release.cancel();
             let leases = source.leases(&messages);

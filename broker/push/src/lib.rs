@@ -477,7 +477,7 @@ mod tests {
             let record = Record { value, ..Default::default() };
             let message = Message { offset: 7, record, ..Default::default() };
             let response = Response::new(8, Content::Messages(vec![message]));
-            assert!(outlet.send(response, &[OffsetRange::one(7)]).is_ok());
+            assert!(outlet.send(response, &[OffsetRange::one(7)]));
         };
         let free = || budget.answers(Default::default()).answer_bytes_max();
         let free_before = free();

@@ -3,6 +3,7 @@
 //! add up to the number of events. No line contains a credential or a payload.
 
 use crate::error::Error;
+use crate::runtime::clock;
 use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use std::collections::HashMap;
@@ -76,20 +77,18 @@ pub struct Event {
 impl Event {
     /// Creates an event without a caller.
     pub fn new(kind: Kind, decision: Outcome) -> Self {
-        let (principal, method, listener, remote, via, action, resource, rule, reason) =
-            Default::default();
         Self {
             kind,
             decision,
-            principal,
-            method,
-            listener,
-            remote,
-            via,
-            action,
-            resource,
-            rule,
-            reason,
+            principal: String::new(),
+            method: "",
+            listener: String::new(),
+            remote: None,
+            via: None,
+            action: String::new(),
+            resource: String::new(),
+            rule: String::new(),
+            reason: String::new(),
         }
     }
 
@@ -100,9 +99,9 @@ impl Event {
 
     /// Adds an authenticated caller.
     pub fn by(self, session: &Session) -> Self {
-        let (principal, method) = (session.principal.to_string(), session.method);
+        let principal = session.principal.to_string();
         let via = session.via.as_deref().map(str::to_owned);
-        Self { principal, method, via, ..self.at(&session.origin) }
+        Self { principal, method: session.method, via, ..self.at(&session.origin) }
     }
 }
 
@@ -114,9 +113,15 @@ pub struct Audit(Mutex<Log>);
 
 impl Default for Audit {
     fn default() -> Self {
-        let (sequence, second, lines, omitted, recent) = Default::default();
         let sink: Sink = Box::new(|line| weir_stderr::line(line));
-        Self(Mutex::new(Log { sink, sequence, second, lines, omitted, recent }))
+        Self(Mutex::new(Log {
+            sink,
+            sequence: 0,
+            second: 0,
+            lines: 0,
+            omitted: 0,
+            recent: HashMap::new(),
+        }))
     }
 }
 
@@ -149,7 +154,7 @@ impl Audit {
     /// Writes the counts of combined and omitted events when they are due. Never returns.
     pub async fn write_counts(&self) {
         loop {
-            crate::runtime::clock::pause(Duration::from_secs(1)).await;
+            clock::pause(Duration::from_secs(1)).await;
             self.log().advance(now());
         }
     }
@@ -246,7 +251,8 @@ impl Log {
         if second == self.second {
             return;
         }
-        (self.second, self.lines) = (second, 1);
+        self.second = second;
+        self.lines = 1;
         if let omitted @ 1.. = std::mem::take(&mut self.omitted) {
             self.write(serde_json::json!({"kind": "omitted"}), omitted, now);
         }

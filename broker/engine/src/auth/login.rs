@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::fmt::{self, Debug, Formatter};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
+use subtle::ConstantTimeEq as _;
 use uuid::Uuid;
 use weir_core::machine::metadata::security::Revoked;
 use weir_security::certificate::Mappings;
@@ -19,8 +20,7 @@ use weir_security::{ClientCertificate, Principal, Session, jwt};
 
 /// Compares secrets in a time that depends only on their length.
 pub(crate) fn is_equal(a: &[u8], b: &[u8]) -> bool {
-    let difference = a.iter().zip(b).fold(0, |bits, (a, b)| bits | (a ^ b));
-    std::hint::black_box(difference) == 0 && a.len() == b.len()
+    a.ct_eq(b).into()
 }
 
 /// The facts on which an [`Identity`] depends.
@@ -114,7 +114,8 @@ impl Login {
 }
 
 /// Reports the end of a session. A listener must then stop reading its requests and writing its
-/// responses.
+/// responses. A `CancellationToken` would not carry the error, and its future would need an
+/// allocation for each call.
 pub struct End {
     login: Arc<Login>,
     ended: Shared<oneshot::Receiver<()>>,
@@ -146,12 +147,18 @@ pub(crate) struct Logins(Mutex<HashMap<Uuid, Weak<Login>>>);
 
 impl Logins {
     pub(crate) fn begin(&self, session: Session, identity: Arc<Identity>) -> Arc<Login> {
-        let (key, (running, ended)) = (Uuid::new_v4(), oneshot::channel());
+        let key = Uuid::new_v4();
+        let (running, ended) = oneshot::channel();
         let id = identity.has_credential().then(|| key.simple().to_string());
         let state =
             State { identity, is_renewed: false, is_in_grace: false, running: Some(running) };
-        let (state, error, ended) = (Mutex::new(state), OnceLock::new(), ended.shared());
-        let login = Arc::new(Login { session, id, state, error, ended });
+        let login = Arc::new(Login {
+            session,
+            id,
+            state: Mutex::new(state),
+            error: OnceLock::new(),
+            ended: ended.shared(),
+        });
         self.0.lock().insert(key, Arc::downgrade(&login));
         login
     }
@@ -209,7 +216,8 @@ impl LastLogin {
     }
 
     pub(crate) fn set(&self, presented: &[u8], generation: u64, login: Arc<Login>) {
-        let (mut in_use, new) = (self.1.lock(), Arc::downgrade(&login));
+        let mut in_use = self.1.lock();
+        let new = Arc::downgrade(&login);
         in_use.logins.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&new));
         in_use.logins.push(new);
         if in_use.is_closing {

@@ -1,12 +1,11 @@
-//! The facade: everything that a listener may ask of a broker. A request that reads or changes
-//! messages or metadata names its session, and is refused if the session may not make it. The
-//! requests are in `publish.rs`, `fetch.rs`, `cluster.rs` and `admin.rs`, and in the public fields.
+//! The state of the facade, and the parts that listeners use directly.
 
 use crate::auth::authenticate::Authenticator;
 use crate::engine::Engine;
 use crate::groups::Groups;
 use crate::inbox::Inboxes;
 use crate::memory::budget::Budget;
+use crate::memory::unpack::Unpacker;
 use crate::metrics::Metrics;
 use crate::quota::Quotas;
 use crate::runtime::readiness::{what_is_lacking, why_not_ready};
@@ -55,7 +54,7 @@ impl Broker {
     }
 
     /// Memory budget in which stored batches are decoded.
-    pub fn unpacker(&self) -> &crate::memory::unpack::Unpacker {
+    pub fn unpacker(&self) -> &Unpacker {
         &self.engine.unpacker
     }
 
@@ -89,7 +88,7 @@ impl Broker {
 mod tests {
     use super::*;
     use crate::error::ErrorKind;
-    use crate::facade::fetch::{Position, TopicPartition};
+    use crate::facade::fetch::{FetchLimits, Position, TopicPartition};
     use crate::facade::messages::Messages;
     use crate::publish::Batch;
     use crate::subscribe::SubscriptionPartition;
@@ -110,7 +109,7 @@ mod tests {
             let at = Position { topic: topic.clone(), topic_id, partition, offset: 0 };
             let of = TopicPartition { topic: topic.clone(), topic_id, partition };
             let batch = Batch { topic, topic_id, partition, data: Default::default() };
-            let limits = (1 << 20, Duration::ZERO);
+            let limits = FetchLimits { bytes_max: 1 << 20, wait: Duration::ZERO };
             let place = SubscriptionPartition { subscription: name.into(), ..Default::default() };
             let later = Messages { topic: name.into(), due_ms: vec![1], ..Default::default() };
             let refusals = [

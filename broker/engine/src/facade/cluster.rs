@@ -1,9 +1,9 @@
 //! The cluster as a session may see it: metadata, leaders, status and metrics.
 
+use super::broker::Broker;
 use crate::auth::access::{Needs, Visible};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
-use crate::facade::broker::Broker;
 use crate::metrics::status::{Backlog, FilterStatus, PartitionStatus};
 use crate::model::{
     self, Assignment, BrokerId, CursorStatus, GroupStatus, RaftGroupId, Subscription, Topic,
@@ -27,20 +27,21 @@ pub struct ClusterView<'a> {
     meta: Arc<Metadata>,
     /// `None` if the session sees everything
     visible: Option<Visible>,
-    is_stranger: bool,
+    is_hidden: bool,
 }
 
 impl Broker {
     /// Returns the cluster as this broker knows it now.
     pub fn cluster<'a>(&'a self, session: &'a Session) -> Result<ClusterView<'a>, Error> {
-        let is_stranger = self.engine.access.is_stranger(session)?;
-        let (access, meta) = (&self.engine.access, self.engine.view.metadata());
+        let is_hidden = self.engine.access.lacks_grants(session)?;
+        let access = &self.engine.access;
+        let meta = self.engine.view.metadata();
         let visible = (!access.shows(session, Action::Administer, Resource::Cluster)).then(|| {
             let may_read = |of: &Subscription, topic: &Topic| access.may_read(&meta, of, topic);
             Visible::new(&meta, access.in_force().authorizer.scopes(&session.principal), may_read)
         });
         let filters = &self.subscriptions.filters;
-        Ok(ClusterView { engine: &self.engine, filters, session, meta, visible, is_stranger })
+        Ok(ClusterView { engine: &self.engine, filters, session, meta, visible, is_hidden })
     }
 
     /// Makes an error that names a leader name its address at the caller's listener.
@@ -84,12 +85,12 @@ impl ClusterView<'_> {
 
     /// Returns true if the session has no grant at all. It must learn nothing about the brokers.
     pub fn is_hidden(&self) -> bool {
-        self.is_stranger
+        self.is_hidden
     }
 
     /// All brokers, by id; none if the cluster [is hidden](Self::is_hidden).
     pub fn brokers(&self) -> impl Iterator<Item = &model::Broker> {
-        self.meta.brokers.values().filter(|_| !self.is_stranger)
+        self.meta.brokers.values().filter(|_| !self.is_hidden)
     }
 
     /// The brokers with which this one has contact, and itself. Without a leader of the metadata,
@@ -140,7 +141,8 @@ impl ClusterView<'_> {
 
     /// Topics by full name, starting at `from`.
     pub fn topics(&self, from: Bound<String>) -> impl Iterator<Item = &Topic> {
-        let (topics, range) = (&self.meta.topics, (from, Unbounded));
+        let topics = &self.meta.topics;
+        let range = (from, Unbounded);
         let all = self.visible.is_none().then(|| topics.range(range.clone()).map(|(_, t)| t));
         let names = self.visible.as_ref().map(|visible| visible.topics.range(range));
         all.into_iter().flatten().chain(names.into_iter().flatten().filter_map(|n| topics.get(n)))
@@ -148,7 +150,8 @@ impl ClusterView<'_> {
 
     /// Subscriptions by full name, starting at `from`.
     pub fn subscriptions(&self, from: Bound<String>) -> impl Iterator<Item = &Subscription> {
-        let (stored, range) = (&self.meta.subscriptions, (from, Unbounded));
+        let stored = &self.meta.subscriptions;
+        let range = (from, Unbounded);
         let all = self.visible.is_none().then(|| stored.range(range.clone()).map(|(_, s)| s));
         let names = self.visible.as_ref().map(|visible| visible.subscriptions.range(range));
         all.into_iter().flatten().chain(names.into_iter().flatten().filter_map(|n| stored.get(n)))

@@ -1,14 +1,13 @@
 //! Reading by offset and by key.
 
+use super::broker::Broker;
 use crate::engine::{Found, check_range};
 use crate::error::{Error, ErrorKind};
-use crate::facade::broker::Broker;
 use crate::memory::budget::{Answers, Held};
 use crate::memory::unpack::LogRecord;
 use crate::quota::{Charge, Usage};
 use crate::runtime::view::PartitionReader;
-use crate::subscribe::dispatcher::owned;
-use crate::subscribe::response::batch_bytes_max;
+use crate::subscribe::response::{batch_bytes_max, owned};
 use futures::future::BoxFuture;
 use std::time::Duration;
 use weir_core::replica::tail::LogBatch;
@@ -39,6 +38,15 @@ pub struct Position {
     pub partition: u32,
     /// Offset of a record, or the end of the partition.
     pub offset: u64,
+}
+
+/// Limits of one fetch.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchLimits {
+    /// Size of its batches, unless the first one is larger.
+    pub bytes_max: usize,
+    /// Time to wait for the first record.
+    pub wait: Duration,
 }
 
 /// Batches of one partition.
@@ -96,14 +104,13 @@ impl Broker {
         Ok(found.topic_id)
     }
 
-    /// Reads batches of at most `bytes_max`, or one that is larger. Waits up to `wait` for the
-    /// first record, then for memory, and up to 5 s for quotas.
-    /// It fails at once if the grant ends meanwhile.
+    /// Reads batches. Waits for the first record, then for memory, and up to 5 s for quotas. It
+    /// fails at once if the grant ends meanwhile.
     pub async fn fetch(
         &self,
         session: &Session,
         from: &Position,
-        limits: (usize, Duration),
+        limits: FetchLimits,
         answers: &Answers,
     ) -> Result<(Fetched, Held), Error> {
         self.fetch_for(session, from, limits, answers, true).await
@@ -115,7 +122,7 @@ impl Broker {
         &self,
         session: &Session,
         from: &Position,
-        limits: (usize, Duration),
+        limits: FetchLimits,
         answers: &Answers,
     ) -> Result<(Fetched, Held), Error> {
         self.fetch_for(session, from, limits, answers, false).await
@@ -125,22 +132,23 @@ impl Broker {
         &self,
         session: &Session,
         from: &Position,
-        limits: (usize, Duration),
+        limits: FetchLimits,
         answers: &Answers,
         is_call: bool,
     ) -> Result<(Fetched, Held), Error> {
-        let (access, request) = (&self.engine.access, (Action::Read, Resource::Topic(&from.topic)));
+        let access = &self.engine.access;
+        let on = Resource::Topic(&from.topic);
         let generation = access.generation();
         tokio::select! {
             biased;
             fetched = self.wait_and_read(session, from, limits, answers, is_call) => {
                 // both branches may have become ready since the last poll
                 if generation != access.generation() {
-                    access.check(session, request.0, request.1)?;
+                    access.check(session, Action::Read, on)?;
                 }
                 fetched
             }
-            error = access.revocation(generation, session, request) => Err(error),
+            error = access.revocation(generation, session, Action::Read, on) => Err(error),
         }
     }
 
@@ -148,7 +156,7 @@ impl Broker {
         &self,
         session: &Session,
         from: &Position,
-        (bytes_max, wait): (usize, Duration),
+        FetchLimits { bytes_max, wait }: FetchLimits,
         answers: &Answers,
         is_call: bool,
     ) -> Result<(Fetched, Held), Error> {
@@ -158,8 +166,9 @@ impl Broker {
         let is_over =
             partition.progress.wait_for(|p| p.high_watermark > from.offset || p.serving.is_none());
         let _ = tokio::time::timeout(wait, is_over).await;
-        let (quotas, principal) = (&self.engine.quotas, &session.principal);
-        let bytes_max = bytes_max.min(quotas.answer_bytes_max(principal));
+        let quotas = &self.engine.quotas;
+        let principal = &session.principal;
+        let bytes_max = bytes_max.min(quotas.response_bytes_max(principal));
         let charge = |usage| {
             if is_call { Charge::call(session, usage) } else { Charge::bytes(principal, usage) }
         };
@@ -197,15 +206,16 @@ impl Broker {
         key: &'a [u8],
     ) -> BoxFuture<'a, Result<Option<LogRecord>, Error>> {
         Box::pin(async move {
-            let (engine, generation) = (&self.engine, self.engine.access.generation());
+            let engine = &self.engine;
+            let generation = self.engine.access.generation();
             let (found, log) = self.open(session, &of.topic, of.topic_id, of.partition).await?;
             if !found.needs_keys {
                 let text = format!("topic {} is not compacted; set its cleanup policy", of.topic);
                 return Err(Error::new(ErrorKind::NotCompacted, text));
             }
             engine.quotas.admit(Charge::call(session, Usage::Read(0))).await?;
-            let (term, charge) =
-                (log.serving(), |bytes| engine.quotas.settle(&session.principal, bytes, 0));
+            let term = log.serving();
+            let charge = |bytes| engine.quotas.settle(&session.principal, bytes, 0);
             let latest = engine.key_indexes.latest(&log, &engine.unpacker, key, &charge).await;
             // The replica of a former leader may have been replaced while it was read.
             if term.is_none() || log.serving() != term {
@@ -250,7 +260,8 @@ async fn read(
     bytes_max: usize,
 ) -> Result<Fetched, Error> {
     let most = bytes_max.saturating_sub(ENVELOPE_BYTES);
-    let (mut bytes, mut batches) = (0, Vec::new());
+    let mut bytes = 0;
+    let mut batches = Vec::new();
     for batch in partition.read_records(offset, most).await? {
         bytes += batch_bytes_max(&batch);
         if !batches.is_empty() && bytes > most {

@@ -1,10 +1,10 @@
 //! The logs of partitions led here, for readers of many partitions at once. Such a reader decides
 //! itself how long it waits and how it divides an answer.
 
+use super::broker::Broker;
+use super::fetch::TopicPartition;
 use crate::engine::{Engine, check_range};
 use crate::error::{Error, ErrorKind};
-use crate::facade::broker::Broker;
-use crate::facade::fetch::TopicPartition;
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
 use crate::read::search;
@@ -36,7 +36,8 @@ impl Broker {
         session: &'a Session,
         at: &TopicPartition,
     ) -> Result<OpenLog<'a>, Error> {
-        let (engine, generation) = (&self.engine, self.engine.access.generation());
+        let engine = &self.engine;
+        let generation = self.engine.access.generation();
         let (found, mut partition) =
             self.open(session, &at.topic, at.topic_id, at.partition).await?;
         let serving = partition.progress.borrow_and_update().serving;
@@ -47,9 +48,10 @@ impl Broker {
     /// Counts a request that reads logs, and waits until earlier reads are within the quotas.
     /// Returns the limit of its answer in bytes.
     pub async fn admit_reads(&self, session: &Session) -> usize {
-        let (quotas, principal) = (&self.engine.quotas, &session.principal);
+        let quotas = &self.engine.quotas;
+        let principal = &session.principal;
         let _ = quotas.admit(Charge::request(principal, Usage::Read(0))).await;
-        quotas.answer_bytes_max(principal)
+        quotas.response_bytes_max(principal)
     }
 
     /// Returns the time for which a reader should pause in order to stay within its quotas, in ms.

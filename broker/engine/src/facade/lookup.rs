@@ -1,8 +1,8 @@
 //! Single topics and subscriptions, for protocols in which an object that the caller may not
 //! describe does not exist.
 
+use super::broker::Broker;
 use crate::error::{Error, ErrorKind};
-use crate::facade::broker::Broker;
 use crate::model::{Subscription, Topic};
 use crate::runtime::readiness::why_outdated;
 use weir_security::{Action, Resource, Session};
@@ -40,9 +40,8 @@ impl Broker {
         name: &str,
     ) -> Result<Topic, Error> {
         self.check_visible(session, intent, Resource::Topic(name))?;
-        self.engine.view.metadata().topics.get(name).cloned().ok_or_else(|| {
-            self.engine.not_found(ErrorKind::UnknownTopic, format!("topic {name} does not exist"))
-        })
+        let found = self.engine.view.metadata().topics.get(name).cloned();
+        found.ok_or_else(|| self.engine.unknown_topic(name))
     }
 
     /// As [`Self::visible_topic`], but reports a missing topic also while a partition has no

@@ -1,9 +1,32 @@
-//! Every method of [`Broker`](crate::Broker): all that a listener may ask of a broker.
+//! The facade: all that a listener may ask of a [`Broker`](crate::Broker). A request that reads or
+//! changes messages or metadata names its session, and is refused if the session may not make it.
+//!
+//! | file | requests |
+//! |---|---|
+//! | `publish` | `publish` a batch; `produce` and `appender` for many; ids of producers |
+//! | `messages` | `publish_messages`: records without a batch, now or at a later time |
+//! | `fetch` | `fetch` by offset, `latest` by key, `offsets` by time |
+//! | `log` | `open_log` for readers of many partitions; `delete_records` |
+//! | `routes` | the partitions of a topic, and their leaders |
+//! | `lookup` | one topic or subscription, if the session may see it |
+//! | `cluster` | `cluster`: listings, leaders and status; `render_metrics` |
+//! | `admin` | changes of topics, subscriptions, snapshots, brokers, policies and users |
+//! | `grants` | `check_access`, `who_can`, `denials` |
+//! | `broker` | memory budget, quotas, metrics, settings and readiness |
+//!
+//! | field | requests |
+//! |---|---|
+//! | `authenticator` | `login`, `authenticate` and `renew` turn credentials into sessions |
+//! | `subscriptions` | `permit`, and then `attach`, `pull` or `settle`; `seek` |
+//! | `schedules` | `cancel` a scheduled message |
+//! | `groups` | `find` the coordinator of a consumer group, and pass it a `request` |
+//! | `inboxes` | replies to requesters |
 
 pub(crate) mod admin;
 pub(crate) mod broker;
 pub mod cluster;
 pub mod fetch;
+pub mod grants;
 pub mod log;
 pub(crate) mod lookup;
 pub(crate) mod messages;

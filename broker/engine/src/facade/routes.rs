@@ -1,8 +1,8 @@
 //! Routes for the gateway: the partitions of topics, and their leaders.
 
-use crate::engine::{BATCH_BYTES_DEFAULT, Engine, check_topic_id, no_key, no_partition};
-use crate::error::{Error, ErrorKind};
-use crate::facade::broker::Broker;
+use super::broker::Broker;
+use crate::engine::{batch_bytes_max, check_topic_id, no_key, no_partition};
+use crate::error::Error;
 use std::time::Duration;
 use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
 use weir_records::Record;
@@ -89,15 +89,13 @@ impl Broker {
         topic: &str,
     ) -> Result<TopicRoute, Error> {
         self.engine.authorize_ahead(session, action, Resource::Topic(topic))?;
-        let route = self.engine.view.metadata.borrow().topics.get(topic).map(|found| {
-            let limit = found.spec.message_bytes_max;
-            let batch_bytes_max = if limit == 0 { BATCH_BYTES_DEFAULT } else { limit } as usize;
-            let (id, partitions) = (found.id, found.groups.len() as u32);
-            let needs_keys = found.spec.compaction().is_some();
-            TopicRoute { id, partitions, batch_bytes_max, needs_keys }
+        let route = self.engine.view.metadata.borrow().topics.get(topic).map(|found| TopicRoute {
+            id: found.id,
+            partitions: found.groups.len() as u32,
+            batch_bytes_max: batch_bytes_max(&found.spec) as usize,
+            needs_keys: found.spec.compaction().is_some(),
         });
-        let text = || format!("topic {topic} does not exist");
-        route.ok_or_else(|| self.engine.not_found(ErrorKind::UnknownTopic, text()))
+        route.ok_or_else(|| self.engine.unknown_topic(topic))
     }
 
     /// Returns the way to a partition that exists. It is not authorized, and must not be shown to
@@ -117,14 +115,8 @@ impl Broker {
     pub fn other_leader(&self, session: &Session, topic: &str, partition: u32) -> Option<String> {
         let (leader, _) =
             self.partition_route(topic, partition)?.leader.filter(|(id, _)| *id != self.id())?;
-        Some(
-            self.engine
-                .view
-                .metadata()
-                .broker(leader)?
-                .address_of(&session.origin.listener)
-                .to_owned(),
-        )
+        let meta = self.engine.view.metadata();
+        Some(meta.broker(leader)?.address_of(&session.origin.listener).to_owned())
     }
 
     /// Returns true if a topic exists and all its leaders are known. It is not authorized.
@@ -137,7 +129,8 @@ impl Broker {
     /// Chooses a partition for messages without a key: one that is led here, or else one that has
     /// a leader.
     pub fn nearest_partition(&self, topic: &str) -> u32 {
-        let (view, meta) = (&self.engine.view, self.engine.view.metadata());
+        let view = &self.engine.view;
+        let meta = self.engine.view.metadata();
         let groups = meta.topics.get(topic).map_or(&[][..], |topic| &topic.groups);
         let leaders = || groups.iter().map(|group| view.leader(RaftGroupId(*group)));
         let here = leaders().position(|leader| leader == Some(view.broker));
@@ -147,17 +140,5 @@ impl Broker {
     /// Changes whenever the partitions that a session may consume can have changed.
     pub fn routes_version(&self) -> (u64, u64) {
         (self.engine.view.metadata.borrow().version, self.engine.access.generation())
-    }
-}
-
-impl Engine {
-    /// Authorizes a request that its leader authorizes again. Only a refusal is recorded here.
-    pub(crate) fn authorize_ahead(
-        &self,
-        session: &Session,
-        action: Action,
-        on: Resource<'_>,
-    ) -> Result<(), Error> {
-        self.access.check(session, action, on).or_else(|_| self.authorize(session, action, on))
     }
 }

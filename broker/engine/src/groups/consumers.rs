@@ -32,10 +32,12 @@ impl Groups {
         if beat.caller.member_id.is_empty() {
             beat.caller.member_id = uuid::Uuid::new_v4().to_string();
         }
-        let (grants, meta) = (self.engine.access.generation(), self.engine.view.metadata());
+        let grants = self.engine.access.generation();
+        let meta = self.engine.view.metadata();
         beat.versions = Versions { metadata: meta.version, grants };
         let ask = |beat| self.request(session, group, GroupRequest::Beat(Box::new(beat)));
-        let (mut answer, mut account) = (ask(beat.clone()).await?, None);
+        let mut answer = ask(beat.clone()).await?;
+        let mut account = None;
         let _alone;
         if let GroupAnswer::Unresolved(Selection { names, .. }) = &answer
             && names.iter().map(|name| size_of::<String>() + name.len()).sum::<usize>()
@@ -48,9 +50,10 @@ impl Groups {
         }
         if let GroupAnswer::Unresolved(selection) = answer {
             let turn = self.time.of(session).turn().await;
-            (beat.names, beat.pattern) =
-                (Some(selection.names.clone()), Some(selection.pattern.clone()));
-            let (groups, session) = (self.clone(), session.clone());
+            beat.names = Some(selection.names.clone());
+            beat.pattern = Some(selection.pattern.clone());
+            let groups = self.clone();
+            let session = session.clone();
             let resolve = move || groups.resolve(&session, &meta, &selection, is_name);
             let resolved = tokio::task::spawn_blocking(|| turn.run(resolve)).await;
             beat.topics = Some(resolved.map_err(|_| Error::stopping())??);
@@ -69,7 +72,8 @@ impl Groups {
         session: &Session,
         partitions: impl Iterator<Item = TopicPartition>,
     ) -> Vec<NamedPartitions> {
-        let (meta, partitions) = (self.engine.view.metadata(), Vec::from_iter(partitions));
+        let meta = self.engine.view.metadata();
+        let partitions = Vec::from_iter(partitions);
         let named = |all: &[TopicPartition]| {
             let topic = meta.topic(TopicId(all[0].topic))?;
             self.shows_topic(session, &topic.name).then(|| NamedPartitions {
@@ -93,7 +97,8 @@ impl Groups {
         Selection { names, pattern }: &Selection,
         is_name: fn(&str) -> bool,
     ) -> Result<Vec<TopicSize>, GroupFailure> {
-        let (prefix, mut found) = (format!("{}/", session.namespace), Vec::new());
+        let prefix = format!("{}/", session.namespace);
+        let mut found = Vec::new();
         for name in names.iter().map(|name| format!("{prefix}{name}")) {
             self.check_topic(session, &name).map_err(|error| match error.kind {
                 ErrorKind::Denied => GroupFailure::Group(GroupError::TopicDenied(error.message)),

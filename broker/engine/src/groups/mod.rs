@@ -5,11 +5,10 @@
 //! resetting need `Seek`. Committing an offset also needs `Read` on its topic. A member belongs to
 //! its principal; removing that of another one needs `Seek`.
 
-mod audit;
 mod consumers;
 pub(crate) mod positions;
-mod visible;
 
+use crate::auth::audit::Act;
 use crate::engine::{Engine, no_partition};
 use crate::error::{Error, ErrorKind};
 use crate::quota::core_time::CoreTime;
@@ -28,7 +27,8 @@ use weir_security::{Action, Principal, Resource, Session};
 pub use weir_core::machine::coordinator::leader::GroupSummary;
 pub use weir_core::machine::coordinator::{consumer_protocol, records, requests};
 
-use records::{Group, Membership, Offset};
+use consumer_protocol::{CONSUMER, assigned_partitions, subscribed_topics};
+use records::{Group, MemberRecord, Membership, Offset};
 use requests::{Caller, GroupAnswer, GroupError, GroupRequest};
 
 /// Number of times that a coordinator without a leader is checked again, and the pause before each.
@@ -155,12 +155,12 @@ impl Groups {
                 act = act.or_else(|| Some(self.removal(session, group)));
                 answer = self.pass(session, group, removal).await;
             } else {
-                let caller = (&session.principal, Some(session));
-                access.record(caller, (action, on), true, "member of another principal");
+                let reason = "member of another principal";
+                access.record(&session.principal, Some(session), action, on, true, reason);
             }
         }
         if let Some(act) = act {
-            audit::end(act, &answer);
+            end_act(act, &answer);
         }
         answer
     }
@@ -277,7 +277,7 @@ impl Groups {
             Err(GroupFailure::Group(GroupError::UnknownMember)) => Err(GroupError::NotEmpty.into()),
             other => other,
         };
-        audit::end(act, &answer);
+        end_act(act, &answer);
         answer.map(drop)
     }
 
@@ -289,13 +289,10 @@ impl Groups {
     /// Lists the groups in the session's namespace that are coordinated here and that it may
     /// describe, by name.
     pub async fn list(&self, session: &Session) -> Result<Vec<GroupSummary>, GroupFailure> {
-        self.engine.access.is_stranger(session)?; // fails until the grants are known
+        self.engine.access.lacks_grants(session)?; // fails until the grants are known
         let meta = self.engine.view.metadata();
-        self.list_in(
-            session,
-            meta.coordinators().filter(|id| self.engine.view.leads(*id)).collect(),
-        )
-        .await
+        let led = meta.coordinators().filter(|id| self.engine.view.leads(*id)).collect();
+        self.list_in(session, led).await
     }
 
     /// As [`Self::list`], for the coordinator with a number, which must be led here if it exists.
@@ -328,6 +325,70 @@ impl Groups {
         });
         groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok(groups)
+    }
+
+    /// Begins the audit line of an authorized request, if it is an administrative one. What members
+    /// do for themselves is consuming, and has none.
+    fn act_of(
+        &self,
+        session: &Session,
+        group: &GroupName,
+        request: &GroupRequest,
+    ) -> Option<Act<'_>> {
+        let audit = &self.engine.metrics.audit;
+        match request {
+            GroupRequest::Delete => Some(audit.act(session, "DeleteGroup", group.full())),
+            GroupRequest::DeleteOffsets(topics) => {
+                let topics: Vec<_> = topics.iter().map(|of| (&of.name, &of.partitions)).collect();
+                let resource = format!("{} in {topics:?}", group.full());
+                Some(audit.act(session, "DeleteGroupOffsets", &resource))
+            }
+            // Kafka's tools reset offsets in this way. So does a consumer that assigns its own
+            // partitions with each commit, which must not flood the log.
+            GroupRequest::Commit(by, offsets) if by.generation < 0 && !offsets.is_empty() => {
+                Some(audit.act(session, "SetGroupOffsets", group.full()).combined())
+            }
+            // a member knows its own id
+            GroupRequest::Leave(all) if all.iter().any(|named| named.member_id.is_empty()) => {
+                Some(self.removal(session, group))
+            }
+            _ => None,
+        }
+    }
+
+    /// Begins the line of a request that removes members other than its caller.
+    fn removal(&self, session: &Session, group: &GroupName) -> Act<'_> {
+        self.engine.metrics.audit.act(session, "RemoveGroupMembers", group.full())
+    }
+
+    /// Removes the topics that a caller may not describe from what the members have sent.
+    async fn without_hidden_topics(
+        &self,
+        session: &Session,
+        group: &GroupName,
+        mut membership: Membership,
+    ) -> Result<Membership, Error> {
+        if self.engine.access.shows(session, Action::Administer, Resource::Cluster) {
+            return Ok(membership);
+        }
+        let namespace = group.0.split('/').next().unwrap_or_default().to_owned();
+        let turn = self.time.of(session).turn().await;
+        let groups = self.clone();
+        let session = session.clone();
+        let hide = move || {
+            let shows = |topic: &str| groups.shows_topic(&session, &format!("{namespace}/{topic}"));
+            let has_topics = membership.protocol_type == CONSUMER;
+            for member in &mut membership.members {
+                if let Some(consumer) = &mut member.consumer {
+                    consumer.selection.names.retain(|topic| shows(topic));
+                } else if has_topics {
+                    hide_in_classic(member, shows);
+                }
+            }
+            membership
+        };
+        // The members of a group may name 100,000s of topics.
+        tokio::task::spawn_blocking(|| turn.run(hide)).await.map_err(|_| Error::stopping())
     }
 
     fn authorize(&self, session: &Session, action: Action, group: &GroupName) -> Result<(), Error> {
@@ -370,6 +431,31 @@ impl Groups {
         }
         shard()
             .ok_or_else(|| Error::new(ErrorKind::Starting, "the coordinators are starting; retry"))
+    }
+}
+
+/// Records an act with the first refusal in its answer.
+fn end_act(act: Act<'_>, answer: &Result<GroupAnswer, GroupFailure>) {
+    let failure = match answer {
+        Ok(GroupAnswer::Each(parts)) => {
+            parts.iter().find_map(|part| part.clone().err()).map(GroupFailure::Group)
+        }
+        other => other.as_ref().err().cloned(),
+    };
+    let _ = act.end(failure.map(Error::from).map_or(Ok(()), Err));
+}
+
+/// The rest of these bytes belongs to the clients' assignors and may repeat the names, so they are
+/// shown whole or not at all.
+fn hide_in_classic(member: &mut MemberRecord, shows: impl Fn(&str) -> bool) {
+    for protocol in &mut member.protocols {
+        if !subscribed_topics(&protocol.metadata).into_iter().flatten().all(&shows) {
+            protocol.metadata.clear();
+        }
+    }
+    let assigned = assigned_partitions(&member.assignment).unwrap_or_default();
+    if !assigned.into_iter().all(|(topic, _)| shows(topic)) {
+        member.assignment.clear();
     }
 }
 

@@ -64,7 +64,8 @@ impl Engine {
         &self,
         names: Option<&BTreeSet<String>>,
     ) -> Vec<GroupPositions> {
-        let (view, meta) = (&self.view, &self.view.metadata());
+        let view = &self.view;
+        let meta = &self.view.metadata();
         let coordinator = |name: &str| view.leader(meta.coordinator_of(name)?);
         let of_broker = |id: BrokerId| async move {
             let own = names.into_iter().flatten().filter(|name| coordinator(name) == Some(id));
@@ -87,9 +88,11 @@ impl Engine {
 
     /// Measures the lag of consumer groups in the partitions led here, by group and topic.
     pub(crate) async fn group_lags(&self) -> Vec<GroupLag> {
-        let (groups, meta) = (self.collect_positions(None).await, self.view.metadata());
+        let groups = self.collect_positions(None).await;
+        let meta = self.view.metadata();
         let mut times = self.append_times.lock().await;
-        let (earlier, begun) = (std::mem::take(&mut *times), Instant::now());
+        let earlier = std::mem::take(&mut *times);
+        let begun = Instant::now();
         let mut lags = Vec::new();
         for GroupPositions { name, offsets, .. } in groups {
             let mut by_topic = BTreeMap::new();
@@ -101,7 +104,7 @@ impl Engine {
                 let (records, age_ms) = by_topic.entry(&topic.name).or_insert((0, Some(0)));
                 *records += behind;
                 if behind > 0 {
-                    let own_ms = self.age_ms(at, (&earlier, &mut times), begun).await;
+                    let own_ms = self.age_ms(at, &earlier, &mut times, begun).await;
                     *age_ms = age_ms.zip(own_ms).map(|(others, own)| own.max(others));
                 }
             }
@@ -120,7 +123,8 @@ impl Engine {
     async fn age_ms(
         &self,
         at: (RaftGroupId, u64),
-        (earlier, times): (&AppendTimes, &mut AppendTimes),
+        earlier: &AppendTimes,
+        times: &mut AppendTimes,
         begun: Instant,
     ) -> Option<u64> {
         let time_ms = match earlier.get(&at).or(times.get(&at)).copied() {

@@ -1,7 +1,7 @@
 //! Metrics of the limits of backlogs.
 
 use super::series::{Series, counters, gauges};
-use crate::metrics::status::BrokerStatus;
+use super::status::BrokerStatus;
 use prometheus::{IntCounterVec, IntGaugeVec};
 
 /// Metrics of the limits of backlogs.

@@ -2,7 +2,7 @@
 //! partitions that it leads.
 
 use super::series::{Series, gauge, gauges, seconds};
-use crate::metrics::status::{BrokerStatus, GroupLag, measured_groups};
+use super::status::{BrokerStatus, GroupLag, measured_groups};
 use prometheus::{GaugeVec, IntGauge, IntGaugeVec};
 use weir_core::ids::TopicId;
 

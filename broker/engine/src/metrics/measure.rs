@@ -1,7 +1,7 @@
 //! Measures the status of a broker.
 
+use super::status::{Backlog, BrokerStatus, PartitionStatus};
 use crate::engine::Engine;
-use crate::metrics::status::{Backlog, BrokerStatus, PartitionStatus};
 use prometheus::IntCounter;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::coordinator::leader::GroupSummary;
@@ -89,7 +89,8 @@ impl Engine {
         let (clock_offsets, has_slow_disk, has_wrong_clock, asleep) =
             self.driver.inspect(read).await.unwrap_or_default();
         let groups = self.coordinated_groups().await;
-        let (view, metadata) = (&self.view, self.view.metadata());
+        let view = &self.view;
+        let metadata = self.view.metadata();
         let here = metadata.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
         // a leader that commits nothing, not even its first entry, does not count
         let is_led = |g| view.leader(g).is_some_and(|b| b != view.broker || view.serves(g));

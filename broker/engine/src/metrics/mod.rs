@@ -1,20 +1,16 @@
 //! Prometheus metrics.
 
-mod access;
-mod authentication;
 mod backlogs;
 mod compaction;
-mod credentials;
 mod gateway;
 mod groups;
 mod limits;
-mod listeners;
 pub(crate) mod measure;
 mod memory;
 mod partitions;
+mod security;
 mod series;
 pub(crate) mod status;
-mod tls;
 
 pub use gateway::GatewayMetrics;
 pub use limits::PushRefusal;
@@ -22,13 +18,13 @@ pub use series::Description;
 
 use crate::auth::audit::Audit;
 use crate::error::ErrorKind;
-use crate::metrics::status::BrokerStatus;
 use crate::runtime::log_limiter::LogLimiter;
 use partitions::PartitionGauges;
 use prometheus::{
     GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, TextEncoder,
 };
 use series::{Series, counter, counters, create_series, gauge, gauges, latency, seconds};
+use status::BrokerStatus;
 use weir_core::effects::{Alarm, Damage};
 use weir_core::machine::metadata::state::MetadataState;
 
@@ -45,12 +41,12 @@ pub struct Metrics {
     /// Limits the log lines of events that may occur with every message.
     pub log_limiter: LogLimiter,
     /// Handshakes and certificates.
-    pub tls: tls::TlsMetrics,
+    pub tls: security::TlsMetrics,
     /// Connections of each port.
-    pub listeners: listeners::ListenerMetrics,
+    pub listeners: security::ListenerMetrics,
     /// The audit log.
     pub audit: Audit,
-    pub(crate) authentication: authentication::AuthenticationMetrics,
+    pub(crate) authentication: security::AuthenticationMetrics,
     /// Messages that failed too often, by topic and what became of them.
     pub dead_letters: IntCounterVec,
     /// Batches whose records cannot be decoded, by outcome.
@@ -61,7 +57,7 @@ pub struct Metrics {
     /// Messages skipped because their subscription's filter failed, by subscription and partition.
     pub(crate) filter_failures: IntCounterVec,
     health: Health,
-    pub(crate) access: access::AccessMetrics,
+    pub(crate) access: security::AccessMetrics,
     /// Scheduled messages that are due and that their topic refuses.
     pub scheduled_refused: IntCounter,
     /// Quotas and refused push endpoints.
@@ -74,7 +70,7 @@ pub struct Metrics {
     pub pushed: IntCounterVec,
     damage: IntCounterVec,
     /// Revocations, and fetches of keys.
-    pub credentials: credentials::Credentials,
+    pub credentials: security::Credentials,
     /// Streams open now.
     pub open_streams: IntGauge,
     /// Connections open now.
@@ -247,8 +243,8 @@ impl Default for Metrics {
         let torn_help = "Torn tail of the write-ahead log, discarded at start";
         Self {
             traffic: Traffic::new(&r),
-            tls: tls::TlsMetrics::new(&r),
-            listeners: listeners::ListenerMetrics::new(&r),
+            tls: security::TlsMetrics::new(&r),
+            listeners: security::ListenerMetrics::new(&r),
             publish_seconds: latency(
                 &r,
                 "weir_publish_seconds",
@@ -268,7 +264,7 @@ impl Default for Metrics {
             ),
             undecodable: undecodable_counters(&r),
             health: Health::new(&r),
-            access: access::AccessMetrics::new(&r),
+            access: security::AccessMetrics::new(&r),
             unfiltered: counters(
                 &r,
                 "weir_unfiltered_messages_total",
@@ -293,7 +289,7 @@ impl Default for Metrics {
             gateway: GatewayMetrics::new(&r),
             limits: limits::Limits::new(&r),
             damage: damage_counters(&r),
-            credentials: credentials::Credentials::new(&r),
+            credentials: security::Credentials::new(&r),
             open_streams: gauge(&r, "weir_open_streams", "Streams open"),
             connections: gauge(&r, "weir_connections", "Open connections of all listeners"),
             partitions: PartitionGauges::new(&r),
@@ -309,7 +305,7 @@ impl Default for Metrics {
             disk_full: gauge(&r, "weir_disk_full", "1 while the disk is full and refuses messages"),
             renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Size of quarantined stores"),
             audit: Audit::default(),
-            authentication: authentication::AuthenticationMetrics::new(&r),
+            authentication: security::AuthenticationMetrics::new(&r),
             log_limiter: Default::default(),
             series: r,
         }

@@ -1,7 +1,7 @@
 //! Gauges of the partitions that this broker leads. Each scrape sets them again.
 
 use super::series::{Series, gauge, gauges};
-use crate::metrics::status::{BrokerStatus, PartitionStatus};
+use super::status::{BrokerStatus, PartitionStatus};
 use prometheus::{IntGauge, IntGaugeVec};
 use weir_core::machine::metadata::state::{Broker, Phase};
 

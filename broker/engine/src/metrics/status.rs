@@ -63,12 +63,12 @@ const GROUP_SERIES_MAX: usize = 10_000;
 
 /// Selects the groups that have metrics of their own. Each counts once, and once for each offset.
 pub(crate) fn measured_groups(all: &[GroupSummary]) -> impl Iterator<Item = &GroupSummary> {
-    let mut room = GROUP_SERIES_MAX;
+    let mut free = GROUP_SERIES_MAX;
     // Groups with members come first, so that abandoned ones do not displace them.
     let with_members = all.iter().filter(|group| group.members > 0);
     with_members.chain(all.iter().filter(|group| group.members == 0)).filter(move |group| {
         let series = 1 + group.stored.as_ref().map_or(0, |stored| stored.offsets.len());
-        room.checked_sub(series).inspect(|left| room = *left).is_some()
+        free.checked_sub(series).inspect(|left| free = *left).is_some()
     })
 }
 

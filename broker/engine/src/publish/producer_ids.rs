@@ -111,9 +111,9 @@ impl Engine {
             return true;
         }
         let is_refused = mode == AuthorizationMode::Enforce;
-        let caller = (&session.principal, Some(session));
-        let request = (Action::Publish, Resource::Topic(topic));
-        self.access.record(caller, request, is_refused, "producer id of another principal");
+        let on = Resource::Topic(topic);
+        let why = "producer id of another principal";
+        self.access.record(&session.principal, Some(session), Action::Publish, on, is_refused, why);
         !is_refused
     }
 }

@@ -88,7 +88,8 @@ impl Account {
 impl Turn {
     /// Does the work, and charges its time to the caller.
     pub(crate) fn run<T>(self, work: impl FnOnce() -> T) -> T {
-        let (begun, done) = (Instant::now(), work());
+        let begun = Instant::now();
+        let done = work();
         self.account.charge(begun, Instant::now());
         done
     }

@@ -1,7 +1,7 @@
 //! Reports of this broker's demand for [quotas](crate::quota) to the other brokers.
 
+use super::REPORT_INTERVAL;
 use crate::engine::Engine;
-use crate::quota::REPORT_INTERVAL;
 use tokio::time::{MissedTickBehavior, timeout};
 use weir_core::machine::metadata::state::{Broker, Phase};
 

@@ -88,7 +88,8 @@ impl Others {
         let reported = self.reports.values().filter_map(|(_, demands)| demands.get(&id));
         let mut demands: Vec<u64> = reported.copied().collect();
         demands.sort_unstable();
-        let (mut left, mut sharing) = (limit, demands.len() as u64 + 1);
+        let mut left = limit;
+        let mut sharing = demands.len() as u64 + 1;
         for other in demands {
             left -= other.min(left / sharing);
             sharing -= 1;
@@ -108,7 +109,8 @@ pub(super) struct Division {
 impl Division {
     fn meter(&mut self, rate: Rate, now_ms: u64) -> &mut Meter {
         let meter = self.meters.entry(rate.id).or_insert_with(|| {
-            let (limit, share) = (rate.limit, self.others.share(rate, 0));
+            let limit = rate.limit;
+            let share = self.others.share(rate, 0);
             let bucket = Bucket::new(share, burst(share), now_ms);
             Meter { limit, share, bucket, unreported: 0, has_refused: false, demand: 0 }
         });

@@ -21,7 +21,7 @@ impl ReadGate {
 
     /// Limit of the next response, in bytes.
     pub(crate) fn response_bytes(&self) -> usize {
-        self.quotas.answer_bytes_max(&self.principal)
+        self.quotas.response_bytes_max(&self.principal)
     }
 
     /// Returns true while the consumer waits for its quota.
@@ -41,7 +41,9 @@ impl ReadGate {
         if self.quotas.try_admit(Charge::bytes(&self.principal, Usage::Read(bytes))) {
             return true;
         }
-        let (quotas, principal, wake) = (self.quotas.clone(), self.principal.clone(), wake.clone());
+        let quotas = self.quotas.clone();
+        let principal = self.principal.clone();
+        let wake = wake.clone();
         let (mut paid, prepaid) = oneshot::channel();
         self.prepaid = Some(prepaid);
         tokio::spawn(async move {

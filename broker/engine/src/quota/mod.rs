@@ -119,7 +119,7 @@ impl Quotas {
     /// Counts a connection for the principal of a call on it, until the connection ends. Fails with
     /// [`ErrorKind::Throttled`] if it is one too many.
     pub fn count_connection(&self, session: &Session, on: &Connection) -> Result<(), Error> {
-        let claims = self.limits(session, (rules::CONNECTIONS, |quota| quota.connections));
+        let claims = self.limits(session, rules::CONNECTIONS, |quota| quota.connections);
         let Some(claims) = claims else { return Ok(()) };
         let mut counted = on.counted.lock();
         let new = claims.map(|claim| claim.filter(|c| !counted.contains_key(&c.rate.id)));
@@ -129,7 +129,7 @@ impl Quotas {
 
     /// Counts a new stream. Fails with [`ErrorKind::Throttled`] if it is one too many.
     pub fn count_stream(&self, session: &Session) -> Result<Counted, Error> {
-        let claims = self.limits(session, (rules::STREAMS, |quota| quota.streams));
+        let claims = self.limits(session, rules::STREAMS, |quota| quota.streams);
         claims.map_or(Ok(Counted::default()), |claims| self.ledger().count(&claims))
     }
 
@@ -182,7 +182,8 @@ impl Quotas {
     /// Charges a request if it need not wait.
     pub(crate) fn try_admit(&self, charge: Charge<'_>) -> bool {
         let Some(claims) = self.claims(charge) else { return true };
-        let (now_ms, mut ledger) = (self.now_ms(), self.ledger());
+        let now_ms = self.now_ms();
+        let mut ledger = self.ledger();
         let is_free = claims.iter().flatten().all(|claim| ledger.is_free(claim, now_ms));
         if is_free {
             ledger.take(&claims, 0, now_ms);
@@ -207,13 +208,14 @@ impl Quotas {
     /// Returns how long a further request of this kind would wait, in ms.
     pub(crate) fn pause_ms(&self, charge: Charge<'_>) -> u64 {
         let Some(claims) = self.claims(charge) else { return 0 };
-        let (now_ms, mut ledger) = (self.now_ms(), self.ledger());
+        let now_ms = self.now_ms();
+        let mut ledger = self.ledger();
         let waits = claims.iter().flatten().map(|c| ledger.division.wait_ms_min(c.rate, now_ms));
         waits.max().unwrap_or(0)
     }
 
     /// Limit of an answer in bytes, so that a reader with a low quota has short pauses.
-    pub(crate) fn answer_bytes_max(&self, principal: &Principal) -> usize {
+    pub(crate) fn response_bytes_max(&self, principal: &Principal) -> usize {
         let claims = self.claims(Charge::bytes(principal, Usage::Read(0)));
         let lowest = claims.iter().flatten().flatten().map(|claim| claim.rate.limit).min();
         lowest.map_or(usize::MAX, |limit| limit.div_ceil(BURSTS_PER_SECOND) as usize)
@@ -230,9 +232,11 @@ impl Quotas {
     fn limits<'a>(
         &self,
         session: &'a Session,
-        field: (rules::Kinds, fn(&Quota) -> Option<u64>),
+        kinds: rules::Kinds,
+        field: fn(&Quota) -> Option<u64>,
     ) -> Option<[Option<Claim<'a>>; 2]> {
-        let claims = rules::of_field(&self.settings.borrow().quotas, &session.principal, field, 1);
+        let claims =
+            rules::of_field(&self.settings.borrow().quotas, &session.principal, kinds, field, 1);
         claims.iter().any(Option::is_some).then_some(claims)
     }
 

@@ -67,7 +67,8 @@ pub(super) fn is_unlimited(quotas: &Quotas) -> bool {
 pub(super) fn of_field<'a>(
     quotas: &Quotas,
     principal: &'a Principal,
-    (kinds, field): (Kinds, fn(&Quota) -> Option<u64>),
+    kinds: Kinds,
+    field: fn(&Quota) -> Option<u64>,
     tokens: u64,
 ) -> [Option<Claim<'a>>; 2] {
     if principal.is_internal() {
@@ -117,16 +118,17 @@ impl<'a> Charge<'a> {
             Usage::Publish(bytes, _) | Usage::Read(bytes) => bytes,
             Usage::Request => 0,
         };
-        let (of, bytes) = (self.principal, bytes as u64);
+        let of = self.principal;
+        let bytes = bytes as u64;
         let [own, shared] = match self.usage {
             Usage::Publish(..) => {
-                of_field(quotas, of, (PUBLISH, |q| q.publish_bytes_per_second), bytes)
+                of_field(quotas, of, PUBLISH, |q| q.publish_bytes_per_second, bytes)
             }
-            Usage::Read(_) => of_field(quotas, of, (READ, |q| q.read_bytes_per_second), bytes),
+            Usage::Read(_) => of_field(quotas, of, READ, |q| q.read_bytes_per_second, bytes),
             Usage::Request => [None; 2],
         };
         let calls = |quota: &Quota| Some(quota.requests_per_second?.saturating_mul(CALL_TOKENS));
-        let calls = self.is_request.then(|| of_field(quotas, of, (REQUESTS, calls), CALL_TOKENS));
+        let calls = self.is_request.then(|| of_field(quotas, of, REQUESTS, calls, CALL_TOKENS));
         let [own_calls, shared_calls] = calls.unwrap_or_default();
         let topic = topic.map(|(name, limit)| Claim::new(TOPIC, name, limit, bytes));
         [own_calls, own, shared_calls, shared, topic]

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Broker;
-use crate::facade::fetch::Position;
+use crate::facade::fetch::{FetchLimits, Position};
 use crate::publish::Batch;
 use crate::subscribe::dispatcher::{ToPublish, Update};
 use crate::subscribe::response::Content;
@@ -126,7 +126,8 @@ async fn parallel_fetches_share_the_read_quota() {
     assert_eq!(stream(&broker, "slow", 10).await, 0);
     let (session, answers) = (of("slow"), broker.budget().answers(Arc::default()));
     let from = Position { topic: "default/t".into(), topic_id: 0, partition: 0, offset: 0 };
-    let (begun, limits) = (Instant::now(), (1 << 20, Duration::ZERO));
+    let begun = Instant::now();
+    let limits = FetchLimits { bytes_max: 1 << 20, wait: Duration::ZERO };
     let fetches = (0..80).map(|_| broker.fetch_next(&session, &from, limits, &answers));
     assert!(join_all(fetches).await.into_iter().all(|f| f.unwrap().0.batches.len() == 1));
     assert_eq!(seconds(begun), 8);
@@ -173,7 +174,8 @@ async fn pulls_and_results_wait_with_their_leases_but_acknowledgements_do_not() 
     stream(&broker, "other", 1).await;
     broker.publish(&session, batch(300_000)).await.unwrap();
     let begun = Instant::now();
-    let pull = |max| subscriptions.pull(&place, "c", (max, Duration::from_secs(1)), &answers);
+    let wait = Duration::from_secs(1);
+    let pull = |max| subscriptions.pull(&place, "c", max, wait, Default::default(), &answers);
     let _pulled = (pull(1).await.unwrap(), pull(1).await.unwrap());
     assert!(broker.quotas().admit_pull(&session).await.is_err());
     let acknowledged =

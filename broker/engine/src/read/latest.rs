@@ -105,13 +105,16 @@ impl KeyIndexes {
         key: &[u8],
         charge: &(dyn Fn(usize) + Sync),
     ) -> Result<Option<u64>, StoreError> {
-        let (mut index, hash) = (self.of(log.group).lock_owned().await, self.hasher.hash_one(key));
+        let mut index = self.of(log.group).lock_owned().await;
+        let hash = self.hasher.hash_one(key);
         index.used = Some(Instant::now());
-        let (found, mut next) = (index.offsets.get(&hash).copied(), index.end);
-        index.overflow = index.overflow.filter(|overflow| !self.may_fit(*overflow));
+        let found = index.offsets.get(&hash).copied();
+        let mut next = index.end;
+        index.overflow = index.overflow.filter(|(keys, at)| !self.may_fit(*keys, *at));
         let index = index.overflow.is_none().then_some(index);
         let mut search = Search { indexes: self.clone(), index, hash, found };
-        let (mut end, mut uncharged_bytes) = (log.tail.stable_offset(), 0);
+        let mut end = log.tail.stable_offset();
+        let mut uncharged_bytes = 0;
         while next < end {
             let _step = self.steps.acquire().await;
             let batches = read_kept(log, next, STEP_BYTES).await?;
@@ -125,7 +128,8 @@ impl KeyIndexes {
                 }
                 uncharged_bytes += batch.data.len();
                 next = batch.end_offset();
-                let (data, unpacked) = (batch.data.clone(), unpacker.decode(&batch.data).await);
+                let data = batch.data.clone();
+                let unpacked = unpacker.decode(&batch.data).await;
                 search = unpacker.run_decoding(&data, move || search.add(&batch, &unpacked)).await;
                 if search.index.is_none() {
                     charge(std::mem::take(&mut uncharged_bytes));
@@ -183,7 +187,7 @@ impl KeyIndexes {
     }
 
     /// Returns false if an index has recently overflowed, and would do so again.
-    fn may_fit(&self, (keys, overflowed): (usize, Instant)) -> bool {
+    fn may_fit(&self, keys: usize, overflowed: Instant) -> bool {
         self.evict_idle(|_| true);
         keys <= self.keys.free() || overflowed.elapsed() >= REBUILD_AFTER
     }
@@ -240,7 +244,8 @@ impl Search {
             }
         }
         if let Some(index) = &mut self.index {
-            (index.end, index.used) = (batch.end_offset(), Some(Instant::now()));
+            index.end = batch.end_offset();
+            index.used = Some(Instant::now());
         }
         self
     }

@@ -45,7 +45,8 @@ pub(crate) async fn batch_at(
 
 /// Returns the offset of the first batch of a later term, or the high watermark.
 pub(crate) async fn end_of_term(log: &PartitionReader, term: u64) -> Result<u64, StoreError> {
-    let (mut low, mut high) = (log.tail.start_offset(), log.tail.high_watermark());
+    let mut low = log.tail.start_offset();
+    let mut high = log.tail.high_watermark();
     // Most readers ask for the term before the current one, so the search begins at the end.
     let mut step = 1u64;
     while low < high {
@@ -131,7 +132,8 @@ pub(crate) async fn timestamp(
         for time in times.iter().filter(|time| time.max_timestamp_ms >= wanted) {
             let Some(batch) = batch_at(log, time.end_offset - 1).await? else { continue };
             if misses == MISSES_MAX {
-                let (offset, timestamp_ms) = (batch.base_offset, time.max_timestamp_ms);
+                let offset = batch.base_offset;
+                let timestamp_ms = time.max_timestamp_ms;
                 return Ok(Some(Timed { offset, timestamp_ms, term: batch.term }));
             }
             misses += 1;
@@ -147,7 +149,8 @@ pub(crate) async fn timestamp(
 /// Finds the first record of a batch from offset `start` on whose timestamp is at least `wanted`.
 async fn first_in(batch: LogBatch, unpacker: &Unpacker, start: u64, wanted: i64) -> Option<Timed> {
     let LogBatch { base_offset, term, data, .. } = batch;
-    let (memory, batch) = (unpacker.reserve(Unpacker::need(&data)).await, data.clone());
+    let memory = unpacker.reserve(Unpacker::need(&data)).await;
+    let batch = data.clone();
     let find = move || {
         let _memory = memory;
         let timed = |offset, timestamp_ms| Timed { offset, timestamp_ms, term };

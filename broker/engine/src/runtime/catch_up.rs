@@ -6,10 +6,11 @@
 //! The leaders report how far each group is committed ([`weir_core::node::Node::committed_for`]). A
 //! replica that was lost with its disk counts too, because this broker has to take it over.
 
+use super::clock;
+use super::readiness::why_not_ready;
+use super::remote::ask;
+use super::view::BrokerView;
 use crate::engine::Engine;
-use crate::runtime::readiness::why_not_ready;
-use crate::runtime::remote::ask;
-use crate::runtime::view::BrokerView;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -29,7 +30,8 @@ const AWAY_AFTER: Duration = Duration::from_secs(10);
 
 /// Updates [`BrokerView::lacking`] for as long as the broker runs.
 pub async fn watch(engine: Engine) {
-    let (mut seen, mut wait) = (Seen::default(), ASK_EVERY.0);
+    let mut seen = Seen::default();
+    let mut wait = ASK_EVERY.0;
     let mut away: Option<Instant> = None;
     loop {
         if why_not_ready(&engine.view).is_some() {
@@ -48,7 +50,7 @@ pub async fn watch(engine: Engine) {
                 wait = CHECK_EVERY;
             }
         }
-        crate::runtime::clock::pause(wait).await;
+        clock::pause(wait).await;
     }
 }
 
@@ -109,7 +111,8 @@ fn open(view: &BrokerView, meta: &MetadataState, seen: &Seen) -> (HashSet<RaftGr
 
 /// Asks the leaders once; returns the number of replicas that have not caught up.
 async fn count_lacking(engine: &Engine, seen: &mut Seen) -> usize {
-    let (view, meta) = (&engine.view, engine.view.metadata());
+    let view = &engine.view;
+    let meta = engine.view.metadata();
     let (open_now, _) = open(view, &meta, seen);
     let leads = |g: &RaftGroupId| view.leads(*g);
     seen.whole.extend(open_now.iter().copied().filter(leads));

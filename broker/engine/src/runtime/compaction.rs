@@ -1,9 +1,9 @@
 //! Runs the passes of compaction that the core plans, one at a time, on threads that may block.
 //! See [`weir_core::compaction`].
 
+use super::blocking::run_blocking;
 use crate::engine::Engine;
 use crate::error::Error;
-use crate::runtime::blocking::run_blocking;
 use futures::future::BoxFuture;
 use std::hash::RandomState;
 use std::time::Duration;
@@ -49,14 +49,17 @@ async fn run_pass(engine: &Engine, plan: PassPlan) -> Result<(), Error> {
     // Each `RandomState` is another key of SipHash.
     let mut pass = Pass::new(plan, weir_records::retain, RandomState::new());
     loop {
-        let (store, begun) = (engine.view.store(), Instant::now());
+        let store = engine.view.store();
+        let begun = Instant::now();
         let stepped = run_blocking(move || (pass.step(&*store), pass)).await;
         let step;
         (step, pass) = stepped.map_err(|error| match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
             Err(_) => Error::stopping(),
         })?;
-        let (counts, is_last, worked) = (step.counts, step.cleaned.is_some(), begun.elapsed());
+        let counts = step.counts;
+        let is_last = step.cleaned.is_some();
+        let worked = begun.elapsed();
         let first_index = engine.driver.update(move |node| node.rewrite(step)).await?;
         // A pass takes at most half of a processor.
         let bytes = counts.read_bytes + counts.written_bytes;

@@ -1,33 +1,38 @@
 //! Access to the core. A [`Driver`] is a cheap handle with one method for each request. The calling
 //! thread runs the core if it is idle (flat combining); otherwise the core's own thread does. A
 //! single message therefore crosses no thread, and many messages are handled in one turn.
+//!
+//! The core never waits for the disk: one thread writes and syncs rounds, taking all pending ones
+//! at once; another reads old entries for followers that are behind. Only a small round that needs
+//! no sync is written inline, and only if the store does not block. The process exits after a
+//! failed write or sync, so that nothing is acknowledged after it.
 
-mod core_loop;
-
-#[cfg(test)]
-pub(crate) use core_loop::Unthreaded;
-pub use core_loop::{PeerSender, start};
-
-use crate::error::Error;
+use super::exit::{EndOnPanic, fail_stop, too_old};
+use super::view::BrokerView;
+use crate::error::{Error, ErrorKind};
 use crate::memory::Reservation;
+use crate::metrics::Metrics;
 use crate::quota::core_time::Turn;
-use crate::runtime::exit::fail_stop;
-use core_loop::CoreLoop;
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, TryLockError};
 use std::task::{Context, Poll};
-use std::thread::Thread;
+use std::thread::{JoinHandle, Thread};
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use weir_core::batch::BatchHeader;
-use weir_core::effects::{DiskSpace, Fetch, PeerMessage};
+use weir_core::effects::{DiskSpace, Effects, Fetch, PeerMessage, Refusal, Reply, Round};
 use weir_core::entry::Control;
 use weir_core::eraftpb::Entry;
-use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::ids::{BrokerId, RaftGroupId, Ticket};
 use weir_core::machine::coordinator::requests::{GroupOutcome, GroupRequest};
-use weir_core::machine::metadata::command::Command;
+use weir_core::machine::metadata::command::{Answer, Command};
 use weir_core::node::Node;
-use weir_core::storage::StoreError;
+use weir_core::node::incarnation::Startup;
+use weir_core::replica::Replica;
+use weir_core::storage::{Store, StoreError, WriteOp};
 
 /// A batch to append to a partition.
 pub struct Append {
@@ -117,7 +122,7 @@ impl<T> Future for Promise<T> {
     }
 }
 
-type AnswerTo<T> = oneshot::Sender<Result<T, Error>>;
+type ReplyTo<T> = oneshot::Sender<Result<T, Error>>;
 
 /// Input of the core.
 enum Event {
@@ -126,11 +131,11 @@ enum Event {
     /// The connection from a peer broke.
     LostContact(BrokerId),
     Append(Append),
-    Control(Leadership, Control, AnswerTo<()>),
-    DeleteRecords(RaftGroupId, u64, AnswerTo<()>),
-    Command(Box<Command>, AnswerTo<Applied>),
+    Control(Leadership, Control, ReplyTo<()>),
+    DeleteRecords(RaftGroupId, u64, ReplyTo<()>),
+    Command(Box<Command>, ReplyTo<Applied>),
     /// A coordinator, and a request with the full name of its consumer group and with its turn.
-    Coordinate(RaftGroupId, Box<(String, GroupRequest, Option<Turn>)>, AnswerTo<GroupOutcome>),
+    Coordinate(RaftGroupId, Box<(String, GroupRequest, Option<Turn>)>, ReplyTo<GroupOutcome>),
     /// All rounds up to this one are written.
     Written(u64),
     /// All rounds up to this one are synced.
@@ -159,8 +164,8 @@ struct Inbox {
 
 #[derive(Default)]
 struct Mailbox {
-    inbox: Mutex<Inbox>,
-    /// `None` before the core starts and after it has ended
+    inbox: parking_lot::Mutex<Inbox>,
+    /// `None` before the core starts and after it has ended; poisoned if it has panicked
     core: Mutex<Option<CoreLoop>>,
     thread: OnceLock<Thread>,
 }
@@ -215,7 +220,7 @@ impl Driver {
         &self,
         call: impl FnOnce(&mut Node) -> T + Send + 'static,
     ) -> Promise<T> {
-        let call = |to: AnswerTo<T>| move |node: &mut Node| drop(to.send(Ok(call(node))));
+        let call = |to: ReplyTo<T>| move |node: &mut Node| drop(to.send(Ok(call(node))));
         self.request(|to| Event::Inspect(Box::new(call(to))))
     }
 
@@ -269,14 +274,14 @@ impl Driver {
         }
     }
 
-    fn request<T>(&self, event: impl FnOnce(AnswerTo<T>) -> Event) -> Promise<T> {
+    fn request<T>(&self, event: impl FnOnce(ReplyTo<T>) -> Event) -> Promise<T> {
         let (to, outcome) = oneshot::channel();
         self.send([event(to)]);
         Promise(outcome)
     }
 
-    fn inbox(&self) -> MutexGuard<'_, Inbox> {
-        self.0.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+    fn inbox(&self) -> parking_lot::MutexGuard<'_, Inbox> {
+        self.0.inbox.lock()
     }
 
     /// Adds events. Returns the number of pending events, or 0 if the core has ended.
@@ -330,10 +335,441 @@ impl Driver {
     }
 }
 
+/// Limit of events handled in one turn.
+const TURN_EVENTS_MAX: usize = 4_096;
+/// Limit of a round that is written inline, in bytes.
+const ROUND_BYTES_MAX: usize = 64 << 10;
+
+/// Sends messages to peers.
+pub trait PeerSender: Send + 'static {
+    /// Queues messages for other brokers, and drops those that do not fit, as a network may do.
+    fn send(&mut self, effects: &mut Effects);
+}
+
+/// A request without an answer.
+enum PendingRequest {
+    Append(RaftGroupId, AckTo, Permit),
+    Control(RaftGroupId, ReplyTo<()>),
+    Command(ReplyTo<Applied>),
+    Coordinate(RaftGroupId, ReplyTo<GroupOutcome>),
+}
+
+/// The core with its connections.
+struct CoreLoop {
+    node: Node,
+    store: Arc<dyn Store>,
+    view: Arc<BrokerView>,
+    metrics: Arc<Metrics>,
+    peers: Box<dyn PeerSender>,
+    disk: Disk,
+    waiting: HashMap<Ticket, PendingRequest>,
+    last_ticket: u64,
+    stop: Option<oneshot::Sender<()>>,
+}
+
+/// Runs the core on its own thread and on those of its callers, until [`Driver::stop`].
+pub fn start(
+    driver: &Driver,
+    node: Node,
+    store: Arc<dyn Store>,
+    view: Arc<BrokerView>,
+    metrics: Arc<Metrics>,
+    peers: impl PeerSender,
+) -> std::io::Result<()> {
+    let thread = |name: &str| std::thread::Builder::new().name(name.into());
+    let to = store.clone();
+    let counted = metrics.clone();
+    let (to_write, to_read) = install(driver, node, store.clone(), view, metrics, peers);
+    let reader = driver.clone();
+    thread("weir-reader").spawn(move || run_reader(&*store, &to_read, &reader))?;
+    let writer = driver.clone();
+    let disk_thread =
+        thread("weir-disk").spawn(move || run_disk(&*to, &to_write, &writer, &counted))?;
+    let driver = driver.clone();
+    let (ready, is_ready) = channel::<()>();
+    thread("weir-node").spawn(move || {
+        let _ = driver.0.thread.set(std::thread::current());
+        drop(ready);
+        run(&driver, disk_thread);
+    })?;
+    let _ = is_ready.recv(); // the thread can be woken from now on
+    Ok(())
+}
+
+/// Passes the core to the driver. Returns the rounds to write and the entries to read.
+fn install(
+    driver: &Driver,
+    node: Node,
+    store: Arc<dyn Store>,
+    view: Arc<BrokerView>,
+    metrics: Arc<Metrics>,
+    peers: impl PeerSender,
+) -> (Receiver<Round>, Receiver<Fetch>) {
+    let (rounds, to_write) = channel();
+    let (reads, to_read) = channel();
+    let disk = Disk { rounds, reads, handed: 0, synced: 0 };
+    let peers = Box::new(peers);
+    let waiting = HashMap::new();
+    let core =
+        CoreLoop { node, store, view, metrics, peers, disk, waiting, last_ticket: 0, stop: None };
+    *driver.0.core.lock().unwrap_or_else(PoisonError::into_inner) = Some(core);
+    (to_write, to_read)
+}
+
+/// Main loop of the core's own thread.
+fn run(driver: &Driver, disk_thread: JoinHandle<()>) {
+    let _end = EndOnPanic("the core's thread");
+    let ended = loop {
+        let mut place = driver.0.core.lock().unwrap_or_else(|_| fail_stop("the core panicked"));
+        let Some(core) = place.as_mut() else { return };
+        core.turn(driver);
+        if core.stop.is_some() {
+            break place.take();
+        }
+        let pause_ms = core.node.next_tick_ms().saturating_sub(core.view.now().mono_ms);
+        drop(place);
+        if driver.inbox().events.is_empty() {
+            // at least 1 ms, so that other threads can take the lock
+            std::thread::park_timeout(Duration::from_millis(pause_ms.max(1)));
+        }
+    };
+    let inbox =
+        std::mem::replace(&mut *driver.inbox(), Inbox { ended: true, ..Default::default() });
+    drop(inbox); // callers waiting for an answer see that none will come
+    if let Some(core) = ended {
+        core.end(disk_thread);
+    }
+}
+
+impl CoreLoop {
+    /// Handles all pending events in one round, advances time, and executes the effects.
+    fn turn(&mut self, driver: &Driver) {
+        if self.stop.is_some() {
+            return driver.wake();
+        }
+        let _end = EndOnPanic("the core");
+        let now = self.view.now();
+        self.node.set_now(now);
+        for _ in 0..TURN_EVENTS_MAX {
+            let Some(event) = driver.inbox().events.pop_front() else { break };
+            self.last_ticket += 1;
+            self.handle(event, Ticket(self.last_ticket));
+            if self.stop.is_some() {
+                driver.wake();
+                break;
+            }
+        }
+        // after the events: if the previous turn was long, peers that sent messages meanwhile were
+        // not silent
+        self.node.tick(now);
+        // before a peer learns of it: see `peers::Link`
+        let takes_part = self.node.startup() == Startup::TakingPart;
+        let incarnation = if takes_part { self.node.incarnation().0 } else { 0 };
+        self.view.incarnation.store(incarnation, Ordering::Release);
+        // a round that was written inline has effects of its own
+        while self.execute_effects() {}
+        self.view.stalled_ms.store(self.node.stalled_for_ms(), Ordering::Relaxed);
+        self.view.clock_correction_ms.store(self.node.clock_correction_ms(), Ordering::Relaxed);
+    }
+
+    /// Writes checkpoints, then ends the disk threads.
+    fn end(mut self, disk_thread: JoinHandle<()>) {
+        self.node.checkpoint_all();
+        if let Some(round) = self.node.take_effects().round {
+            let _ = self.disk.rounds.send(round);
+        }
+        drop(self.disk);
+        let _ = disk_thread.join();
+        if let Some(stopped) = self.stop {
+            let _ = stopped.send(());
+        }
+    }
+
+    fn handle(&mut self, event: Event, ticket: Ticket) {
+        let node = &mut self.node;
+        match event {
+            Event::Peer(from, messages) => messages.into_iter().for_each(|m| node.peer(from, m)),
+            Event::LostContact(with) => node.lost_contact(with),
+            Event::Append(Append { group, data, header, to, permit }) => {
+                self.waiting.insert(ticket, PendingRequest::Append(group, to, permit));
+                node.publish(ticket, group, data, &header);
+            }
+            Event::Control(at, record, to) => {
+                if node.group(at.group).is_none_or(|g| g.term() != at.term) {
+                    return drop(to.send(Err(self.view.not_leader(at.group))));
+                }
+                self.waiting.insert(ticket, PendingRequest::Control(at.group, to));
+                node.control(ticket, at.group, &record);
+            }
+            Event::DeleteRecords(group, offset, to) => {
+                self.waiting.insert(ticket, PendingRequest::Control(group, to));
+                node.delete_records(ticket, group, offset);
+            }
+            Event::Command(command, to) => {
+                self.waiting.insert(ticket, PendingRequest::Command(to));
+                node.command(ticket, &command);
+            }
+            Event::Coordinate(at, request, to) => {
+                let (group, request, turn) = *request;
+                self.waiting.insert(ticket, PendingRequest::Coordinate(at, to));
+                match turn {
+                    Some(turn) => turn.run(|| node.coordinate(ticket, at, &group, request)),
+                    None => node.coordinate(ticket, at, &group, request),
+                }
+            }
+            Event::Written(round) => node.written(round),
+            Event::Synced(round) => {
+                self.disk.synced = round;
+                node.synced(round);
+            }
+            Event::Fetched(fetch, read) => node.fetched(fetch, read),
+            Event::Damage(group, error) => node.found_damage(group, error),
+            Event::DiskSpace(space, bytes_max, stored) => node.set_disk(space, bytes_max, stored),
+            Event::Resign => node.resign(),
+            Event::Transfer(group, to) => node.transfer_leadership(group, to),
+            Event::Inspect(read) => read(node),
+            Event::Stop(stopped) => self.stop = Some(stopped),
+        }
+    }
+
+    /// Executes the core's effects. Returns true if a round was written inline.
+    fn execute_effects(&mut self) -> bool {
+        let mut effects = self.node.take_effects();
+        if let Some(unsupported) = effects.fatal {
+            too_old(unsupported);
+        }
+        let mut written = None;
+        if let Some(round) = effects.round.take() {
+            if self.try_write_inline(&round) {
+                written = Some(round.id);
+            } else {
+                self.disk.handed = round.id;
+                let _ = self.disk.rounds.send(round);
+            }
+        }
+        for fetch in effects.fetches.drain(..) {
+            let _ = self.disk.reads.send(fetch);
+        }
+        for damage in effects.damage.drain(..) {
+            self.metrics.damaged(&damage);
+        }
+        for alarm in effects.alarms.drain(..) {
+            self.metrics.alarm(&alarm);
+            tracing::error!("{alarm}");
+        }
+        if effects.startup.is_some() || effects.rolled_back.is_some() {
+            self.view.set_startup(effects.startup, effects.rolled_back.take());
+        }
+        for (group, limit) in effects.paces.drain(..) {
+            tracing::info!(%group, bytes_per_second = limit, "changed the publish rate limit");
+            self.view.set_pace(group, limit, self.view.now().mono_ms);
+        }
+        for group in effects.opened.drain(..) {
+            self.view.set_partition(group, self.node.group(group).map(|g| g.log().tail().clone()));
+        }
+        for (group, offset) in effects.advanced.drain(..) {
+            self.view.advanced(group, offset);
+        }
+        for group in effects.leaders.drain(..) {
+            let leader = self.node.leader_of(group);
+            // another leader may have announced itself in a newer term
+            let own = self
+                .node
+                .group(group)
+                .filter(|_| leader.is_some_and(|(_, b)| b == self.view.broker));
+            let serving = own.filter(|g| g.serves()).map(Replica::term);
+            tracing::debug!(%group, ?leader, ?serving, "leader");
+            self.view.set_leader(group, leader, serving);
+        }
+        if effects.metadata.take().is_some() {
+            self.publish_metadata();
+        }
+        self.peers.send(&mut effects);
+        for (ticket, reply) in effects.replies {
+            if let Some(waiting) = self.waiting.remove(&ticket) {
+                self.respond(waiting, reply);
+            }
+        }
+        let Some(round) = written else { return false };
+        self.node.written(round);
+        self.node.synced(round);
+        true
+    }
+
+    fn publish_metadata(&self) {
+        let node = &self.node;
+        let metadata = self.node.metadata().clone();
+        self.view.set_metadata(metadata, node.has_outdated_metadata(), node.has_current_metadata());
+    }
+
+    /// Answers a request. The caller may have stopped waiting.
+    fn respond(&self, waiting: PendingRequest, reply: Reply) {
+        match waiting {
+            PendingRequest::Append(group, to, permit) => {
+                drop(permit); // before the answer, after which the publisher sends more
+                to.send(match reply {
+                    Reply::Published { base_offset, append_time_ms } => {
+                        Ok(Committed { base_offset, append_time_ms })
+                    }
+                    other => Err(self.refusal(Some(group), other)),
+                });
+            }
+            PendingRequest::Control(group, to) => drop(to.send(match reply {
+                Reply::Done => Ok(()),
+                other => Err(self.refusal(Some(group), other)),
+            })),
+            PendingRequest::Coordinate(group, to) => drop(to.send(match reply {
+                Reply::Group(outcome) => Ok(*outcome),
+                other => Err(self.refusal(Some(group), other)),
+            })),
+            PendingRequest::Command(to) => drop(to.send(match reply {
+                Reply::Metadata(Ok(answer)) => {
+                    let number = match answer {
+                        Answer::Done => 0,
+                        Answer::Broker(id) | Answer::Producers(id) => id,
+                    };
+                    Ok(Applied { number, version: self.view.metadata().version })
+                }
+                Reply::Metadata(Err(error)) => Err(error.into()),
+                other => Err(self.refusal(None, other)),
+            })),
+        }
+    }
+
+    /// Error for a reply other than the expected one. It names the leader of `group`.
+    fn refusal(&self, group: Option<RaftGroupId>, reply: Reply) -> Error {
+        match (reply, group) {
+            (Reply::Refused(Refusal::NotLeader | Refusal::UnknownGroup), Some(group)) => {
+                self.view.not_leader(group)
+            }
+            (Reply::Refused(refusal), _) => refusal.into(),
+            (other, _) => {
+                Error::new(ErrorKind::UnexpectedReply, format!("unexpected reply {other:?}"))
+            }
+        }
+    }
+
+    /// Writes a round inline if it needs no sync, is small, no other round is pending, and the
+    /// store does not block. Returns true if it was written.
+    fn try_write_inline(&self, round: &Round) -> bool {
+        let bytes = |op: &WriteOp| match op {
+            WriteOp::Append { entries, .. } => entries.iter().map(|e| e.data.len()).sum(),
+            _ => 0,
+        };
+        let apart = self.disk.handed == self.disk.synced;
+        if round.sync || !apart || round.ops.iter().map(bytes).sum::<usize>() > ROUND_BYTES_MAX {
+            return false;
+        }
+        self.store
+            .try_write(&round.ops)
+            .unwrap_or_else(|error| fail_stop(&format!("a write failed: {error}")))
+    }
+}
+
+/// Channels to the threads that access the disk.
+struct Disk {
+    rounds: Sender<Round>,
+    reads: Sender<Fetch>,
+    /// the newest round sent to the disk thread, and the newest that it has synced
+    handed: u64,
+    synced: u64,
+}
+
+fn run_disk(store: &dyn Store, rounds: &Receiver<Round>, driver: &Driver, metrics: &Metrics) {
+    let _end = EndOnPanic("the disk's thread");
+    while let Ok(first) = rounds.recv() {
+        write(first, store, rounds, driver, metrics);
+    }
+}
+
+/// Writes a round together with those that wait behind it, and syncs them if one needs it.
+fn write(
+    first: Round,
+    store: &dyn Store,
+    rounds: &Receiver<Round>,
+    driver: &Driver,
+    metrics: &Metrics,
+) {
+    let mut last = first.id;
+    let mut sync = first.sync;
+    let mut ack_on_write = first.ack_on_write;
+    let mut ops = first.ops;
+    for next in rounds.try_iter().take(64) {
+        last = next.id;
+        sync |= next.sync;
+        ack_on_write |= next.ack_on_write;
+        ops.extend(next.ops);
+    }
+    let started = Instant::now();
+    if let Err(error) = store.write(&ops) {
+        fail_stop(&format!("a write failed: {error}"));
+    }
+    if sync && ack_on_write {
+        driver.send_and_wake(Event::Written(last)); // the core continues during the sync
+    }
+    if sync {
+        if let Err(error) = store.sync() {
+            fail_stop(&format!("a sync failed: {error}"));
+        }
+        metrics.sync_seconds.observe(started.elapsed().as_secs_f64());
+    }
+    driver.send([Event::Synced(last)]);
+}
+
+fn run_reader(store: &dyn Store, reads: &Receiver<Fetch>, driver: &Driver) {
+    let _end = EndOnPanic("the reader's thread");
+    while let Ok(fetch) = reads.recv() {
+        read(fetch, store, driver);
+    }
+}
+
+fn read(fetch: Fetch, store: &dyn Store, driver: &Driver) {
+    let read = store.entries(fetch.group, fetch.low, fetch.high, fetch.bytes_max);
+    driver.send([Event::Fetched(fetch, read)]);
+}
+
+/// The core without threads, for simulations.
+#[cfg(test)]
+pub(crate) struct Unthreaded {
+    driver: Driver,
+    store: Arc<dyn Store>,
+    metrics: Arc<Metrics>,
+    to_write: Receiver<Round>,
+    to_read: Receiver<Fetch>,
+}
+
+#[cfg(test)]
+impl Unthreaded {
+    /// Runs the core on the threads of its callers. It advances with [`Self::turn`].
+    pub(crate) fn start(
+        driver: &Driver,
+        node: Node,
+        store: Arc<dyn Store>,
+        view: Arc<BrokerView>,
+        metrics: Arc<Metrics>,
+        peers: impl PeerSender,
+    ) -> Self {
+        let (to_write, to_read) =
+            install(driver, node, store.clone(), view, metrics.clone(), peers);
+        Self { driver: driver.clone(), store, metrics, to_write, to_read }
+    }
+
+    /// Executes what would be done by the threads of a broker.
+    pub(crate) fn turn(&self) {
+        while let Ok(round) = self.to_write.try_recv() {
+            write(round, &*self.store, &self.to_write, &self.driver, &self.metrics);
+        }
+        while let Ok(fetch) = self.to_read.try_recv() {
+            read(fetch, &*self.store, &self.driver);
+        }
+        let mut core = self.driver.0.core.lock().unwrap_or_else(PoisonError::into_inner);
+        core.as_mut().expect("it is never stopped").turn(&self.driver);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::ErrorKind;
     use crate::testing;
     use weir_records::{self as records, Record};
 

@@ -1,7 +1,7 @@
 //! Readiness. A broker is ready if it commits, and if it has caught up since its start
 //! (`catch_up.rs`).
 
-use crate::runtime::view::BrokerView;
+use super::view::BrokerView;
 use std::sync::atomic::Ordering;
 use weir_core::ids::RaftGroupId;
 use weir_core::node::incarnation::Startup;

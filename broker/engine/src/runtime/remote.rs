@@ -1,8 +1,8 @@
 //! Requests of the engine to other brokers.
 
+use super::driver::Applied;
 use crate::error::Error;
 use crate::quota::Demand;
-use crate::runtime::driver::Applied;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;

@@ -1,12 +1,12 @@
 //! State that the core publishes for the rest of the broker: metadata, leaders, and the tails and
 //! high watermarks of partitions.
 
+use super::blocking::run_blocking;
+use super::clock::Clock;
 use crate::error::{Error, ErrorKind};
 use crate::memory::budget::WINDOW_BYTES;
 use crate::memory::{Pool, Rule};
 use crate::read::emptied::EmptiedRuns;
-use crate::runtime::blocking::run_blocking;
-use crate::runtime::clock::Clock;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -335,7 +335,8 @@ impl BrokerView {
     pub fn partition(&self, group: RaftGroupId) -> Option<PartitionReader> {
         let partitions = self.partitions.read();
         let slot = partitions.get(&group)?;
-        let (tail, progress) = (slot.tail.clone(), slot.progress.subscribe());
+        let tail = slot.tail.clone();
+        let progress = slot.progress.subscribe();
         Some(PartitionReader {
             group,
             tail,

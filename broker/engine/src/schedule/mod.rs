@@ -342,8 +342,8 @@ impl Scheduler {
             return Ok(());
         }
         let why = "another principal has scheduled the message";
-        let request = (Action::Manage, Resource::Topic(&self.target.topic));
-        self.engine.access.record((by, Some(caller)), request, true, why);
+        let on = Resource::Topic(&self.target.topic);
+        self.engine.access.record(by, Some(caller), Action::Manage, on, true, why);
         let text = format!("{why}; to cancel it, {by} needs Manage on topic {}", self.target.topic);
         Err(Error::new(ErrorKind::Denied, text))
     }

@@ -4,6 +4,7 @@
 //! partition, and while the coordinator does not answer.
 
 use crate::engine::Engine;
+use crate::runtime::clock;
 use crate::runtime::driver::Leadership;
 use crate::runtime::remote::GroupPositions;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -30,7 +31,7 @@ impl Engine {
     /// Lets the cursors in the partitions led here follow their adopted groups. Never returns.
     pub async fn follow_adopted_groups(self) {
         loop {
-            crate::runtime::clock::pause(INTERVAL).await;
+            clock::pause(INTERVAL).await;
             let adopted = self.adopted_here();
             let mut members = HashMap::new();
             if !adopted.is_empty() {

@@ -119,18 +119,8 @@ impl Subscriptions {
         &self,
         place: &Permitted,
         name: &str,
-        limits: (u64, Duration),
-        answers: &Answers,
-    ) -> Result<Pulled, Error> {
-        self.pull_leased(place, name, limits, PullLease::default(), answers).await
-    }
-
-    /// As [`Self::pull`], with other leases than the default ones.
-    pub async fn pull_leased(
-        &self,
-        place: &Permitted,
-        name: &str,
-        (max, wait): (u64, Duration),
+        max: u64,
+        wait: Duration,
         lease: PullLease,
         answers: &Answers,
     ) -> Result<Pulled, Error> {

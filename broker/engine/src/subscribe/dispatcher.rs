@@ -18,7 +18,6 @@ mod scope;
 mod settle;
 mod unreadable;
 
-pub use super::response::owned;
 pub use command::{AckOutcome, PullLease, Pulled, Release, ToPublish, Update};
 pub(crate) use command::{ConsumerCommand, Probe, Running, SeekTo};
 pub use read_ahead::priority;
@@ -685,19 +684,13 @@ mod tests {
     /// Messages of a pull call, with the numbers of their deliveries.
     async fn pull(
         name: &str,
-        (subscriptions, partition): (&Subscriptions, &Permitted),
+        subscriptions: &Subscriptions,
+        partition: &Permitted,
         wait: Duration,
     ) -> Result<Vec<(u64, u32)>, Error> {
-        let pull = |reply| ConsumerCommand::Pull {
-            name: name.into(),
-            caller: Box::new(partition.1.clone()),
-            max: 10,
-            wait,
-            lease: PullLease::default(),
-            answers: subscriptions.engine.budget.answers(Default::default()),
-            reply,
-        };
-        let (messages, held) = subscriptions.call_dispatcher(partition, pull).await?;
+        let answers = subscriptions.engine.budget.answers(Default::default());
+        let pull = subscriptions.pull(partition, name, 10, wait, PullLease::default(), &answers);
+        let (messages, held) = pull.await?;
         held.into_iter().for_each(|(_, release)| release.cancel());
         Ok(messages.iter().map(|message| (message.offset, message.delivery_attempt)).collect())
     }
@@ -723,49 +716,41 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn the_number_of_consumers_of_a_partition_is_limited() {
         let (subscriptions, partition) = subscribed(3_600_000).await;
-        let at = (&subscriptions, &partition);
         let names: Vec<String> = (0..CONSUMERS_MAX).map(|name| name.to_string()).collect();
-        let pulls = names.iter().map(|name| pull(name, at, Duration::ZERO));
+        let pull = |name, wait| pull(name, &subscriptions, &partition, wait);
+        let pulls = names.iter().map(|name| pull(name, Duration::ZERO));
         assert!(futures::future::join_all(pulls).await.iter().all(Result::is_ok));
-        let refused = pull("other", at, Duration::ZERO).await.unwrap_err();
+        let refused = pull("other", Duration::ZERO).await.unwrap_err();
         assert_eq!(refused.kind, ErrorKind::Overloaded);
-        assert!(pull("0", at, Duration::ZERO).await.is_ok());
+        assert!(pull("0", Duration::ZERO).await.is_ok());
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_message_is_leased_while_its_result_waits_for_memory() {
         let (subscriptions, partition) = subscribed(100).await;
-        let at = (&subscriptions, &partition);
+        let pull = |name, wait| pull(name, &subscriptions, &partition, wait);
         subscriptions.engine.publish_value("a").await;
         let wait = Duration::from_secs(120);
-        assert_eq!(pull("m", at, wait).await.unwrap(), [(0, 1)]);
+        assert_eq!(pull("m", wait).await.unwrap(), [(0, 1)]);
         // until the lease is extended before it expires
         loop {
             let extend = Settlement::Extend { deadline_ms: 3_600_000 }.of([OffsetRange::one(0)]);
             subscriptions.settle_ranges(&partition, extend).await.unwrap();
-            if pull("m", at, Duration::from_secs(1)).await.unwrap().is_empty() {
+            if pull("m", Duration::from_secs(1)).await.unwrap().is_empty() {
                 break;
             }
         }
         subscriptions.engine.publish_value("b").await;
         let publishers = subscriptions.engine.budget.publishes.take(usize::MAX).await;
         let (caller, place) = (subscriptions.clone(), partition.clone());
+        let what = ToPublish::Result { to: "default/t".into(), records: vec![Record::default()] };
         let published = tokio::spawn(async move {
-            let result = |reply| ConsumerCommand::AcknowledgeWithPublish {
-                session: Session::default(),
-                offset: 0,
-                what: ToPublish::Result {
-                    to: "default/t".into(),
-                    records: vec![Record::default()],
-                },
-                reply,
-            };
-            caller.call_dispatcher(&place, result).await
+            caller.acknowledge_with_publish(&Session::default(), &place, 0, what).await
         });
         // the lease of the other message expires again and again
         let mut deliveries = 0;
         while deliveries < 60 {
-            for (offset, delivery) in pull("m", at, wait).await.unwrap() {
+            for (offset, delivery) in pull("m", wait).await.unwrap() {
                 assert_eq!(offset, 1, "the lease ended before the result was published");
                 deliveries = delivery;
             }

@@ -122,7 +122,8 @@ impl Filter {
                 format!("unknown variable `{unknown}`; available are {}", KNOWN.join(", "));
             return Err(wrong(column as isize, &message));
         }
-        let (key, headers) = (asked.has_variable("key"), asked.has_variable("headers"));
+        let key = asked.has_variable("key");
+        let headers = asked.has_variable("headers");
         let patterns = checked.patterns.into();
         let env = Arc::new(env);
         let context = Context::with_env(env.clone());

@@ -21,7 +21,7 @@ pub use dispatcher::{PullLease, Settle, SettleRange, Settlement};
 pub(crate) use positions::cursor;
 
 use crate::auth::access::{Caller, Needs};
-use crate::engine::{Engine, Found, check_id};
+use crate::engine::{Engine, Found, Recreated};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
 use dispatcher::{ConsumerCommand, Dispatcher, Resolved, Running};
@@ -169,11 +169,10 @@ impl Subscriptions {
         let found = self.find(&meta, subscription)?;
         let name = found.name.clone();
         let rule = "the new one has its own position and redelivers messages of the earlier one";
-        check_id(
-            ("subscription", &name),
+        Recreated { kind: ErrorKind::SubscriptionRecreated, noun: "subscription", rule }.check(
+            &name,
             found.id,
             *subscription_id,
-            (ErrorKind::SubscriptionRecreated, rule),
         )?;
         let topic = match topic.as_str() {
             "" if pattern::is_pattern(&found.spec.topic) => {

@@ -136,33 +136,22 @@ pub struct Outlet {
     gate: Option<ReadGate>,
 }
 
-/// Reasons why a response was not sent.
-pub enum Unsent {
-    /// The queue or the budget is full, or the consumer waits for its quota.
-    Full,
-    /// The receiving end is closed.
-    Closed,
-}
-
 /// Creates both ends of a stream; `answers` is the budget for its responses.
 pub fn open(answers: Answers) -> (Outlet, Inlet) {
     let (to, receiver) = mpsc::channel(UNTAKEN_MAX);
-    let (progress, untaken) = Default::default();
-    (
-        Outlet {
-            to,
-            answers,
-            progress,
-            untaken,
-            bytes: 0,
-            sent: 0,
-            still_since: None,
-            closed_since: None,
-            announces: true,
-            gate: None,
-        },
-        Inlet(receiver),
-    )
+    let outlet = Outlet {
+        to,
+        answers,
+        progress: Arc::default(),
+        untaken: VecDeque::new(),
+        bytes: 0,
+        sent: 0,
+        still_since: None,
+        closed_since: None,
+        announces: true,
+        gate: None,
+    };
+    (outlet, Inlet(receiver))
 }
 
 impl Outlet {
@@ -183,23 +172,21 @@ impl Outlet {
         self.progress = Arc::new(Progress { wake, ..Default::default() });
     }
 
-    /// Sends a response that contains the messages of `ranges`.
-    pub fn send(&mut self, response: Response, ranges: &[OffsetRange]) -> Result<(), Unsent> {
+    /// Sends a response that contains the messages of `ranges`. Returns false if the queue or the
+    /// budget is full, the consumer waits for its quota, or the receiving end is closed.
+    pub fn send(&mut self, response: Response, ranges: &[OffsetRange]) -> bool {
         if ranges.is_empty() && !self.announces {
-            return Ok(());
+            return true;
         }
         self.forget_taken();
-        let place = self.to.try_reserve().map_err(|e| match e {
-            mpsc::error::TrySendError::Full(()) => Unsent::Full,
-            mpsc::error::TrySendError::Closed(()) => Unsent::Closed,
-        })?;
+        let Ok(place) = self.to.try_reserve() else { return false };
         let bytes = response.bytes_max();
         if !self.untaken.is_empty() && self.bytes + bytes > self.queue_bytes_max() {
-            return Err(Unsent::Full);
+            return false;
         }
-        let held = self.answers.try_take(bytes).ok_or(Unsent::Full)?;
+        let Some(held) = self.answers.try_take(bytes) else { return false };
         if self.gate.as_mut().is_some_and(|gate| !gate.try_pass(bytes, &self.progress.wake)) {
-            return Err(Unsent::Full);
+            return false;
         }
         let pieces = self.progress.pieces.load(Ordering::Relaxed);
         self.still_since.get_or_insert_with(|| (Instant::now(), pieces));
@@ -207,7 +194,7 @@ impl Outlet {
         self.sent += 1;
         self.bytes += bytes;
         place.send(Ok(Sent { response, held, progress: self.progress.clone() }));
-        Ok(())
+        true
     }
 
     /// Ends the stream with an error.
@@ -306,7 +293,7 @@ mod tests {
         let (mut outlet, mut inlet) = open(budget.answers(Default::default()));
         let one = |at: u64| [OffsetRange::one(at)];
         for at in 0..3 {
-            assert!(outlet.send(response(10), &one(at)).is_ok());
+            assert!(outlet.send(response(10), &one(at)));
         }
         assert!(inlet.recv().await.is_some());
         assert_eq!(
@@ -314,19 +301,16 @@ mod tests {
             [OffsetRange::one(1), OffsetRange::one(2)]
         );
         assert!(!outlet.is_full());
-        assert!(matches!(outlet.send(response(UNTAKEN_BYTES_MAX), &one(3)), Err(Unsent::Full)));
-        while outlet.send(response(10), &one(4)).is_ok() {}
+        assert!(!outlet.send(response(UNTAKEN_BYTES_MAX), &one(3)));
+        while outlet.send(response(10), &one(4)) {}
         assert!(outlet.is_full() && outlet.is_still(Duration::ZERO));
         while outlet.untaken().next().is_some() {
             inlet.recv().await;
         }
         assert!(!outlet.is_full() && !outlet.is_still(Duration::ZERO));
-        assert!(
-            outlet.send(response(UNTAKEN_BYTES_MAX), &one(9)).is_ok(),
-            "one response, however large"
-        );
+        assert!(outlet.send(response(UNTAKEN_BYTES_MAX), &one(9)), "one response, however large");
         drop(inlet);
-        assert!(matches!(outlet.send(response(1), &one(10)), Err(Unsent::Closed)));
+        assert!(!outlet.send(response(1), &one(10)));
         assert_eq!(
             outlet.untaken().collect::<Vec<_>>(),
             [OffsetRange::one(9)],
@@ -339,9 +323,9 @@ mod tests {
         let (outlet, mut inlet) = open(Budget::default().answers(Default::default()));
         let mut outlet = outlet.without_announcements();
         let announcement = Response::new(0, Content::PassedOver(Vec::new()));
-        assert!(outlet.send(announcement, &[]).is_ok());
+        assert!(outlet.send(announcement, &[]));
         assert!(!outlet.is_still(Duration::ZERO), "nothing is left in the queue");
-        assert!(outlet.send(response(10), &[OffsetRange::one(0)]).is_ok());
+        assert!(outlet.send(response(10), &[OffsetRange::one(0)]));
         let received = inlet.recv().await.unwrap().unwrap_or_else(|error| panic!("{error}"));
         assert!(matches!(received.response.content, Content::Messages(_)));
     }
@@ -351,7 +335,7 @@ mod tests {
         let budget = Budget::default();
         let free = || budget.answers(Default::default()).answer_bytes_max();
         let (before, (mut outlet, mut inlet)) = (free(), open(budget.answers(Default::default())));
-        assert!(outlet.send(response(1 << 20), &[OffsetRange::one(0)]).is_ok());
+        assert!(outlet.send(response(1 << 20), &[OffsetRange::one(0)]));
         let sent = inlet.recv().await;
         assert!(outlet.untaken().next().is_none() && free() < before);
         drop(sent);

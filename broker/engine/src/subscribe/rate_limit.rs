@@ -1,5 +1,5 @@
 //! Rate limits of subscriptions. All partitions of a subscription that this broker leads share one
-//! allowance. The declared rate is divided among brokers by the number of partitions they lead.
+//! limit. The declared rate is divided among brokers by the number of partitions they lead.
 
 use crate::runtime::view::BrokerView;
 use parking_lot::Mutex;
@@ -11,7 +11,7 @@ use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::SubscriptionSpec;
 use weir_core::rate::Bucket;
 
-struct Allowance {
+struct Buckets {
     begun: Instant,
     /// messages and bytes per second and burst for which the buckets were created
     made_for: (u64, u64, u64),
@@ -21,11 +21,11 @@ struct Allowance {
 
 /// Shared rate limit of one subscription on this broker.
 #[derive(Clone)]
-pub struct Throttle(Arc<Mutex<Allowance>>);
+pub struct Throttle(Arc<Mutex<Buckets>>);
 
 /// Rate limits of this broker, by subscription.
 #[derive(Clone, Default)]
-pub struct Throttles(Arc<Mutex<HashMap<SubscriptionId, Weak<Mutex<Allowance>>>>>);
+pub struct Throttles(Arc<Mutex<HashMap<SubscriptionId, Weak<Mutex<Buckets>>>>>);
 
 impl Throttles {
     /// Returns the rate limit that all partitions of a subscription share.
@@ -35,7 +35,7 @@ impl Throttles {
         if let Some(found) = all.get(&subscription).and_then(Weak::upgrade) {
             return Throttle(found);
         }
-        let unlimited = Allowance {
+        let unlimited = Buckets {
             begun: Instant::now(),
             made_for: (0, 0, 0),
             messages: Bucket::new(0, 1, 0),
@@ -56,7 +56,8 @@ fn part(whole: u64, led: u64, of: u64) -> u64 {
 impl Throttle {
     /// Updates the limits after a change of the spec or of the partitions led here.
     pub fn adjust(&self, spec: &SubscriptionSpec, meta: &Metadata, view: &BrokerView) {
-        let (mut led, mut of) = (0, 0);
+        let mut led = 0;
+        let mut of = 0;
         let limited =
             spec.messages_per_second > 0 || spec.bytes_per_second > 0 || spec.burst_messages > 0;
         // every dispatcher calls this often, and it visits all topics of the subscription
@@ -72,24 +73,24 @@ impl Throttle {
         } else {
             part(spec.burst_messages, led, of)
         };
-        let mut allowance = self.0.lock();
-        if allowance.made_for != (messages, bytes, burst) {
-            allowance.made_for = (messages, bytes, burst);
-            let now_ms = allowance.begun.elapsed().as_millis() as u64;
-            allowance.messages = Bucket::new(messages, burst, now_ms);
-            allowance.bytes = Bucket::new(bytes, bytes / 10, now_ms);
+        let mut buckets = self.0.lock();
+        if buckets.made_for != (messages, bytes, burst) {
+            buckets.made_for = (messages, bytes, burst);
+            let now_ms = buckets.begun.elapsed().as_millis() as u64;
+            buckets.messages = Bucket::new(messages, burst, now_ms);
+            buckets.bytes = Bucket::new(bytes, bytes / 10, now_ms);
             // a change of leaders must not permit another burst
-            allowance.messages.take(burst.max(1));
-            allowance.bytes.take((bytes / 10).max(1));
+            buckets.messages.take(burst.max(1));
+            buckets.bytes.take((bytes / 10).max(1));
         }
     }
 
     /// Number of messages that may be delivered now.
     pub fn available(&self) -> usize {
-        let mut allowance = self.0.lock();
-        let now_ms = allowance.begun.elapsed().as_millis() as u64;
-        let messages = allowance.messages.available(now_ms);
-        if allowance.bytes.available(now_ms) == 0 {
+        let mut buckets = self.0.lock();
+        let now_ms = buckets.begun.elapsed().as_millis() as u64;
+        let messages = buckets.messages.available(now_ms);
+        if buckets.bytes.available(now_ms) == 0 {
             0
         } else {
             messages.min(usize::MAX as u64) as usize
@@ -98,15 +99,15 @@ impl Throttle {
 
     /// Deducts delivered messages.
     pub fn take(&self, messages: u64, bytes: u64) {
-        let mut allowance = self.0.lock();
-        allowance.messages.take(messages);
-        allowance.bytes.take(bytes);
+        let mut buckets = self.0.lock();
+        buckets.messages.take(messages);
+        buckets.bytes.take(bytes);
     }
 
     /// Time until something may be delivered again, 1 to 1,000 ms.
     pub fn wait_ms(&self) -> u64 {
-        let allowance = self.0.lock();
-        let waits = [allowance.messages.wait_ms(), allowance.bytes.wait_ms()];
+        let buckets = self.0.lock();
+        let waits = [buckets.messages.wait_ms(), buckets.bytes.wait_ms()];
         waits.into_iter().flatten().max().unwrap_or(0).clamp(1, 1_000)
     }
 }

@@ -5,6 +5,7 @@ use super::Subscriptions;
 use super::dispatcher::{Resolved, has_limits};
 use crate::auth::access::Needs;
 use crate::engine::Engine;
+use crate::runtime::clock;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -45,14 +46,14 @@ impl Subscriptions {
             let texts = meta.subscriptions.values().map(|s| s.spec.filter.as_str());
             let texts = texts.filter(|text| !text.is_empty()).collect();
             self.filters.review(texts).await;
-            crate::runtime::clock::pause(REVIEW_INTERVAL).await;
+            clock::pause(REVIEW_INTERVAL).await;
         }
     }
 
     async fn keep_dispatchers(&self) {
         let Engine { view, access, .. } = &self.engine;
         loop {
-            crate::runtime::clock::pause(INTERVAL).await;
+            clock::pause(INTERVAL).await;
             let Ok(meta) = view.recent_metadata() else { continue };
             let mut starts = Vec::new();
             for found in meta.subscriptions.values().filter(|s| has_limits(&s.spec)) {
@@ -96,7 +97,7 @@ struct Expiry {
 impl Expiry {
     async fn run(mut self) {
         loop {
-            crate::runtime::clock::pause(INTERVAL).await;
+            clock::pause(INTERVAL).await;
             let Ok(meta) = self.engine.view.recent_metadata() else { continue };
             self.count_losses(&meta);
             self.record_uses(&meta, self.engine.view.stamp_ms()).await;
@@ -116,7 +117,8 @@ impl Expiry {
 
     /// Records the uses at this broker. The metadata leader starts the time of new subscriptions.
     async fn record_uses(&self, meta: &Metadata, at_ms: u64) {
-        let (used, is_controller) = (self.engine.consumer_counts.take_uses(), self.is_controller());
+        let used = self.engine.consumer_counts.take_uses();
+        let is_controller = self.is_controller();
         let needs_record = |s: &&Subscription| {
             let is_used = used.contains(&SubscriptionId(s.id)) || (s.used_ms == 0 && is_controller);
             s.spec.expire_after_ms > 0
@@ -126,19 +128,16 @@ impl Expiry {
         let all: Vec<&Subscription> = meta.subscriptions.values().filter(needs_record).collect();
         for part in all.chunks(USES_MAX) {
             let names = part.iter().map(|s| s.name.clone()).collect();
-            if self
-                .engine
-                .propose(CommandKind::RecordUse(RecordUse { names, at_ms }))
-                .await
-                .is_err()
-            {
+            let record = CommandKind::RecordUse(RecordUse { names, at_ms });
+            if self.engine.propose(record).await.is_err() {
                 part.iter().for_each(|s| self.engine.consumer_counts.add_use(SubscriptionId(s.id)));
             }
         }
     }
 
     async fn delete_due(&mut self, meta: &Metadata, at_ms: u64) {
-        let (before, view) = (std::mem::take(&mut self.due), self.engine.view.clone());
+        let before = std::mem::take(&mut self.due);
+        let view = self.engine.view.clone();
         let is_due = |s: &&Subscription| s.due_ms().is_some_and(|due_ms| due_ms <= at_ms);
         for found in meta.subscriptions.values().filter(is_due) {
             let groups = groups(meta, found);
@@ -152,7 +151,8 @@ impl Expiry {
                 known.filter(|_| is_available).map_or_else(Instant::now, |due| due.available_since);
             // the cursors are gone if the subscription was deleted a moment ago
             let backlog = self.backlog(found.id, groups).await.or(known.map(|due| due.backlog));
-            let (name, backlog) = (found.name.clone(), backlog.unwrap_or(0));
+            let name = found.name.clone();
+            let backlog = backlog.unwrap_or(0);
             self.due.insert(found.id, Due { name: name.clone(), available_since, backlog });
             let grace = Duration::from_millis(found.use_interval_ms()).clamp(GRACE_MIN, GRACE_MAX);
             if available_since.elapsed() >= grace && self.is_controller() {

@@ -4,8 +4,8 @@ use crate::GrpcContext;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 use weir_engine::auth::access::{Denial, Object};
-use weir_engine::auth::grants::Checked;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::facade::grants::Checked;
 use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_proto::v1;
 use weir_proto::v1::access_server::Access;
@@ -81,7 +81,7 @@ impl Access for GrpcContext {
         let principal = principal(&session, &request).or_status()?;
         let (action, on) =
             permission(&session, request.permission.unwrap_or_default()).or_status()?;
-        let checked = self.check_access(&session, principal, (action, on.resource())).await;
+        let checked = self.check_access(&session, principal, action, on.resource()).await;
         let Checked { grant, refusal } = checked.or_status()?;
         Ok(Response::new(v1::CheckAccessResponse {
             allowed: grant.is_some(),
@@ -99,7 +99,7 @@ impl Access for GrpcContext {
         let answers = self.budget().status(self.connection(&request));
         let (action, on) = permission(&session, request.into_inner()).or_status()?;
         let held = answers.take(ANSWER_BYTES_MAX).await;
-        let grants = self.broker.who_can(&session, (action, on.resource())).await.or_status()?;
+        let grants = self.broker.who_can(&session, action, on.resource()).await.or_status()?;
         let grants = grants.into_iter().map(|(of, rule)| v1::Grant { subject: of.into(), rule });
         let response = v1::WhoCanResponse { grants: grants.collect() };
         if PREFIX_BYTES + response.encoded_len() > ANSWER_BYTES_MAX {

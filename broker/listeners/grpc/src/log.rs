@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 use weir_engine::error::Error;
-use weir_engine::facade::fetch::{Fetched, Position};
+use weir_engine::facade::fetch::{FetchLimits, Fetched, Position};
 use weir_engine::memory::budget::Answers;
 use weir_engine::model::LogBatch;
 use weir_gateway::{Latest, LogRecord};
@@ -57,7 +57,7 @@ struct Follow {
     session: Session,
     answers: Answers,
     from: Position,
-    limits: (usize, Duration),
+    limits: FetchLimits,
 }
 
 impl Follow {
@@ -87,7 +87,8 @@ impl GrpcContext {
         let answers = self.answers(&request);
         let request = request.into_inner();
         let requested = Duration::from_millis(request.wait_ms.min(WAIT_MS_MAX).into());
-        let limits = (bounds::fetch_bytes(request.bytes_max)?, wait.unwrap_or(requested));
+        let bytes_max = bounds::fetch_bytes(request.bytes_max)?;
+        let limits = FetchLimits { bytes_max, wait: wait.unwrap_or(requested) };
         let from = position(&session, &request)?;
         Ok(Follow { context: self.clone(), session, answers, from, limits })
     }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use weir_engine::Broker;
 use weir_engine::auth::authenticate::Credential;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::facade::fetch::Position;
+use weir_engine::facade::fetch::{FetchLimits, Position};
 use weir_engine::memory::budget::Connection;
 use weir_engine::publish::Batch;
 use weir_net::{Accepted, Callers, Lifetime, Limits, Listener, Port, Socket, Transport};
@@ -51,7 +51,7 @@ async fn answer(
             let offset = rest.parse().map_err(|_| invalid())?;
             let from = Position { topic, topic_id, partition, offset };
             let answers = broker.budget().answers(connection.clone());
-            let limits = (FETCH_BYTES, FETCH_WAIT);
+            let limits = FetchLimits { bytes_max: FETCH_BYTES, wait: FETCH_WAIT };
             let (fetched, _held) = broker.fetch(&login.session, &from, limits, &answers).await?;
             let records = fetched.batches.first().and_then(|batch| decode(&batch.data).ok());
             let first = records.unwrap_or_default().into_iter().next().unwrap_or_default();

@@ -133,7 +133,8 @@ pub(crate) struct Needs<'a> {
 impl<'a> Needs<'a> {
     /// Needs of a subscription for all its topics.
     pub(crate) fn declared(subscription: &'a str, spec: &'a SubscriptionSpec) -> Self {
-        let (topic, dead_letter_topic) = (&*spec.topic, &*spec.dead_letter_topic);
+        let topic = &*spec.topic;
+        let dead_letter_topic = &*spec.dead_letter_topic;
         let blocked_topic = spec.backlog_quota.filter(|q| q.refuse_publish).map_or("", |_| topic);
         Self { subscription, topic, dead_letter_topic, blocked_topic }
     }
@@ -193,8 +194,14 @@ pub struct Access {
 impl Access {
     /// Creates the state of a broker that has not loaded its policies.
     pub fn new(view: Arc<BrokerView>, metrics: Arc<Metrics>, settings: &Settings) -> Self {
-        let (in_force, generation, policy_version, denials) = Default::default();
-        let access = Self { view, metrics, in_force, generation, policy_version, denials };
+        let access = Self {
+            view,
+            metrics,
+            in_force: Default::default(),
+            generation: AtomicU64::new(0),
+            policy_version: Default::default(),
+            denials: Denials::default(),
+        };
         access.set_settings(settings); // the first generation is 1
         access
     }
@@ -240,8 +247,8 @@ impl Access {
     /// Waits, for a limited time, until the policies that this broker has applied are in force.
     pub(crate) async fn settle(&self) {
         if self.mode() != AuthorizationMode::Off {
-            let (version, mut seen) =
-                (self.view.metadata().version, self.policy_version.subscribe());
+            let version = self.view.metadata().version;
+            let mut seen = self.policy_version.subscribe();
             let _ = tokio::time::timeout(COMPILED_WITHIN, seen.wait_for(|v| *v >= version)).await;
         }
     }
@@ -249,7 +256,8 @@ impl Access {
     /// Calls `then` with a request in the terms of policies, which never match internal objects.
     fn translated<T>(
         &self,
-        (action, on): (Action, Resource<'_>),
+        action: Action,
+        on: Resource<'_>,
         then: impl FnOnce(Action, Resource<'_>) -> T,
     ) -> T {
         let Some(name) = on.name().filter(|name| may_be_internal(name)) else {
@@ -272,13 +280,14 @@ impl Access {
     fn verdict(
         &self,
         by: &Principal,
-        request: (Action, Resource<'_>),
+        action: Action,
+        on: Resource<'_>,
         change: Option<&Origin>,
     ) -> Verdict {
         if by.is_internal() {
             return Verdict::Allow;
         }
-        self.translated(request, |action, on| {
+        self.translated(action, on, |action, on| {
             let in_force @ InForce { authorizer, has_policies, .. } = &*self.in_force.borrow();
             let is_strict = change.is_some_and(|origin| in_force.is_restricted(origin));
             match authorizer.settings.mode {
@@ -298,25 +307,30 @@ impl Access {
 
     fn enforce(
         &self,
-        (by, session): (&Principal, Option<&Session>),
-        request: (Action, Resource<'_>),
+        by: &Principal,
+        session: Option<&Session>,
+        action: Action,
+        on: Resource<'_>,
         is_change: bool,
     ) -> Result<(), Error> {
-        let verdict = self.verdict(by, request, session.filter(|_| is_change).map(|s| &*s.origin));
+        let verdict =
+            self.verdict(by, action, on, session.filter(|_| is_change).map(|s| &*s.origin));
         if let Verdict::Deny | Verdict::WouldDeny = verdict {
-            self.translated(request, |action, on| {
+            self.translated(action, on, |action, on| {
                 self.denials.add(&by.name, action, on, self.view.now().log_ms);
-                self.record((by, session), (action, on), verdict == Verdict::Deny, "no grant");
+                self.record(by, session, action, on, verdict == Verdict::Deny, "no grant");
             });
         }
-        verdict.result(by, request.0, request.1)
+        verdict.result(by, action, on)
     }
 
     /// Counts a request that lacks a right, and writes it to the audit log.
     pub(crate) fn record(
         &self,
-        (by, session): (&Principal, Option<&Session>),
-        (action, on): (Action, Resource<'_>),
+        by: &Principal,
+        session: Option<&Session>,
+        action: Action,
+        on: Resource<'_>,
         is_refused: bool,
         reason: &str,
     ) {
@@ -345,7 +359,7 @@ impl Access {
         action: Action,
         on: Resource<'_>,
     ) -> Result<(), Error> {
-        self.enforce((&session.principal, Some(session)), (action, on), is_change(action))
+        self.enforce(&session.principal, Some(session), action, on, is_change(action))
     }
 
     /// As [`Self::authorize`], for a change of the metadata. A client on another machine needs a
@@ -356,7 +370,7 @@ impl Access {
         action: Action,
         on: Resource<'_>,
     ) -> Result<(), Error> {
-        self.enforce((&session.principal, Some(session)), (action, on), true)
+        self.enforce(&session.principal, Some(session), action, on, true)
     }
 
     /// As [`Self::authorize`], for a batch of a stream. It decides again only if the topic
@@ -401,9 +415,7 @@ impl Access {
 
     /// As [`Self::authorize`], for a subscription as the principal.
     pub(crate) fn authorize_subscription(&self, needs: Needs<'_>) -> Result<(), Error> {
-        needs
-            .foreign()
-            .try_for_each(|(by, action, on)| self.enforce((&by, None), (action, on), false))
+        needs.foreign().try_for_each(|(by, action, on)| self.enforce(&by, None, action, on, false))
     }
 
     /// Returns the result of [`Self::authorize`] without recording it.
@@ -414,17 +426,14 @@ impl Access {
         on: Resource<'_>,
     ) -> Result<(), Error> {
         let change = is_change(action).then_some(&*session.origin);
-        self.verdict(&session.principal, (action, on), change).result(
-            &session.principal,
-            action,
-            on,
-        )
+        let by = &session.principal;
+        self.verdict(by, action, on, change).result(by, action, on)
     }
 
     /// Returns the result of [`Self::authorize_subscription`] without recording it.
     pub(crate) fn check_subscription(&self, needs: Needs<'_>) -> Result<(), Error> {
         needs.foreign().try_for_each(|(by, action, on)| {
-            self.verdict(&by, (action, on), None).result(&by, action, on)
+            self.verdict(&by, action, on, None).result(&by, action, on)
         })
     }
 
@@ -436,7 +445,7 @@ impl Access {
 
     /// Returns true if a session has no grant at all, and so sees nothing of the cluster. Fails
     /// with [`ErrorKind::NotReady`].
-    pub(crate) fn is_stranger(&self, session: &Session) -> Result<bool, Error> {
+    pub(crate) fn lacks_grants(&self, session: &Session) -> Result<bool, Error> {
         match self.check(session, Action::Describe, Resource::Cluster) {
             Err(error) if error.kind == ErrorKind::Denied => Ok(true),
             other => other.map(|()| false),
@@ -445,13 +454,13 @@ impl Access {
 
     /// Returns true if a session may see the details that belong to an action.
     pub(crate) fn shows(&self, session: &Session, action: Action, on: Resource<'_>) -> bool {
-        let verdict = self.verdict(&session.principal, (action, on), None);
+        let verdict = self.verdict(&session.principal, action, on, None);
         matches!(verdict, Verdict::Allow | Verdict::WouldDeny)
     }
 
     /// Describes the grant that allows an action, if there is one.
     pub(crate) fn grant(&self, by: &Principal, action: Action, on: Resource<'_>) -> Option<String> {
-        self.translated((action, on), |action, on| {
+        self.translated(action, on, |action, on| {
             let authorizer = &self.in_force.borrow().authorizer;
             authorizer
                 .decide(by, action, on, |of| self.has_objects(of))
@@ -464,7 +473,8 @@ impl Access {
         &self,
         generation: u64,
         session: &Session,
-        (action, on): (Action, Resource<'_>),
+        action: Action,
+        on: Resource<'_>,
     ) -> Error {
         let mut changes = self.in_force.subscribe();
         loop {

@@ -107,7 +107,7 @@ async fn a_namespace_gives_one_subject_a_limited_number_of_patterns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_namespace_leaves_room_for_the_policies_and_users_of_others() {
+async fn a_namespace_leaves_capacity_for_the_policies_and_users_of_others() {
     let (broker, local) = (Broker::new(testing::start().await), Session::default());
     broker.metrics().audit.redirect(Box::new(|_| ()));
     let apply = async |name: &str, bytes| {

@@ -5,10 +5,11 @@ use super::recent::Digest;
 use crate::error::{Error, ErrorKind};
 use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 
 /// Time for which a wrong password blocks the next one for its user from its address.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -16,13 +17,19 @@ const PAUSE: Duration = Duration::from_millis(100);
 const WAITING_MAX: usize = 2_048;
 /// One address may have 1/16 of the free places.
 const ADDRESS_SHARE: usize = 16;
+/// Limit of concurrent derivations of keys from passwords.
+const DERIVATIONS_MAX: usize = 2;
+/// Longest wait for the turn of a derivation.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// Number of queues over which addresses are spread.
+const QUEUES: usize = 256;
 
 /// The calls that wait for a verification or for their refusal.
 #[derive(Clone, Default)]
-pub(super) struct Guesses(Arc<Mutex<Waiting>>);
+pub(super) struct Guesses(Arc<Mutex<Queued>>);
 
 #[derive(Default)]
-struct Waiting {
+struct Queued {
     total: usize,
     by_address: HashMap<Option<IpAddr>, Address>,
 }
@@ -40,14 +47,41 @@ pub(super) struct Place(Guesses, Option<IpAddr>);
 /// The turn to verify a password. Unless it is [released](Self::release), it ends after a pause.
 pub(super) struct Guess(Option<(OwnedMutexGuard<()>, Place)>);
 
-pub(super) fn overloaded() -> Error {
+/// Turns to derive a key. An address has one at a time, so that its guesses delay only itself.
+pub(super) struct Derivations {
+    hasher: RandomState,
+    by_address: Vec<Arc<Semaphore>>,
+    all: Arc<Semaphore>,
+}
+
+impl Default for Derivations {
+    fn default() -> Self {
+        let turns = |count| Arc::new(Semaphore::new(count));
+        let by_address = (0..QUEUES).map(|_| turns(1)).collect();
+        Self { hasher: RandomState::new(), by_address, all: turns(DERIVATIONS_MAX) }
+    }
+}
+
+impl Derivations {
+    pub(super) async fn turn(
+        &self,
+        from: Option<IpAddr>,
+    ) -> Result<[OwnedSemaphorePermit; 2], Error> {
+        let own = self.by_address[self.hasher.hash_one(from) as usize % QUEUES].clone();
+        let both = async { [own.acquire_owned().await, self.all.clone().acquire_owned().await] };
+        let both = tokio::time::timeout(WAIT_MAX, both).await.map_err(|_| overloaded())?;
+        Ok(both.map(|permit| permit.expect("never closed")))
+    }
+}
+
+fn overloaded() -> Error {
     Error::new(ErrorKind::Overloaded, "too many password checks are queued; retry")
 }
 
 impl Guesses {
     /// Returns a place to wait in, unless the address has its share of them.
     pub(super) fn place(&self, from: Option<IpAddr>) -> Option<Place> {
-        let Waiting { total, by_address } = &mut *self.0.lock();
+        let Queued { total, by_address } = &mut *self.0.lock();
         let address = by_address.entry(from).or_default();
         if address.places > WAITING_MAX.saturating_sub(*total) / ADDRESS_SHARE {
             return None;
@@ -73,7 +107,7 @@ impl Guesses {
 impl Drop for Place {
     fn drop(&mut self) {
         let Self(Guesses(waiting), from) = self;
-        let Waiting { total, by_address } = &mut *waiting.lock();
+        let Queued { total, by_address } = &mut *waiting.lock();
         let address = by_address.get_mut(from).expect("this place is counted");
         address.places -= 1;
         *total -= 1;

@@ -3,7 +3,6 @@
 //! Callers get one text for all refusals, and the audit log gets the cause.
 
 mod guesses;
-mod header;
 mod password;
 mod recent;
 mod sessions;
@@ -17,9 +16,11 @@ use crate::auth::login::{Identity, Login, Logins, Proof};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::memory::budget::Connection;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use futures::future::BoxFuture;
+use guesses::{Derivations, Guesses};
 use parking_lot::Mutex;
-use password::{Derivations, SCRAM_TOKEN_PREFIX};
 use recent::{Digest, Failures, Results, UnknownKeys};
 use ring::hmac;
 use std::sync::Arc;
@@ -29,7 +30,9 @@ use weir_records::now_ms;
 use weir_security::settings::{Listener, Mechanism};
 use weir_security::{Channel, Origin, Principal, PrincipalKind, Session, jwt};
 
-/// Delay of the answers to an address that fails too often.
+/// Beginning of the tokens that SCRAM yields. No JSON Web Token contains a colon.
+const SCRAM_TOKEN_PREFIX: &str = "scram:";
+/// Delay of the responses to an address that fails too often.
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
 
 /// What a caller presents, besides the certificate of its connection.
@@ -56,7 +59,7 @@ pub struct Authenticator {
     unknown_keys: Mutex<UnknownKeys>,
     failures: Mutex<Failures>,
     derivations: Derivations,
-    guesses: guesses::Guesses,
+    guesses: Guesses,
 }
 
 /// One authentication, with what is known about the caller so far.
@@ -99,16 +102,24 @@ fn listener<'a>(trust: &'a Trust, origin: &Origin) -> Result<&'a Listener, Error
 impl Authenticator {
     pub(crate) fn new(engine: Engine) -> Self {
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &ring::rand::SystemRandom::new());
-        let key = key.expect("the system has random numbers");
-        let (trust, logins, results, unknown_keys, failures, derivations, guesses) =
-            Default::default();
-        Self { engine, key, trust, logins, results, unknown_keys, failures, derivations, guesses }
+        Self {
+            engine,
+            key: key.expect("the system has random numbers"),
+            trust: Mutex::default(),
+            logins: Logins::default(),
+            results: Mutex::default(),
+            unknown_keys: Mutex::default(),
+            failures: Mutex::default(),
+            derivations: Derivations::default(),
+            guesses: Guesses::default(),
+        }
     }
 
     /// Returns the session of the connection's last credential if `presented` has the same bytes
     /// and is still valid. Does not allocate. Otherwise the listener calls [`Self::authenticate`].
     pub fn resume(&self, connection: &Connection, presented: &[u8]) -> Option<Arc<Login>> {
-        let ((login, generation), trust) = (connection.last_login.find(presented)?, self.trust());
+        let (login, generation) = connection.last_login.find(presented)?;
+        let trust = self.trust();
         let state = login.state.lock();
         // a renewal extends open calls, but not the credential with which they began
         let is_valid = generation == trust.generation
@@ -149,10 +160,42 @@ impl Authenticator {
         })
     }
 
+    /// Returns the session for the value of the header `authorization`, which is empty if a call
+    /// has no such header. Fails as [`Self::authenticate`] does.
+    pub async fn login(
+        &self,
+        connection: &Connection,
+        presented: &[u8],
+    ) -> Result<Arc<Login>, Error> {
+        if let Some(login) = self.resume(connection, presented) {
+            return Ok(login);
+        }
+        let basic;
+        let credential = match str::from_utf8(presented).ok().and_then(|text| text.split_once(' '))
+        {
+            None if presented.is_empty() => Credential::None,
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
+                Credential::Bearer(token.trim())
+            }
+            Some((scheme, encoded)) if scheme.eq_ignore_ascii_case("basic") => {
+                basic = BASE64_STANDARD.decode(encoded.trim()).unwrap_or_default();
+                let mut parts = basic.splitn(2, |byte| *byte == b':');
+                match (parts.next().map(str::from_utf8), parts.next()) {
+                    (Some(Ok(user)), Some(password)) => Credential::Password(user, password),
+                    _ => Credential::Malformed,
+                }
+            }
+            _ => Credential::Malformed,
+        };
+        self.authenticate(connection, presented, credential).await
+    }
+
     /// Returns the current rules. While the metadata is not current, its last current state counts.
     fn trust(&self) -> Arc<Trust> {
-        let (mut trust, view) = (self.trust.lock(), &self.engine.view);
-        let (settings, metadata) = (self.engine.settings.borrow(), view.metadata.borrow());
+        let mut trust = self.trust.lock();
+        let view = &self.engine.view;
+        let settings = self.engine.settings.borrow();
+        let metadata = view.metadata.borrow();
         let stored = if view.is_metadata_current() { &metadata.security } else { &trust.stored };
         if !trust.is_of(&settings, stored) {
             let stored = stored.clone();
@@ -186,7 +229,8 @@ impl Authenticator {
         credential: Credential<'_>,
         is_current: Result<(), Error>,
     ) -> Result<Arc<Identity>, Failure> {
-        let (trust, origin) = (attempt.trust.clone(), attempt.origin);
+        let trust = attempt.trust.clone();
+        let origin = attempt.origin;
         if let Some(principal) = principal_of(&origin.channel) {
             return Ok(Identity::new(principal, None, Proof::Transport));
         }

@@ -1,54 +1,18 @@
 //! Passwords of users: sent as they are, or proved with SCRAM. A user that does not exist gets the
 //! same work and the same answers as a wrong password.
 
-use super::guesses::{Guess, overloaded};
+use super::guesses::Guess;
 use super::trust::{self, Cause, Trust};
-use super::{Attempt, Authenticator, Failure, listener, now_ms};
+use super::{Attempt, Authenticator, Failure, SCRAM_TOKEN_PREFIX, listener, now_ms};
 use crate::auth::login::{Identity, Proof, is_equal};
 use crate::error::{Error, ErrorKind};
 use crate::runtime::blocking::run_blocking;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weir_security::scram::{self, Hash, Verifier};
 use weir_security::settings::Mechanism;
 use weir_security::{Origin, Principal};
-
-/// Beginning of the tokens that SCRAM yields. No JSON Web Token contains a colon.
-pub(super) const SCRAM_TOKEN_PREFIX: &str = "scram:";
-/// Limit of concurrent derivations of keys from passwords.
-const DERIVATIONS_MAX: usize = 2;
-/// Longest wait for the turn of a derivation.
-const WAIT_MAX: Duration = Duration::from_secs(10);
-/// Number of queues over which addresses are spread.
-const QUEUES: usize = 256;
-
-/// Turns to derive a key. An address has one at a time, so that its guesses delay only itself.
-pub(super) struct Derivations {
-    hasher: RandomState,
-    by_address: Vec<Arc<Semaphore>>,
-    all: Arc<Semaphore>,
-}
-
-impl Default for Derivations {
-    fn default() -> Self {
-        let turns = |count| Arc::new(Semaphore::new(count));
-        let by_address = (0..QUEUES).map(|_| turns(1)).collect();
-        Self { hasher: RandomState::new(), by_address, all: turns(DERIVATIONS_MAX) }
-    }
-}
-
-impl Derivations {
-    async fn turn(&self, origin: &Origin) -> Result<[OwnedSemaphorePermit; 2], Error> {
-        let own = self.by_address[self.hasher.hash_one(origin.peer) as usize % QUEUES].clone();
-        let both = async { [own.acquire_owned().await, self.all.clone().acquire_owned().await] };
-        let both = tokio::time::timeout(WAIT_MAX, both).await.map_err(|_| overloaded())?;
-        Ok(both.map(|permit| permit.expect("never closed")))
-    }
-}
 
 /// A SCRAM exchange that waits for the client's proof.
 pub struct SaslExchange {
@@ -115,10 +79,11 @@ impl Authenticator {
     ) -> Result<(String, String), Error> {
         let guess = self.begin_guess(&origin, &server.user).await?;
         let mut attempt = self.attempt(&origin, Mechanism::Scram);
-        let (user, mut answer) = (attempt.claim(&server.user)?, Default::default());
+        let user = attempt.claim(&server.user)?;
+        let mut response = Default::default();
         let proved = match server.finish(message, &verifiers) {
             Ok((Verifier { stored_key, .. }, last)) => {
-                answer = (last, self.scram_token(&user, stored_key));
+                response = (last, self.scram_token(&user, stored_key));
                 Ok(identity(&user, stored_key, Mechanism::Scram))
             }
             Err(why) => Err(attempt.trust.of_user(&user, why.into()).into()),
@@ -128,7 +93,7 @@ impl Authenticator {
         } else {
             drop(guess)
         }
-        self.conclude(&mut attempt, proved).await.map(|_| answer)
+        self.conclude(&mut attempt, proved).await.map(|_| response)
     }
 
     async fn begin_guess(&self, origin: &Origin, user: &str) -> Result<Guess, Error> {
@@ -168,15 +133,15 @@ impl Authenticator {
             guess.release();
             return Ok(result?);
         }
-        let turn = self.derivations.turn(attempt.origin).await?;
+        let turn = self.derivations.turn(attempt.origin.peer).await?;
         attempt.trust = self.trust();
         let trust = &attempt.trust;
         // a mechanism of the current password
         let stored = trust.verifiers(&user, now_ms()).map(|v| (v.until_ms, &v.mechanism)).min();
         let hash = stored.and_then(|(_, name)| Hash::parse(name)).unwrap_or(Hash::Sha256);
         let verifiers = verifiers(trust, &user, hash, &[]);
-        let (Verifier { salt, iterations, .. }, password) =
-            (verifiers[0].clone(), password.to_vec());
+        let Verifier { salt, iterations, .. } = verifiers[0].clone();
+        let password = password.to_vec();
         // the work keeps the turn, also if the caller cancels
         let work = move || (Verifier::derive(hash, &password, &salt, iterations), turn);
         let (derived, _turn) = run_blocking(work).await.map_err(|_| Error::stopping())?;

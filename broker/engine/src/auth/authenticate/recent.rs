@@ -1,4 +1,5 @@
-//! What a broker remembers of recent credentials. Strangers fill these tables, so each is bounded.
+//! What a broker remembers of recent credentials. Any caller can fill these tables, so each is
+//! bounded.
 
 use super::trust::{Cause, Trust};
 use crate::auth::login::Identity;

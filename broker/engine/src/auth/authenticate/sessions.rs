@@ -6,6 +6,7 @@ use super::{Authenticator, now_ms};
 use crate::auth::audit::{Event, Kind, Outcome};
 use crate::auth::login::{Identity, Login, Proof, State};
 use crate::error::{Error, ErrorKind};
+use crate::runtime::clock;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_security::{Session, jwt};
@@ -19,7 +20,7 @@ impl Authenticator {
     /// Ends the sessions whose credentials are no longer valid. Never returns.
     pub async fn supervise(self: Arc<Self>) {
         loop {
-            crate::runtime::clock::pause(CHECK_EVERY).await;
+            clock::pause(CHECK_EVERY).await;
             for logins in self.logins.open().chunks(CHECKED_AT_ONCE) {
                 logins.iter().for_each(|login| self.review(login));
                 tokio::task::yield_now().await;
@@ -39,7 +40,8 @@ impl Authenticator {
     /// that continue with it. A session ends if the credential lacks one of its groups. Fails with
     /// `OtherPrincipal`, and changes nothing, if a session is not the caller's.
     pub fn renew(&self, caller: &Login, ids: Vec<String>) -> Result<Vec<String>, Error> {
-        let (identity, trust) = (caller.identity(), self.trust());
+        let identity = caller.identity();
+        let trust = self.trust();
         let found = ids.into_iter().filter_map(|id| Some((self.logins.find(&id)?, id)));
         let found: Vec<_> = found.collect();
         if found.iter().any(|(login, _)| login.session.principal.name != identity.principal.name) {
@@ -96,7 +98,9 @@ impl Authenticator {
     /// Ends a session that is not valid, and records when one begins to need the outage grace.
     fn review(&self, login: &Login) {
         // in this order, so that the rules are not older than the credential
-        let (identity, trust, now_ms) = (login.identity(), self.trust(), now_ms());
+        let identity = login.identity();
+        let trust = self.trust();
+        let now_ms = now_ms();
         let is_in_grace = match trust.check(&identity, &login.session.origin, now_ms) {
             Ok(until_ms) => until_ms.is_some_and(|until_ms| until_ms <= now_ms),
             Err(cause) => return self.end(login, cause),
@@ -125,7 +129,8 @@ impl Authenticator {
     }
 
     fn record(&self, session: &Session, action: &str, outcome: Outcome, reason: impl ToString) {
-        let (action, reason) = (action.to_owned(), reason.to_string());
+        let action = action.to_owned();
+        let reason = reason.to_string();
         let event = Event { action, reason, ..Event::new(Kind::Authn, outcome).by(session) };
         self.engine.metrics.audit.record(event);
     }

@@ -13,14 +13,16 @@ use weir_security::settings::Mechanism;
 impl Authenticator {
     /// Returns up to 16 key ids that tokens named in the last minute and that their issuers lack.
     pub fn unknown_key_ids(&self) -> Vec<String> {
-        let (trust, keys) = (self.trust(), self.unknown_keys.lock());
+        let trust = self.trust();
+        let keys = self.unknown_keys.lock();
         let ids: BTreeSet<_> = trust.issuers.iter().flat_map(|i| keys.of(i, now_ms())).collect();
         ids.into_iter().take(KEY_IDS_MAX).cloned().collect()
     }
 
     /// Returns the names of the issuers that lack a key which a token named in the last minute.
     pub fn issuers_with_unknown_keys(&self) -> Vec<String> {
-        let (trust, keys) = (self.trust(), self.unknown_keys.lock());
+        let trust = self.trust();
+        let keys = self.unknown_keys.lock();
         let lacking = trust.issuers.iter().filter(|i| keys.of(i, now_ms()).next().is_some());
         lacking.map(|issuer| issuer.name.clone()).collect()
     }
@@ -28,7 +30,9 @@ impl Authenticator {
     /// Returns up to 10,000 ServiceAccounts of the brokers' own Kubernetes whose tokens were seen
     /// and are still accepted, as `namespace/name` by uid.
     pub fn service_accounts(&self) -> HashMap<String, String> {
-        let (trust, now_ms, mut accounts) = (self.trust(), now_ms(), HashMap::new());
+        let trust = self.trust();
+        let now_ms = now_ms();
+        let mut accounts = HashMap::new();
         let cached = self.results.lock().identities();
         for identity in self.logins.open().iter().map(|login| login.identity()).chain(cached) {
             if let Proof::Token(token) = &identity.proof
@@ -49,7 +53,8 @@ impl Authenticator {
         attempt: &mut Attempt<'_>,
         token: &str,
     ) -> Result<Arc<Identity>, Cause> {
-        let (trust, now_ms) = (&attempt.trust, now_ms());
+        let trust = &attempt.trust;
+        let now_ms = now_ms();
         let digest = self.digest(&[b"token", token.as_bytes()]);
         let known = self.results.lock().find(&digest, trust, now_ms);
         let result = known.unwrap_or_else(|| {

@@ -67,7 +67,8 @@ impl Trust {
     pub(super) fn update(&self, settings: Arc<Settings>, stored: &Security) -> Self {
         let Security { issuers, users, revocations, .. } = stored.clone();
         let stored = Security { issuers, users, revocations, ..Default::default() };
-        let (mut issuers, mut mappings) = (self.issuers.clone(), self.mappings.clone());
+        let mut issuers = self.issuers.clone();
+        let mut mappings = self.mappings.clone();
         if !self.stored.issuers.ptr_eq(&stored.issuers) {
             issuers = stored.issuers.values().filter_map(|issuer| parse(issuer)).collect();
         }

@@ -77,7 +77,7 @@ impl AckWriter {
         count
     }
 
-    /// Adds messages that the delivery has removed; joins them to the previous range if they follow.
+    /// Adds messages that the delivery has removed, joined to the previous range if they follow.
     pub(super) fn push(&mut self, acked: OffsetRange) {
         acked.push_to(&mut self.unwritten);
     }

@@ -50,7 +50,11 @@ impl Attached {
     fn fail(&mut self, failure: Error) {
         match &mut self.out {
             Out::Stream { to, .. } => to.end(failure),
-            Out::Calls { waiting, .. } => drop(waiting.take().map(|w| w.reply.send(Err(failure)))),
+            Out::Calls { waiting, .. } => {
+                if let Some(pull) = waiting.take() {
+                    let _ = pull.reply.send(Err(failure));
+                }
+            }
         }
     }
 }
@@ -468,7 +472,7 @@ impl Consumers {
                 ranges.iter().any(|range| delivery.needs_confirmed_start(*range));
             let (records, bytes) = response.delivered();
             // after a message was returned, those behind it must not overtake it
-            full = full || to.send(response, &ranges).is_err();
+            full = full || !to.send(response, &ranges);
             if full {
                 returned.extend(ranges);
             } else {

@@ -177,7 +177,7 @@ impl ReadAhead {
             let (Ok(inside) | Err(inside)) = self.batches[at].index(next);
             let is_open = scope.wants_records() && self.batches[at].judged.len() <= inside;
             let is_over = is_open && self.judge(at, scope, delivery.wants()).await;
-            self.budget.progressed(); // a costly filter may need longer for a batch than a stall lasts
+            self.budget.progressed(); // a costly filter must not count as a stall
             self.feed(at, scope, delivery, acks, unreadable);
             if is_over {
                 return Ok(true);
@@ -199,7 +199,8 @@ impl ReadAhead {
     }
 
     /// Drops the batches that are acknowledged. Of the others, a limited number is kept, and the
-    /// rest is read again when it is needed. `dead` is the next message to become a dead letter.
+    /// rest is read again when it is needed. `dead` is the next message to become a dead letter;
+    /// `is_behind` is true if limits read the log far ahead of the consumers.
     pub(super) fn trim(&mut self, delivery: &Delivery, dead: Option<u64>, is_behind: bool) {
         let position = delivery.cursor().position();
         let next = delivery.next();

@@ -91,7 +91,8 @@ impl Results {
                     reserved = admit_result(&engine, &session, &to, bytes) => match reserved {
                         Ok(_budget) => {
                             let codec = Compression::None;
-                            forward::publish(&engine, &to, records, codec, origin, Limit::Topic).await
+                            let limit = Limit::Topic;
+                            forward::publish(&engine, &to, records, codec, origin, limit).await
                         }
                         Err(throttled) => Err(throttled),
                     },

@@ -223,7 +223,8 @@ fn called(name: &str, args: &[Estimate]) -> Result<Estimate, Error> {
     let sum = |of: fn(&Estimate) -> Linear| {
         args.iter().fold(Linear::default(), |sum, arg| sum.and(of(arg)))
     };
-    let (sizes, work) = (sum(|a| a.size), sum(|a| a.work).and(Linear::fixed(50)));
+    let sizes = sum(|a| a.size);
+    let work = sum(|a| a.work).and(Linear::fixed(50));
     let largest = args.iter().fold(Linear::default(), |most, arg| most.or(arg.size));
     let scalar = Linear::fixed(16);
     let (size, more) = match name {

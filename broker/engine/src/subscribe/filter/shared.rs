@@ -64,7 +64,8 @@ impl Filters {
         if let Some(filter) = self.find(text) {
             return Ok(Some(filter)); // compiled in the meantime
         }
-        let (filters, text) = (self.clone(), text.to_owned());
+        let filters = self.clone();
+        let text = text.to_owned();
         let compile = move || -> Result<_, Error> {
             let _turn = turn; // until the end, also if the caller has left
             let Some(filter) = Filter::compile(&text)?.map(Arc::new) else { return Ok(None) };

@@ -68,10 +68,10 @@ impl Rig {
     }
 
     pub(super) async fn pull(&self) -> Vec<Message> {
-        let (answers, limits) =
-            (self.engine.budget.answers(Default::default()), (1_000, Duration::from_millis(100)));
-        let (messages, held) =
-            self.subscriptions.pull(&self.place("s"), "p", limits, &answers).await.unwrap();
+        let answers = self.engine.budget.answers(Default::default());
+        let (place, wait) = (self.place("s"), Duration::from_millis(100));
+        let pull = self.subscriptions.pull(&place, "p", 1_000, wait, Default::default(), &answers);
+        let (messages, held) = pull.await.unwrap();
         held.into_iter().for_each(|(_, release)| release.cancel());
         messages
     }

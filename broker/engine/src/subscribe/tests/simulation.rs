@@ -375,8 +375,15 @@ impl World {
         let id = broker.clients[at].id;
         let called = self.oracle.event("pull", &[id]);
         let answers = broker.subscriptions.engine.budget.answers(Default::default());
-        let limits = (1 + self.dice.roll(20), Duration::from_millis(self.dice.roll(200)));
-        let pull = broker.subscriptions.pull(&broker.place, &name, limits, &answers);
+        let (max, wait) = (1 + self.dice.roll(20), Duration::from_millis(self.dice.roll(200)));
+        let pull = broker.subscriptions.pull(
+            &broker.place,
+            &name,
+            max,
+            wait,
+            Default::default(),
+            &answers,
+        );
         let patience = Duration::from_millis(self.dice.pick(&[3, 1_000, 1_000]));
         let Ok(answer) = timeout(patience, pull).await else { return };
         let (messages, held) = answer.unwrap_or_else(|error| panic!("a pull failed: {error}"));

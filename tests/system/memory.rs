@@ -1,25 +1,28 @@
 //! Memory limits of a broker. Some of its readers are slow, some request batches that decompress to
 //! far more than their size, and some refuse every message, so that dead letters are created and
-//! redriven. Its memory must stay within its budgets, and another client must be served meanwhile.
+//! redriven. Its memory must stay within its pools, and another client must be served meanwhile.
+//!
+//! With `MEMORY_LIMIT_MIB`, which `make memory` sets, each broker runs in a cgroup with that limit.
 
 use crate::cluster::{make_topic, make_topic_of, spec, subscribe};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tonic::transport::{Channel, Endpoint};
 use weir_client::Client;
-use weir_harness::{Cluster, PATIENCE, program, setting};
+use weir_harness::{Cluster, Need, PATIENCE, program, requires, setting, unmet};
 use weir_proto::v1;
 use weir_proto::v1::log_client::LogClient;
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_proto::v1::subscriber_client::SubscriberClient;
 use weir_records::{self as records, Compression, Record};
 
-/// Two budgets of 256 MiB, for messages in flight and for decompressed records, and 128 MiB for
-/// everything else.
+/// The pools for messages in flight and for decoded records, 256 MiB each, and 128 MiB for the rest.
 const RSS_MIB_MAX: u64 = 640;
 /// Number of publishes of another client that must be acknowledged under load.
 const SERVED_MIN: usize = 200;
@@ -40,6 +43,67 @@ const REDRIVEN_MAX: u64 = 10 * REFUSED;
 /// readers that must be served were served.
 fn load_time_min() -> Duration {
     Duration::from_secs(setting("LOAD_SECONDS", 3))
+}
+
+/// A cgroup without swap below that of this process. It is removed when this is dropped.
+struct Cgroup(PathBuf);
+
+impl Cgroup {
+    fn create(limit_bytes: u64) -> Self {
+        requires(Need::Root);
+        let membership = fs::read_to_string("/proc/self/cgroup").unwrap();
+        let own = |marker, mount| {
+            let (_, path) = membership.lines().find_map(|line| line.split_once(marker))?;
+            Some(Path::new(mount).join(path))
+        };
+        let own = own(":memory:/", "/sys/fs/cgroup/memory").or(own("0::/", "/sys/fs/cgroup"));
+        let cgroup = Self(own.unwrap().join(format!("weir-{:x}", fastrand::u64(..))));
+        fs::create_dir(&cgroup.0).unwrap_or_else(|e| unmet(&format!("a new cgroup: {e}")));
+        let set = |file, value: u64| fs::write(cgroup.0.join(file), value.to_string()).is_ok();
+        // version 1, then version 2, which lacks the file for swap if the kernel has none
+        let is_limited = set("memory.limit_in_bytes", limit_bytes) && set("memory.swappiness", 0)
+            || set("memory.max", limit_bytes)
+                && (set("memory.swap.max", 0) || !cgroup.0.join("memory.swap.max").exists());
+        if !is_limited {
+            unmet("a cgroup that offers the memory controller to its children");
+        }
+        cgroup
+    }
+}
+
+impl Drop for Cgroup {
+    /// Fails the test if the kernel has killed a process for lack of memory.
+    fn drop(&mut self) {
+        let read = |file| fs::read_to_string(self.0.join(file)).unwrap_or_default();
+        let events = read("memory.oom_control") + &read("memory.events");
+        let kills = events.lines().find_map(|line| line.strip_prefix("oom_kill "));
+        println!("processes killed for lack of memory: {}", kills.unwrap_or("unknown"));
+        let remove = || self.0.exists().then(|| fs::remove_dir(&self.0)).transpose();
+        let removed = weir_harness::try_eventually_blocking(PATIENCE, remove);
+        assert!(std::thread::panicking() || kills == Some("0") && removed.is_ok(), "{removed:?}");
+    }
+}
+
+/// Starts a broker, in a cgroup if `MEMORY_LIMIT_MIB` is set. The broker must be dropped first.
+async fn start() -> (Option<Cgroup>, Cluster) {
+    let limit_bytes = setting("MEMORY_LIMIT_MIB", 0u64) << 20;
+    if limit_bytes == 0 {
+        return (None, Cluster::start(1));
+    }
+    let cgroup = Cgroup::create(limit_bytes);
+    let members = cgroup.0.join("cgroup.procs").display().to_string();
+    let join = ["sh", "-c", r#"echo $$ > "$0" && exec "$@""#, &members];
+    let cluster = Cluster::builder().env_remove("WEIR_MEMORY_LIMIT").wrapper(join).start();
+    assert_total(&cluster, limit_bytes).await;
+    (Some(cgroup), cluster)
+}
+
+/// Checks that the pools of the first broker add up to a total, apart from rounding.
+async fn assert_total(cluster: &Cluster, bytes: u64) {
+    let metrics = cluster.metrics(0).await;
+    let limits = metrics.lines().filter(|line| line.starts_with("weir_memory_pool_limit_bytes"));
+    let sum: u64 = limits.map(|line| line.split_once(' ').unwrap().1.parse::<u64>().unwrap()).sum();
+    assert!((bytes - 10_000..=bytes).contains(&sum), "the pools have {sum} bytes");
 }
 
 /// Returns the resident memory of the broker in MiB.
@@ -368,7 +432,7 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_readers_compressed_batches_and_dead_letters_stay_within_the_memory_limit() {
-    let cluster = Cluster::start(1);
+    let (_cgroup, cluster) = start().await;
     prepare(&cluster).await;
     let other = Other::start(&cluster);
     tokio::time::sleep(load_time_min() / 3).await;
@@ -387,6 +451,37 @@ async fn slow_readers_compressed_batches_and_dead_letters_stay_within_the_memory
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_largest_batch_is_replicated_and_delivered_by_the_smallest_brokers() {
+    let cluster = Cluster::builder().brokers(3).env("WEIR_MEMORY_LIMIT", "512Mi").start();
+    assert_total(&cluster, 512 << 20).await;
+    let client = Client::new(&cluster.servers).unwrap();
+    let topic = v1::TopicSpec {
+        partitions: 1,
+        replicas: 3,
+        message_bytes_max: Some(32 << 20),
+        ..Default::default()
+    };
+    make_topic_of(&client, "t", topic).await;
+    subscribe(&client, "s", spec("t", v1::SubscriptionMode::Shared)).await.unwrap();
+    let value = Some(Bytes::from(vec![b'x'; (32 << 20) - 1_000]));
+    // one broker is the leader, and the others forward
+    for (offset, server) in (0..).zip(cluster.addresses("client")) {
+        let channel = client.channel(&server).unwrap();
+        let messages = vec![v1::Message { value: value.clone(), ..Default::default() }];
+        let publish = v1::PublishRequest { topic: "t".into(), messages, ..Default::default() };
+        PublisherClient::new(channel.clone()).publish(publish).await.unwrap();
+        let mut subscriber = SubscriberClient::new(channel).max_decoding_message_size(64 << 20);
+        let pull = v1::PullMessagesRequest {
+            subscription: "s".into(),
+            wait_ms: 30_000,
+            ..Default::default()
+        };
+        let pulled = subscriber.pull(pull).await.unwrap().into_inner().messages.remove(0);
+        assert!(pulled.offset <= offset && pulled.message.unwrap().value == value);
+    }
+}
+
 /// Returns a batch of 32 KiB that decompresses to 1 GiB, which is the best ratio of Zstandard. Its
 /// frame declares no size, or falsely 31 MiB.
 fn bomb(declares_size: bool) -> Bytes {
@@ -403,7 +498,7 @@ fn bomb(declares_size: bool) -> Bytes {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_decompression_bombs_for_a_filter_are_refused_or_skipped_in_bounded_memory() {
-    let cluster = Cluster::start(1);
+    let (_cgroup, cluster) = start().await;
     let client = Client::new(&cluster.servers).unwrap();
     make_topic(&client, "t", 32, 1).await;
     let filter = "key == 'k'".to_owned();

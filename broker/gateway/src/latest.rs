@@ -35,7 +35,8 @@ impl Gateway {
     pub fn latest<'a>(
         &'a self,
         session: &'a Session,
-        (topic, topic_id): (&'a str, u64),
+        topic: &'a str,
+        topic_id: u64,
         partition: Option<u32>,
         key: Bytes,
     ) -> BoxFuture<'a, Result<(u64, Option<Latest>), Error>> {

@@ -14,7 +14,7 @@ use weir_engine::subscribe::response::Message;
 use weir_engine::subscribe::{Permitted, Settle, Settlement, SubscriptionPartition};
 use weir_proto::v1;
 use weir_records::Record;
-use weir_rpc::answer::EncodedAnswer;
+use weir_rpc::response::EncodedResponse;
 
 /// A delivery of a message.
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ impl Handover {
     }
 
     /// Keeps the leases once the connection has taken all of a response.
-    pub fn complete_with(self, response: EncodedAnswer) -> EncodedAnswer {
+    pub fn complete_with(self, response: EncodedResponse) -> EncodedResponse {
         response.on_end(move |is_handed_out| {
             if is_handed_out {
                 self.complete();

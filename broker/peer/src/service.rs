@@ -28,6 +28,7 @@ use weir_engine::runtime::driver::Applied;
 use weir_engine::subscribe::filter::Filters;
 use weir_proto::v1;
 use weir_proto::v1::peer_server::{Peer, PeerServer};
+use weir_rpc::api::RpcResult;
 use weir_rpc::call_layer::CallLayer;
 use weir_rpc::declare;
 use weir_rpc::status::{self, OrStatus as _};
@@ -246,10 +247,7 @@ async fn check_joiner(own: &Formation, request: &v1::JoinRequest) -> Result<(), 
 
 #[tonic::async_trait]
 impl Peer for PeerService {
-    async fn hello(
-        &self,
-        request: Request<v1::HelloRequest>,
-    ) -> Result<Response<v1::HelloResponse>, Status> {
+    async fn hello(&self, request: Request<v1::HelloRequest>) -> RpcResult<v1::HelloResponse> {
         let identity = self.formation.identity();
         let caller_is_replaceable = match self.context.get() {
             Some(context) => {
@@ -270,27 +268,18 @@ impl Peer for PeerService {
         }))
     }
 
-    async fn prepare(
-        &self,
-        request: Request<v1::FormRequest>,
-    ) -> Result<Response<v1::FormResponse>, Status> {
+    async fn prepare(&self, request: Request<v1::FormRequest>) -> RpcResult<v1::FormResponse> {
         let request = request.into_inner();
         self.formation.prepare(&request.cluster_id, request.state).map_err(status_of)?;
         Ok(Response::new(v1::FormResponse {}))
     }
 
-    async fn activate(
-        &self,
-        request: Request<v1::FormRequest>,
-    ) -> Result<Response<v1::FormResponse>, Status> {
+    async fn activate(&self, request: Request<v1::FormRequest>) -> RpcResult<v1::FormResponse> {
         self.formation.activate(&request.into_inner().cluster_id).map_err(status_of)?;
         Ok(Response::new(v1::FormResponse {}))
     }
 
-    async fn join(
-        &self,
-        request: Request<v1::JoinRequest>,
-    ) -> Result<Response<v1::JoinResponse>, Status> {
+    async fn join(&self, request: Request<v1::JoinRequest>) -> RpcResult<v1::JoinResponse> {
         let context = self.running().or_status()?;
         let caller = Caller::of(&request)?;
         let mut request = request.into_inner();
@@ -354,7 +343,7 @@ impl Peer for PeerService {
     async fn propose(
         &self,
         request: Request<v1::ProposeRequest>,
-    ) -> Result<Response<v1::ProposeResponse>, Status> {
+    ) -> RpcResult<v1::ProposeResponse> {
         let caller = Caller::of(&request)?;
         let v1::ProposeRequest { command, hello } = request.into_inner();
         let (context, _) = self.called_by(&caller, hello).await?;
@@ -369,7 +358,7 @@ impl Peer for PeerService {
     async fn exchange(
         &self,
         request: Request<Streaming<v1::PeerFrame>>,
-    ) -> Result<Response<v1::PeerDone>, Status> {
+    ) -> RpcResult<v1::PeerDone> {
         let context = self.running().or_status()?.clone();
         let caller = Caller::of(&request)?;
         let mut frames = request.into_inner();
@@ -390,7 +379,7 @@ impl Peer for PeerService {
     async fn forward(
         &self,
         request: Request<v1::ForwardRequest>,
-    ) -> Result<Response<v1::ForwardResponse>, Status> {
+    ) -> RpcResult<v1::ForwardResponse> {
         let caller = Caller::of(&request)?;
         let v1::ForwardRequest { hello, topic, partition, batch, carried } = request.into_inner();
         let (context, _) = self.called_by(&caller, hello).await?;
@@ -404,7 +393,7 @@ impl Peer for PeerService {
     async fn pass_reply(
         &self,
         request: Request<v1::PassReplyRequest>,
-    ) -> Result<Response<v1::ReplyResponse>, Status> {
+    ) -> RpcResult<v1::ReplyResponse> {
         let caller = Caller::of(&request)?;
         let v1::PassReplyRequest { hello, address, message } = request.into_inner();
         let (context, _) = self.called_by(&caller, hello).await?;
@@ -417,7 +406,7 @@ impl Peer for PeerService {
     async fn committed(
         &self,
         request: Request<v1::CommittedRequest>,
-    ) -> Result<Response<v1::CommittedResponse>, Status> {
+    ) -> RpcResult<v1::CommittedResponse> {
         let caller = Caller::of(&request)?;
         let hello = request.into_inner().hello;
         let (context, from) = self.called_by(&caller, hello).await?;
@@ -433,7 +422,7 @@ impl Peer for PeerService {
     async fn report_demand(
         &self,
         request: Request<v1::ReportDemandRequest>,
-    ) -> Result<Response<v1::ReportDemandResponse>, Status> {
+    ) -> RpcResult<v1::ReportDemandResponse> {
         let caller = Caller::of(&request)?;
         let v1::ReportDemandRequest { hello, demands } = request.into_inner();
         let (context, from) = self.called_by(&caller, hello).await?;
@@ -445,7 +434,7 @@ impl Peer for PeerService {
     async fn positioned(
         &self,
         request: Request<v1::PositionedRequest>,
-    ) -> Result<Response<v1::PositionedResponse>, Status> {
+    ) -> RpcResult<v1::PositionedResponse> {
         let caller = Caller::of(&request)?;
         let v1::PositionedRequest { hello, subscription } = request.into_inner();
         let (context, _) = self.called_by(&caller, hello).await?;
@@ -457,7 +446,7 @@ impl Peer for PeerService {
     async fn group_positions(
         &self,
         request: Request<v1::GroupPositionsRequest>,
-    ) -> Result<Response<v1::GroupPositionsResponse>, Status> {
+    ) -> RpcResult<v1::GroupPositionsResponse> {
         let caller = Caller::of(&request)?;
         let v1::GroupPositionsRequest { hello, names } = request.into_inner();
         let (context, leader) = self.called_by(&caller, hello).await?;

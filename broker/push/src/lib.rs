@@ -89,7 +89,8 @@ impl Source for Consumer {
 /// dispatcher has ended. The consumer gives no credit while other requests must end first, because
 /// a message that waits keeps its memory.
 async fn next_message<'a>(
-    (connections, share): (&'a Connections, &'a Semaphore),
+    connections: &'a Connections,
+    share: &'a Semaphore,
     source: &impl Source,
     inlet: &mut Inlet,
 ) -> Option<(Permit<'a>, Sent)> {
@@ -155,9 +156,9 @@ impl PushedPartition {
                 Ok((mut consumer, mut inlet)) => {
                     // when this broker ends a request, the delivery does not count as failed
                     consumer.clean = true;
-                    let requests = (&*self.connections, &*self.share);
                     loop {
-                        let next = next_message(requests, &consumer, &mut inlet);
+                        let next =
+                            next_message(&self.connections, &self.share, &consumer, &mut inlet);
                         let Some(next) = self.consumers.next(next).await else {
                             return consumer.detach().await;
                         };
@@ -493,7 +494,7 @@ mod tests {
             send();
         };
         let source = Requests(requests);
-        let next = next_message((&connections, &*own), &source, &mut inlet);
+        let next = next_message(&connections, &own, &source, &mut inlet);
         let (next, ()) = tokio::join!(next, dispatch);
         assert!(next.is_some());
     }

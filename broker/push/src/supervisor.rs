@@ -103,7 +103,7 @@ impl Supervisor {
                 let key = (topic.groups[partition], subscription.id);
                 let running = before.remove(&key).filter(|pusher| pusher.pushed.push == *push);
                 let start =
-                    || Some(self.start(subscription, push, (topic, partition), addresses.clone()?));
+                    || Some(self.start(subscription, push, topic, partition, addresses.clone()?));
                 let Some(pusher) = running.or_else(start) else { continue };
                 if let Some(addresses) = addresses.clone() {
                     *pusher.pushed.addresses.lock() = addresses;
@@ -121,7 +121,8 @@ impl Supervisor {
         &mut self,
         subscription: &Subscription,
         push: &Push,
-        (topic, partition): (&Topic, usize),
+        topic: &Topic,
+        partition: usize,
         addresses: Addresses,
     ) -> Pusher {
         let connections =

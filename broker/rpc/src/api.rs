@@ -3,6 +3,9 @@
 use tonic::service::Routes;
 use weir_security::settings::Api;
 
+/// What a method of a gRPC service returns.
+pub type RpcResult<T> = Result<tonic::Response<T>, tonic::Status>;
+
 /// How the calls of a method depend on their session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallKind {

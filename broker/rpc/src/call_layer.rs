@@ -1,10 +1,10 @@
 //! The layer around all calls of the gRPC services. It counts refusals, whichever method they come
-//! from, puts the bodies of [`answer::stream`] in the place of tonic's, and records which calls of
-//! a connection are open. Requests arrive within the memory budget ([`RequestBody`]).
+//! from, puts the bodies of [`response::stream`] in the place of tonic's, and records which calls
+//! of a connection are open. Requests arrive within the memory budget ([`RequestBody`]).
 
-use crate::answer;
 use crate::request_body::{RequestBody, RequestMemory};
 use crate::request_size::{self, METHODS, Methods, RequestReader};
+use crate::response;
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
 use std::convert::Infallible;
@@ -55,7 +55,7 @@ where
 {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Call<S::Future>;
+    type Future = LayeredCall<S::Future>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.service.poll_ready(cx)
@@ -71,12 +71,12 @@ where
         let body = RequestBody::new(body, reader, &self.requests, session.map(CallerKey::of));
         let reservation = body.memory.clone();
         let call = self.service.call(http::Request::from_parts(parts, body));
-        Call { call, metrics: self.metrics.clone(), open, reservation: Some(reservation) }
+        LayeredCall { call, metrics: self.metrics.clone(), open, reservation: Some(reservation) }
     }
 }
 
 /// A call within the layer.
-pub struct Call<F> {
+pub struct LayeredCall<F> {
     call: F,
     metrics: Arc<Metrics>,
     /// `None` for a call within this process
@@ -85,7 +85,7 @@ pub struct Call<F> {
     reservation: Option<RequestMemory>,
 }
 
-impl<F> Future for Call<F>
+impl<F> Future for LayeredCall<F>
 where
     F: Future<Output = Result<http::Response<Body>, Infallible>> + Unpin,
 {
@@ -107,7 +107,7 @@ fn finish(
     open: Option<OpenCall>,
 ) -> http::Response<Body> {
     count(response.headers(), metrics);
-    let replacement = answer::take_body(&mut response);
+    let replacement = response::take_body(&mut response);
     let metrics = metrics.clone();
     response.map(|body| {
         Body::new(replacement.unwrap_or(body).map_frame(move |frame| {
@@ -148,7 +148,7 @@ mod tests {
     async fn a_refusal_that_ends_a_stream_is_counted() {
         let metrics = Arc::new(Metrics::default());
         let refusal = status::of(Error::new(ErrorKind::Restarted, "reopen the stream"));
-        let response = answer::stream((), futures::stream::iter([Err(refusal)]));
+        let response = response::stream((), futures::stream::iter([Err(refusal)]));
         let mut http = http::Response::new(Body::empty());
         *http.extensions_mut() = response.into_parts().2;
         let body = finish(http, &metrics, None).into_body();

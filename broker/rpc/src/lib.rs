@@ -1,7 +1,6 @@
 //! What all gRPC services of a broker share: the table of errors, answers and requests within the
 //! memory budget, the layer around all calls, and the conversion of specs.
 
-pub mod answer;
 pub mod api;
 pub mod bounds;
 pub mod call_layer;
@@ -10,6 +9,7 @@ pub mod forwarded;
 pub mod names;
 mod request_body;
 mod request_size;
+pub mod response;
 pub mod small_buffers;
 pub mod status;
 

@@ -2,7 +2,7 @@
 //! more than a hundred. So the elements of a request are counted while its bytes arrive, before
 //! they are decoded. The fields that have elements are read from the descriptor of the API.
 
-use crate::answer::PREFIX_BYTES;
+use crate::response::PREFIX_BYTES;
 use bytes::Bytes;
 use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};

@@ -2,15 +2,16 @@
 
 use crate::GrpcContext;
 use prost::Message as _;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 use weir_engine::auth::access::{Denial, Object};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::grants::Checked;
 use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_proto::v1;
 use weir_proto::v1::access_server::Access;
-use weir_rpc::answer::{self, EncodedAnswer, PREFIX_BYTES};
+use weir_rpc::api::RpcResult;
 use weir_rpc::names::Names;
+use weir_rpc::response::{self, EncodedResponse, PREFIX_BYTES};
 use weir_rpc::status::{self, OrStatus as _};
 use weir_security::{Action, Principal, Session};
 
@@ -75,7 +76,7 @@ impl Access for GrpcContext {
     async fn check(
         &self,
         request: Request<v1::CheckAccessRequest>,
-    ) -> Result<Response<v1::CheckAccessResponse>, Status> {
+    ) -> RpcResult<v1::CheckAccessResponse> {
         let session = self.session(&request);
         let request = request.into_inner();
         let principal = principal(&session, &request).or_status()?;
@@ -91,10 +92,7 @@ impl Access for GrpcContext {
         }))
     }
 
-    async fn who_can(
-        &self,
-        request: Request<v1::Permission>,
-    ) -> Result<Response<v1::WhoCanResponse>, Status> {
+    async fn who_can(&self, request: Request<v1::Permission>) -> RpcResult<v1::WhoCanResponse> {
         let session = self.session(&request);
         let answers = self.budget().status(self.connection(&request));
         let (action, on) = permission(&session, request.into_inner()).or_status()?;
@@ -106,13 +104,13 @@ impl Access for GrpcContext {
             let text = "too many subjects have this permission; check single principals";
             return Err(status::of(Error::new(ErrorKind::TooLarge, text)));
         }
-        Ok(answer::once(Default::default(), EncodedAnswer::new(&response, held)))
+        Ok(response::once(Default::default(), EncodedResponse::new(&response, held)))
     }
 
     async fn list_denials(
         &self,
         request: Request<v1::ListDenialsRequest>,
-    ) -> Result<Response<v1::ListDenialsResponse>, Status> {
+    ) -> RpcResult<v1::ListDenialsResponse> {
         let session = self.session(&request);
         let (denials, incomplete) =
             self.denials(&session, request.get_ref().since_ms).or_status()?;

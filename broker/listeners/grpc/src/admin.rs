@@ -1,11 +1,12 @@
 //! Administration of topics, subscriptions and brokers. Every call can be repeated.
 
 use crate::GrpcContext;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{ApplySubscription, ApplyTopic, Delete, TakeSnapshot};
 use weir_proto::v1::admin_server::Admin;
 use weir_proto::{limits, v1};
+use weir_rpc::api::RpcResult;
 use weir_rpc::declare;
 use weir_rpc::names::Names;
 use weir_rpc::status::OrStatus as _;
@@ -26,7 +27,7 @@ fn snapshot(session: &Session, request: v1::SnapshotRequest) -> Result<TakeSnaps
 }
 
 /// Response with the version of the metadata that contains a change.
-pub(crate) fn applied(version: Result<u64, Error>) -> Result<Response<v1::ApplyResponse>, Status> {
+pub(crate) fn applied(version: Result<u64, Error>) -> RpcResult<v1::ApplyResponse> {
     Ok(Response::new(v1::ApplyResponse { version: version.or_status()? }))
 }
 
@@ -35,7 +36,7 @@ impl Admin for GrpcContext {
     async fn apply_topic(
         &self,
         request: Request<v1::ApplyTopicRequest>,
-    ) -> Result<Response<v1::ApplyResponse>, Status> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let request = request.into_inner();
         let change = ApplyTopic {
@@ -51,7 +52,7 @@ impl Admin for GrpcContext {
     async fn delete_topic(
         &self,
         request: Request<v1::DeleteRequest>,
-    ) -> Result<Response<v1::ApplyResponse>, Status> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let change = delete(request.into_inner(), |name| Names(&session.namespace).full(name))
             .or_status()?;
@@ -61,7 +62,7 @@ impl Admin for GrpcContext {
     async fn apply_subscription(
         &self,
         request: Request<v1::ApplySubscriptionRequest>,
-    ) -> Result<Response<v1::ApplyResponse>, Status> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let request = request.into_inner();
         let change = ApplySubscription {
@@ -77,7 +78,7 @@ impl Admin for GrpcContext {
     async fn delete_subscription(
         &self,
         request: Request<v1::DeleteRequest>,
-    ) -> Result<Response<v1::ApplyResponse>, Status> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let change = delete(request.into_inner(), |name| Names(&session.namespace).full(name))
             .or_status()?;
@@ -87,7 +88,7 @@ impl Admin for GrpcContext {
     async fn take_snapshot(
         &self,
         request: Request<v1::SnapshotRequest>,
-    ) -> Result<Response<v1::ApplyResponse>, Status> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let change = snapshot(&session, request.into_inner()).or_status()?;
         applied(self.broker.take_snapshot(&session, change).await)
@@ -96,7 +97,7 @@ impl Admin for GrpcContext {
     async fn delete_snapshot(
         &self,
         request: Request<v1::SnapshotRequest>,
-    ) -> Result<Response<v1::ApplyResponse>, Status> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let of = snapshot(&session, request.into_inner()).or_status()?;
         applied(self.broker.delete_snapshot(&session, of).await)
@@ -105,7 +106,7 @@ impl Admin for GrpcContext {
     async fn open_redrive(
         &self,
         request: Request<v1::OpenRedriveRequest>,
-    ) -> Result<Response<v1::OpenRedriveResponse>, Status> {
+    ) -> RpcResult<v1::OpenRedriveResponse> {
         let session = self.session(&request);
         let subscription =
             Names(&session.namespace).full(&request.get_ref().subscription).or_status()?;
@@ -116,7 +117,7 @@ impl Admin for GrpcContext {
     async fn add_broker(
         &self,
         request: Request<v1::AddBrokerRequest>,
-    ) -> Result<Response<v1::AddBrokerResponse>, Status> {
+    ) -> RpcResult<v1::AddBrokerResponse> {
         let session = self.session(&request);
         let name = declare::broker_name(request.into_inner().name).or_status()?;
         let id = self.broker.add_broker(&session, name).await.or_status()?;
@@ -126,7 +127,7 @@ impl Admin for GrpcContext {
     async fn drain_broker(
         &self,
         request: Request<v1::DrainBrokerRequest>,
-    ) -> Result<Response<v1::ApplyResponse>, Status> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let v1::DrainBrokerRequest { id, cancel } = request.into_inner();
         applied(self.broker.drain_broker(&session, id, cancel).await)
@@ -135,7 +136,7 @@ impl Admin for GrpcContext {
     async fn set_broker_rack(
         &self,
         request: Request<v1::SetBrokerRackRequest>,
-    ) -> Result<Response<v1::ApplyResponse>, Status> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let v1::SetBrokerRackRequest { id, rack } = request.into_inner();
         let rack = declare::rack(rack).or_status()?;
@@ -145,7 +146,7 @@ impl Admin for GrpcContext {
     async fn finalize_upgrade(
         &self,
         request: Request<v1::FinalizeUpgradeRequest>,
-    ) -> Result<Response<v1::FinalizeUpgradeResponse>, Status> {
+    ) -> RpcResult<v1::FinalizeUpgradeResponse> {
         let feature_level = self.broker.finalize_upgrade(&self.session(&request)).await;
         let feature_level = feature_level.or_status()?;
         Ok(Response::new(v1::FinalizeUpgradeResponse { feature_level }))
@@ -154,7 +155,7 @@ impl Admin for GrpcContext {
     async fn set_log_level(
         &self,
         request: Request<v1::SetLogLevelRequest>,
-    ) -> Result<Response<v1::ApplyResponse>, Status> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let filter = &request.get_ref().filter;
         applied(self.broker.configure(&self.session(&request), "log filter", || {
             limits::LOG_FILTER.check_chars(filter).map_err(declare::out_of_bounds)?;

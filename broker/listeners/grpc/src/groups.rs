@@ -2,7 +2,7 @@
 
 use crate::GrpcContext;
 use prost::Message as _;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::groups::consumer_protocol::{CONSUMER, assigned_partitions};
 use weir_engine::groups::records::{MemberRecord, Offset};
@@ -10,8 +10,9 @@ use weir_engine::groups::requests::{GroupError, NamedPartitions};
 use weir_engine::groups::{GroupFailure, GroupName, TopicOffsets};
 use weir_proto::v1;
 use weir_proto::v1::groups_server::Groups;
-use weir_rpc::answer::{self, EncodedAnswer};
+use weir_rpc::api::RpcResult;
 use weir_rpc::names::Names;
+use weir_rpc::response::{self, EncodedResponse};
 use weir_rpc::status::OrStatus as _;
 use weir_security::Session;
 
@@ -95,7 +96,7 @@ impl GrpcContext {
     ) -> Response<R> {
         let held =
             self.budget().status(self.connection(request)).take(response.encoded_len()).await;
-        answer::once(Default::default(), EncodedAnswer::new(&response, held))
+        response::once(Default::default(), EncodedResponse::new(&response, held))
     }
 }
 
@@ -104,7 +105,7 @@ impl Groups for GrpcContext {
     async fn list_groups(
         &self,
         request: Request<v1::ListGroupsRequest>,
-    ) -> Result<Response<v1::ListGroupsResponse>, Status> {
+    ) -> RpcResult<v1::ListGroupsResponse> {
         let session = self.session(&request);
         let groups = &self.broker.groups;
         let v1::ListGroupsRequest { coordinator, page_token } = request.get_ref();
@@ -135,7 +136,7 @@ impl Groups for GrpcContext {
     async fn describe_group(
         &self,
         request: Request<v1::DescribeGroupRequest>,
-    ) -> Result<Response<v1::DescribeGroupResponse>, Status> {
+    ) -> RpcResult<v1::DescribeGroupResponse> {
         let session = self.session(&request);
         let described = self.read_group(&session, &request.get_ref().name).await;
         Ok(self.charged(&request, described.map_err(Error::from).or_status()?).await)
@@ -144,7 +145,7 @@ impl Groups for GrpcContext {
     async fn reset_group(
         &self,
         request: Request<v1::ResetGroupRequest>,
-    ) -> Result<Response<v1::ResetGroupResponse>, Status> {
+    ) -> RpcResult<v1::ResetGroupResponse> {
         let session = self.session(&request);
         let v1::ResetGroupRequest { name, topics } = request.into_inner();
         let name = group_name(&session, &name).or_status()?;

@@ -12,9 +12,10 @@ use weir_engine::model::LogBatch;
 use weir_gateway::{Latest, LogRecord};
 use weir_proto::v1;
 use weir_proto::v1::log_server::Log;
-use weir_rpc::answer::{self, EncodedAnswer};
+use weir_rpc::api::RpcResult;
 use weir_rpc::bounds;
 use weir_rpc::names::Names;
+use weir_rpc::response::{self, EncodedResponse};
 use weir_rpc::status::{self, OrStatus as _};
 use weir_security::{Action, Session};
 
@@ -61,15 +62,15 @@ struct Follow {
 }
 
 impl Follow {
-    async fn fetch(&mut self) -> Result<EncodedAnswer, Error> {
+    async fn fetch(&mut self) -> Result<EncodedResponse, Error> {
         let Self { context, session, answers, from, limits } = self;
         let fetched = context.broker.fetch_next(session, from, *limits, answers).await;
         let (fetched, held) = fetched?;
         from.offset = fetched.batches.last().map_or(from.offset, LogBatch::end_offset);
-        Ok(EncodedAnswer::new(&response(fetched), held))
+        Ok(EncodedResponse::new(&response(fetched), held))
     }
 
-    async fn next(mut self) -> Option<(Result<EncodedAnswer, Status>, Option<Self>)> {
+    async fn next(mut self) -> Option<(Result<EncodedResponse, Status>, Option<Self>)> {
         match self.fetch().await {
             Ok(answer) => Some((Ok(answer), Some(self))),
             Err(error) => Some((Err(status::of(error)), None)),
@@ -96,16 +97,13 @@ impl GrpcContext {
 
 #[tonic::async_trait]
 impl Log for GrpcContext {
-    async fn fetch(
-        &self,
-        request: Request<v1::FetchRequest>,
-    ) -> Result<Response<v1::FetchResponse>, Status> {
+    async fn fetch(&self, request: Request<v1::FetchRequest>) -> RpcResult<v1::FetchResponse> {
         let Follow { session, answers, from, limits, .. } =
             self.follow(request, None).or_status()?;
         let (fetched, held) =
             self.broker.fetch(&session, &from, limits, &answers).await.or_status()?;
-        let answer = EncodedAnswer::new(&response(fetched), held);
-        Ok(answer::once(Default::default(), answer))
+        let answer = EncodedResponse::new(&response(fetched), held);
+        Ok(response::once(Default::default(), answer))
     }
 
     type FetchStreamStream = Pin<Box<dyn Stream<Item = Result<v1::FetchResponse, Status>> + Send>>;
@@ -113,19 +111,19 @@ impl Log for GrpcContext {
     async fn fetch_stream(
         &self,
         request: Request<v1::FetchRequest>,
-    ) -> Result<Response<Self::FetchStreamStream>, Status> {
+    ) -> RpcResult<Self::FetchStreamStream> {
         let mut follow = self.follow(request, Some(STREAM_WAIT)).or_status()?;
         let session = &follow.session;
         // the stream ends if the topic is re-created
         follow.from.topic_id = self.check_position(session, &follow.from).await.or_status()?;
         let stream = futures::stream::unfold(Some(follow), |follow| async { follow?.next().await });
-        Ok(answer::stream(Box::pin(futures::stream::empty()), stream))
+        Ok(response::stream(Box::pin(futures::stream::empty()), stream))
     }
 
     async fn list_offsets(
         &self,
         request: Request<v1::ListOffsetsRequest>,
-    ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
+    ) -> RpcResult<v1::ListOffsetsResponse> {
         let session = self.session(&request);
         let v1::ListOffsetsRequest { topic, partition, time_ms, topic_id } = request.into_inner();
         let topic = Names(&session.namespace).any(&topic).or_status()?;
@@ -145,12 +143,12 @@ impl Log for GrpcContext {
     async fn get_latest(
         &self,
         request: Request<v1::GetLatestRequest>,
-    ) -> Result<Response<v1::GetLatestResponse>, Status> {
+    ) -> RpcResult<v1::GetLatestResponse> {
         let session = self.session(&request);
         let answers = self.answers(&request);
         let v1::GetLatestRequest { topic, key, partition, topic_id } = request.into_inner();
         let topic = Names(&session.namespace).any(&topic).or_status()?;
-        let latest = self.gateway.latest(&session, (&topic, topic_id), partition, key);
+        let latest = self.gateway.latest(&session, &topic, topic_id, partition, key);
         let (topic_id, latest) = latest.await.or_status()?;
         let Some(Latest { partition, found, taken: _taken }) = latest else {
             return Ok(Response::new(v1::GetLatestResponse { topic_id, ..Default::default() }));
@@ -158,6 +156,6 @@ impl Log for GrpcContext {
         let LogRecord { offset, append_time_ms, record } = found;
         let message = Some(record.into());
         let latest = v1::GetLatestResponse { message, partition, offset, append_time_ms, topic_id };
-        Ok(answer::within(latest, || answers).await)
+        Ok(response::within(latest, || answers).await)
     }
 }

@@ -3,17 +3,18 @@
 use crate::GrpcContext;
 use crate::pages::{self, Behind, PageSpace, StatusPosition};
 use std::collections::HashSet;
-use tonic::{Request, Response, Status};
+use tonic::Request;
 use weir_engine::PartitionStatus;
 use weir_engine::facade::cluster::ClusterView;
 use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_engine::model::{self, METADATA_GROUP, RaftGroupId, ReplicaStatus};
 use weir_proto::v1;
 use weir_proto::v1::metadata_server::Metadata;
-use weir_rpc::answer::{self, EncodedAnswer};
+use weir_rpc::api::RpcResult;
 use weir_rpc::bounds;
 use weir_rpc::declare;
 use weir_rpc::names::Names;
+use weir_rpc::response::{self, EncodedResponse};
 use weir_rpc::status::OrStatus as _;
 
 fn partition(cluster: &ClusterView<'_>, partition: u32, group: u64) -> v1::Partition {
@@ -174,7 +175,7 @@ impl Metadata for GrpcContext {
     async fn get(
         &self,
         request: Request<v1::GetMetadataRequest>,
-    ) -> Result<Response<v1::GetMetadataResponse>, Status> {
+    ) -> RpcResult<v1::GetMetadataResponse> {
         let session = self.session(&request);
         let answers = self.budget().metadata(self.connection(&request));
         let v1::GetMetadataRequest { topics: wanted, page_token } = request.into_inner();
@@ -206,13 +207,13 @@ impl Metadata for GrpcContext {
         let topics = |from| cluster.topics(from).filter(is_wanted).map(|t| topic(cluster, t));
         let subscriptions = |from| cluster.subscriptions(from).map(|s| subscription(cluster, s));
         let page = pages::fill(head, behind, topics, subscriptions);
-        Ok(answer::once(Default::default(), EncodedAnswer::new(&page, held)))
+        Ok(response::once(Default::default(), EncodedResponse::new(&page, held)))
     }
 
     async fn describe(
         &self,
         request: Request<v1::DescribeRequest>,
-    ) -> Result<Response<v1::DescribeResponse>, Status> {
+    ) -> RpcResult<v1::DescribeResponse> {
         let session = self.session(&request);
         let answers = self.budget().status(self.connection(&request));
         let v1::DescribeRequest { topics, page_token } = request.into_inner();
@@ -224,6 +225,6 @@ impl Metadata for GrpcContext {
         let next_page_token = next.map_or(String::new(), StatusPosition::token);
         let broker = if cluster.is_hidden() { 0 } else { cluster.this_broker().0 };
         let page = v1::DescribeResponse { broker, partitions, next_page_token };
-        Ok(answer::once(Default::default(), EncodedAnswer::new(&page, held)))
+        Ok(response::once(Default::default(), EncodedResponse::new(&page, held)))
     }
 }

@@ -7,7 +7,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_proto::limits::PAGE_TOKEN_BYTES_MAX;
 use weir_proto::v1;
-use weir_rpc::answer::PREFIX_BYTES;
+use weir_rpc::response::PREFIX_BYTES;
 
 pub(crate) fn wrong(token: &str) -> Error {
     let shown: String = token.chars().take(60).collect();
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
     use std::cell::RefCell;
     use std::collections::BTreeMap;
-    use weir_rpc::answer::wire_bytes;
+    use weir_rpc::response::wire_bytes;
 
     /// Thousands of topics, thousands of subscriptions of one topic, and two of all topics.
     fn metadata() -> (BTreeMap<String, v1::Topic>, BTreeMap<String, v1::Subscription>) {

@@ -13,7 +13,7 @@ use weir_proto::v1::publisher_server::Publisher;
 use weir_records::{Record, Stamp, now_ms};
 use weir_rpc::names::Names;
 use weir_rpc::status::{self, OrStatus as _};
-use weir_rpc::{answer, bounds};
+use weir_rpc::{bounds, response};
 use weir_security::Session;
 
 /// Converts a message to a record; the current time is the default.
@@ -40,7 +40,7 @@ impl Publisher for GrpcContext {
             response.leader_hint =
                 self.other_leader(session, &topic, response.partition).unwrap_or_default();
         }
-        Ok(answer::within(response, || self.budget().outcomes(connection)).await)
+        Ok(response::within(response, || self.budget().outcomes(connection)).await)
     }
 
     type PublishStreamStream = AckStream;

@@ -14,8 +14,8 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Answers;
 use weir_gateway::{Credit, ReceiveSpec, Received, ReceivedMessage, Receiver, Settlement};
 use weir_proto::v1;
-use weir_rpc::answer::{self, EncodedAnswer, PREFIX_BYTES};
 use weir_rpc::names::Names;
+use weir_rpc::response::{self, EncodedResponse, PREFIX_BYTES};
 use weir_rpc::status::{self, OrStatus as _};
 
 /// Time without messages after which a stream gets an empty response, so that proxies keep it open.
@@ -33,7 +33,7 @@ impl GrpcContext {
     pub(crate) async fn open_receiver(
         &self,
         request: Request<v1::ReceiveRequest>,
-    ) -> Result<impl Stream<Item = Result<EncodedAnswer, Status>> + use<>, Status> {
+    ) -> Result<impl Stream<Item = Result<EncodedResponse, Status>> + use<>, Status> {
         let login = login(&request)?;
         let answers = self.answers(&request);
         let request = request.into_inner();
@@ -84,7 +84,7 @@ impl GrpcContext {
         let failures = leases::failures(self.gateway.settle_ids(&session, &name, ids, how).await?);
         let failures = failures.map(|(index, error)| v1::FailedAckId { index, error }).collect();
         let budget = || self.budget().outcomes(self.connection(call));
-        Ok(answer::within(v1::SettleIdsResponse { failures }, budget).await)
+        Ok(response::within(v1::SettleIdsResponse { failures }, budget).await)
     }
 }
 
@@ -129,7 +129,7 @@ fn spec(request: v1::ReceiveRequest) -> Result<ReceiveSpec, Error> {
 async fn deliver(
     receiver: &mut Receiver,
     answers: &Answers,
-    out: &mpsc::Sender<Result<EncodedAnswer, Status>>,
+    out: &mpsc::Sender<Result<EncodedResponse, Status>>,
     deadline_ms: impl Fn() -> u64,
 ) {
     while let Ok(place) = out.reserve().await {
@@ -142,17 +142,20 @@ async fn deliver(
             },
             () = tokio::time::sleep(KEEP_ALIVE) => {
                 if let Some(held) = answers.try_take(PREFIX_BYTES) {
-                    place.send(Ok(EncodedAnswer::new(&v1::ReceiveResponse::default(), held)));
+                    place.send(Ok(EncodedResponse::new(&v1::ReceiveResponse::default(), held)));
                 }
             }
         }
     }
 }
 
-fn encode(Received { messages, held, handover }: Received, ack_deadline_ms: u64) -> EncodedAnswer {
+fn encode(
+    Received { messages, held, handover }: Received,
+    ack_deadline_ms: u64,
+) -> EncodedResponse {
     let messages = messages.into_iter().map(received).collect();
     let response = v1::ReceiveResponse { messages, ack_deadline_ms };
-    handover.complete_with(EncodedAnswer::new(&response, held))
+    handover.complete_with(EncodedResponse::new(&response, held))
 }
 
 /// Converts a delivery of the gateway.

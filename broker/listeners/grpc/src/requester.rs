@@ -13,7 +13,8 @@ use weir_engine::memory::budget::Answers;
 use weir_proto::v1;
 use weir_proto::v1::requester_server::Requester;
 use weir_records::Record;
-use weir_rpc::answer::{self, EncodedAnswer};
+use weir_rpc::api::RpcResult;
+use weir_rpc::response::{self, EncodedResponse};
 use weir_rpc::status::{self, OrStatus as _};
 
 /// Limit of unread replies in an inbox; further ones are refused.
@@ -26,10 +27,7 @@ impl Requester for GrpcContext {
     type InboxStream =
         Pin<Box<dyn futures::Stream<Item = Result<v1::InboxMessage, Status>> + Send>>;
 
-    async fn inbox(
-        &self,
-        request: Request<v1::InboxRequest>,
-    ) -> Result<Response<Self::InboxStream>, Status> {
+    async fn inbox(&self, request: Request<v1::InboxRequest>) -> RpcResult<Self::InboxStream> {
         let budget = self.answers(&request);
         let (sender, mut answers) = mpsc::channel(UNREAD_MAX);
         let to = sender.clone();
@@ -37,21 +35,18 @@ impl Requester for GrpcContext {
         let receive = move |reply| enqueue(&to, &within, reply);
         let inbox = self.inboxes.open(&self.session(&request), receive).or_status()?;
         let first = v1::InboxMessage { address: inbox.address(), message: None };
-        let held = budget.take(answer::wire_bytes(&first)).await;
-        let _ = sender.try_send(EncodedAnswer::new(&first, held));
+        let held = budget.take(response::wire_bytes(&first)).await;
+        let _ = sender.try_send(EncodedResponse::new(&first, held));
         // The inbox is open until it is revoked, or until the stream is dropped.
         let mut revocation = Box::pin(async move { inbox.revocation().await }.fuse());
         let answers = futures::stream::poll_fn(move |cx| match revocation.poll_unpin(cx) {
             Poll::Ready(error) => Poll::Ready(Some(Err(status::of(error)))),
             Poll::Pending => answers.poll_recv(cx).map(|answer| answer.map(Ok)),
         });
-        Ok(answer::stream(Box::pin(futures::stream::empty()), answers))
+        Ok(response::stream(Box::pin(futures::stream::empty()), answers))
     }
 
-    async fn reply(
-        &self,
-        request: Request<v1::ReplyRequest>,
-    ) -> Result<Response<v1::ReplyResponse>, Status> {
+    async fn reply(&self, request: Request<v1::ReplyRequest>) -> RpcResult<v1::ReplyResponse> {
         let session = self.session(&request);
         let v1::ReplyRequest { address, message } = request.into_inner();
         let message = message
@@ -76,12 +71,16 @@ fn check_size(message: &v1::Message) -> Result<(), Error> {
 }
 
 /// Encodes a reply for the stream of an inbox, within the budget of its connection.
-fn enqueue(to: &mpsc::Sender<EncodedAnswer>, budget: &Answers, reply: Record) -> Result<(), Error> {
+fn enqueue(
+    to: &mpsc::Sender<EncodedResponse>,
+    budget: &Answers,
+    reply: Record,
+) -> Result<(), Error> {
     let message = reply.into();
     check_size(&message)?;
     let message = v1::InboxMessage { address: String::new(), message: Some(message) };
-    let held = budget.try_take(answer::wire_bytes(&message));
-    match held.map(|held| to.try_send(EncodedAnswer::new(&message, held))) {
+    let held = budget.try_take(response::wire_bytes(&message));
+    match held.map(|held| to.try_send(EncodedResponse::new(&message, held))) {
         Some(Ok(())) => Ok(()),
         Some(Err(mpsc::error::TrySendError::Closed(_))) => Err(inbox_closed()),
         None | Some(Err(mpsc::error::TrySendError::Full(_))) => {

@@ -4,20 +4,19 @@ use crate::GrpcContext;
 use crate::admin::{applied, delete};
 use crate::pages;
 use std::ops::Bound::{Excluded, Unbounded};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model;
 use weir_proto::v1;
 use weir_proto::v1::security_server::Security;
+use weir_rpc::api::RpcResult;
 use weir_rpc::declare::security as declare;
 use weir_rpc::status::OrStatus as _;
 
 /// Names in one page. Each takes about 1 KiB at most.
 const PAGE_NAMES_MAX: usize = 2_000;
 
-type Answer<T> = Result<Response<T>, Status>;
-
-fn found<T>(kind: &str, name: &str, object: Option<T>) -> Answer<T> {
+fn found<T>(kind: &str, name: &str, object: Option<T>) -> RpcResult<T> {
     let missing = || Error::new(ErrorKind::NotFound, format!("{kind} {name} does not exist"));
     object.map(Response::new).ok_or_else(missing).or_status()
 }
@@ -56,7 +55,7 @@ impl Security for GrpcContext {
     async fn apply_policy(
         &self,
         request: Request<v1::ApplyPolicyRequest>,
-    ) -> Answer<v1::ApplyResponse> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let policy = declare::policy(request.into_inner()).or_status()?;
         applied(self.broker.apply_policy(&session, policy).await)
@@ -65,7 +64,7 @@ impl Security for GrpcContext {
     async fn delete_policy(
         &self,
         request: Request<v1::DeleteRequest>,
-    ) -> Answer<v1::ApplyResponse> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let change = delete(request.into_inner(), declare::owned_name).or_status()?;
         applied(self.broker.delete_policy(&session, change).await)
@@ -74,19 +73,22 @@ impl Security for GrpcContext {
     async fn apply_user(
         &self,
         request: Request<v1::ApplyUserRequest>,
-    ) -> Answer<v1::ApplyResponse> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let user = declare::user(request.into_inner()).or_status()?;
         applied(self.broker.apply_user(&session, user).await)
     }
 
-    async fn delete_user(&self, request: Request<v1::DeleteRequest>) -> Answer<v1::ApplyResponse> {
+    async fn delete_user(
+        &self,
+        request: Request<v1::DeleteRequest>,
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let change = delete(request.into_inner(), declare::owned_name).or_status()?;
         applied(self.broker.delete_user(&session, change).await)
     }
 
-    async fn apply_issuer(&self, request: Request<v1::Issuer>) -> Answer<v1::ApplyResponse> {
+    async fn apply_issuer(&self, request: Request<v1::Issuer>) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let issuer = declare::issuer(request.into_inner()).or_status()?;
         applied(self.broker.apply_issuer(&session, issuer).await)
@@ -95,7 +97,7 @@ impl Security for GrpcContext {
     async fn delete_issuer(
         &self,
         request: Request<v1::DeleteRequest>,
-    ) -> Answer<v1::ApplyResponse> {
+    ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let change = delete(request.into_inner(), declare::issuer_name).or_status()?;
         if change.release {
@@ -105,19 +107,22 @@ impl Security for GrpcContext {
         applied(self.broker.delete_issuer(&session, change.name).await)
     }
 
-    async fn revoke(&self, request: Request<v1::Revocation>) -> Answer<v1::ApplyResponse> {
+    async fn revoke(&self, request: Request<v1::Revocation>) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
         let v1::Revocation { of, until_ms } = request.into_inner();
         applied(self.broker.revoke(&session, declare::revoked(of).or_status()?, until_ms).await)
     }
 
-    async fn get_policy(&self, request: Request<v1::GetRequest>) -> Answer<v1::ApplyPolicyRequest> {
+    async fn get_policy(
+        &self,
+        request: Request<v1::GetRequest>,
+    ) -> RpcResult<v1::ApplyPolicyRequest> {
         let security = self.broker.security(&self.session(&request)).or_status()?;
         let name = declare::owned_name(&request.get_ref().name).or_status()?;
         found("policy", &name, security.policies.get(&name).map(|p| declare::policy_declared(p)))
     }
 
-    async fn get_user(&self, request: Request<v1::GetRequest>) -> Answer<v1::ApplyUserRequest> {
+    async fn get_user(&self, request: Request<v1::GetRequest>) -> RpcResult<v1::ApplyUserRequest> {
         let security = self.broker.security(&self.session(&request)).or_status()?;
         let name = declare::owned_name(&request.get_ref().name).or_status()?;
         found("user", &name, security.users.get(&name).map(|user| declare::user_declared(user)))
@@ -126,7 +131,7 @@ impl Security for GrpcContext {
     async fn list_objects(
         &self,
         request: Request<v1::ListObjectsRequest>,
-    ) -> Answer<v1::ListObjectsResponse> {
+    ) -> RpcResult<v1::ListObjectsResponse> {
         let security = self.broker.security(&self.session(&request)).or_status()?;
         page(&security, &request.get_ref().page_token, PAGE_NAMES_MAX)
             .map(Response::new)
@@ -136,7 +141,7 @@ impl Security for GrpcContext {
     async fn list_issuers(
         &self,
         request: Request<v1::ListIssuersRequest>,
-    ) -> Answer<v1::ListIssuersResponse> {
+    ) -> RpcResult<v1::ListIssuersResponse> {
         let security = self.broker.security(&self.session(&request)).or_status()?;
         let issuers = security.issuers.values().map(|i| declare::issuer_declared(i)).collect();
         Ok(Response::new(v1::ListIssuersResponse { issuers }))
@@ -145,7 +150,7 @@ impl Security for GrpcContext {
     async fn get_security(
         &self,
         request: Request<v1::GetSecurityRequest>,
-    ) -> Answer<v1::SecurityReport> {
+    ) -> RpcResult<v1::SecurityReport> {
         Ok(Response::new(v1::SecurityReport {
             broker: self.broker.name(&self.session(&request)).or_status()?,
             authorization_mode: format!("{:?}", self.authorization_mode()),

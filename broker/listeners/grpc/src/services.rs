@@ -11,8 +11,8 @@ use weir_proto::v1::{
     requester_server::RequesterServer, security_server::SecurityServer,
     session_server::SessionServer, subscriber_server::SubscriberServer,
 };
-use weir_rpc::answer::Reserving;
 use weir_rpc::call_layer::CallLayer;
+use weir_rpc::response::Reserving;
 
 /// Largest request for health or reflection, in bytes; an answer may repeat it.
 const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;

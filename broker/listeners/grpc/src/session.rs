@@ -11,6 +11,7 @@ use weir_engine::auth::login::Login;
 use weir_engine::error::{Error, ErrorKind};
 use weir_proto::v1;
 use weir_proto::v1::session_server::{Session, SessionServer};
+use weir_rpc::api::RpcResult;
 use weir_rpc::status::OrStatus as _;
 use weir_security::{Origin, scram};
 
@@ -28,10 +29,7 @@ pub(crate) fn login<T>(request: &Request<T>) -> Result<Arc<Login>, Status> {
 
 #[tonic::async_trait]
 impl Session for GrpcContext {
-    async fn who_am_i(
-        &self,
-        request: Request<v1::WhoAmIRequest>,
-    ) -> Result<Response<v1::WhoAmIResponse>, Status> {
+    async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> RpcResult<v1::WhoAmIResponse> {
         let login = login(&request)?;
         Ok(Response::new(v1::WhoAmIResponse {
             principal: login.session.principal.to_string(),
@@ -41,10 +39,7 @@ impl Session for GrpcContext {
         }))
     }
 
-    async fn renew(
-        &self,
-        request: Request<v1::RenewRequest>,
-    ) -> Result<Response<v1::RenewResponse>, Status> {
+    async fn renew(&self, request: Request<v1::RenewRequest>) -> RpcResult<v1::RenewResponse> {
         let login = login(&request)?;
         let ids = request.into_inner().sessions;
         if ids.len() > RENEWED_MAX {
@@ -60,7 +55,7 @@ impl Session for GrpcContext {
     async fn authenticate(
         &self,
         request: Request<Streaming<v1::SaslRequest>>,
-    ) -> Result<Response<Self::AuthenticateStream>, Status> {
+    ) -> RpcResult<Self::AuthenticateStream> {
         let context = self.clone();
         let origin = self.connection(&request).origin.clone();
         self.authenticator.offer_sasl(&origin).map_err(|error| refuse(self, error))?;

@@ -19,8 +19,9 @@ use weir_gateway::{Leader, PullSpec, Received, Settlement, from_peer};
 use weir_proto::v1;
 use weir_proto::v1::subscriber_client::SubscriberClient;
 use weir_proto::v1::subscriber_server::Subscriber;
-use weir_rpc::answer::{self, EncodedAnswer};
+use weir_rpc::api::RpcResult;
 use weir_rpc::bounds;
+use weir_rpc::response::{self, EncodedResponse};
 use weir_rpc::status::{self, OrStatus as _};
 use weir_security::Action;
 
@@ -92,7 +93,7 @@ fn response(response: engine::Response) -> v1::PullResponse {
 }
 
 /// Encodes the responses of a dispatcher.
-fn encode(inlet: Inlet) -> impl Stream<Item = Result<EncodedAnswer, Status>> + Send + 'static {
+fn encode(inlet: Inlet) -> impl Stream<Item = Result<EncodedResponse, Status>> + Send + 'static {
     inlet.into_stream().map(|sent| {
         let (sent, held, receipt) = sent.or_status()?;
         let pieces = receipt.pieces();
@@ -101,7 +102,7 @@ fn encode(inlet: Inlet) -> impl Stream<Item = Result<EncodedAnswer, Status>> + S
                 receipt.complete();
             }
         };
-        Ok(EncodedAnswer::new(&response(sent), held).on_end(took).counted(pieces))
+        Ok(EncodedResponse::new(&response(sent), held).on_end(took).counted(pieces))
     })
 }
 
@@ -137,7 +138,7 @@ impl Subscriber for GrpcContext {
     async fn streaming_pull(
         &self,
         request: Request<Streaming<v1::PullRequest>>,
-    ) -> Result<Response<Self::StreamingPullStream>, Status> {
+    ) -> RpcResult<Self::StreamingPullStream> {
         let session = self.session(&request);
         let answers = self.answers(&request);
         let mut requests = request.into_inner();
@@ -184,13 +185,13 @@ impl Subscriber for GrpcContext {
         let answers = futures::stream::select(answers, refused)
             .take_while(|answer| std::future::ready(answer.is_some()));
         let answers = answers.filter_map(std::future::ready);
-        Ok(answer::stream(Box::pin(futures::stream::empty()), answers))
+        Ok(response::stream(Box::pin(futures::stream::empty()), answers))
     }
 
     async fn pull(
         &self,
         request: Request<v1::PullMessagesRequest>,
-    ) -> Result<Response<v1::PullMessagesResponse>, Status> {
+    ) -> RpcResult<v1::PullMessagesResponse> {
         let session = self.session(&request);
         let answers = self.answers(&request);
         let request = request.into_inner();
@@ -216,8 +217,9 @@ impl Subscriber for GrpcContext {
         let pulled = self.gateway.pull(&session, &names.subscription, spec, &answers).await;
         let Received { messages, held, handover } = pulled.or_status()?;
         let messages = messages.into_iter().map(received).collect();
-        let answer = EncodedAnswer::new(&v1::PullMessagesResponse { messages, ready: false }, held);
-        Ok(answer::once(Default::default(), handover.complete_with(answer)))
+        let answer =
+            EncodedResponse::new(&v1::PullMessagesResponse { messages, ready: false }, held);
+        Ok(response::once(Default::default(), handover.complete_with(answer)))
     }
 
     type ReceiveStream = futures::stream::Empty<Result<v1::ReceiveResponse, Status>>;
@@ -225,14 +227,14 @@ impl Subscriber for GrpcContext {
     async fn receive(
         &self,
         request: Request<v1::ReceiveRequest>,
-    ) -> Result<Response<Self::ReceiveStream>, Status> {
-        Ok(answer::stream(futures::stream::empty(), self.open_receiver(request).await?))
+    ) -> RpcResult<Self::ReceiveStream> {
+        Ok(response::stream(futures::stream::empty(), self.open_receiver(request).await?))
     }
 
     async fn acknowledge_ids(
         &self,
         request: Request<v1::AcknowledgeIdsRequest>,
-    ) -> Result<Response<v1::SettleIdsResponse>, Status> {
+    ) -> RpcResult<v1::SettleIdsResponse> {
         let v1::AcknowledgeIdsRequest { subscription, ack_ids } = request.get_ref();
         self.settle_ids(&request, subscription, ack_ids, Settlement::Ack).await.or_status()
     }
@@ -240,7 +242,7 @@ impl Subscriber for GrpcContext {
     async fn nack_ids(
         &self,
         request: Request<v1::NackIdsRequest>,
-    ) -> Result<Response<v1::SettleIdsResponse>, Status> {
+    ) -> RpcResult<v1::SettleIdsResponse> {
         let v1::NackIdsRequest { subscription, ack_ids, .. } = request.get_ref();
         let how = receive::settlement(request.get_ref()).or_status()?;
         self.settle_ids(&request, subscription, ack_ids, how).await.or_status()
@@ -249,7 +251,7 @@ impl Subscriber for GrpcContext {
     async fn extend_ids(
         &self,
         request: Request<v1::ExtendIdsRequest>,
-    ) -> Result<Response<v1::SettleIdsResponse>, Status> {
+    ) -> RpcResult<v1::SettleIdsResponse> {
         let v1::ExtendIdsRequest { subscription, ack_ids, deadline_ms } = request.get_ref();
         let how = Settlement::Extend { deadline_ms: *deadline_ms };
         self.settle_ids(&request, subscription, ack_ids, how).await.or_status()
@@ -258,35 +260,29 @@ impl Subscriber for GrpcContext {
     async fn acknowledge(
         &self,
         request: Request<v1::AcknowledgeRequest>,
-    ) -> Result<Response<v1::AcknowledgeResponse>, Status> {
+    ) -> RpcResult<v1::AcknowledgeResponse> {
         at_leader!(self, request, Consume, acknowledge_here, acknowledge)
     }
 
     async fn acknowledge_with_publish(
         &self,
         request: Request<v1::AcknowledgeWithPublishRequest>,
-    ) -> Result<Response<v1::AcknowledgeWithPublishResponse>, Status> {
+    ) -> RpcResult<v1::AcknowledgeWithPublishResponse> {
         at_leader!(self, request, Consume, acknowledge_with_publish_here, acknowledge_with_publish)
     }
 
-    async fn nack(
-        &self,
-        request: Request<v1::NackRequest>,
-    ) -> Result<Response<v1::NackResponse>, Status> {
+    async fn nack(&self, request: Request<v1::NackRequest>) -> RpcResult<v1::NackResponse> {
         at_leader!(self, request, Consume, nack_here, nack)
     }
 
     async fn extend_deadline(
         &self,
         request: Request<v1::ExtendDeadlineRequest>,
-    ) -> Result<Response<v1::ExtendDeadlineResponse>, Status> {
+    ) -> RpcResult<v1::ExtendDeadlineResponse> {
         at_leader!(self, request, Consume, extend_deadline_here, extend_deadline)
     }
 
-    async fn settle(
-        &self,
-        request: Request<v1::SettleRequest>,
-    ) -> Result<Response<v1::SettleResponse>, Status> {
+    async fn settle(&self, request: Request<v1::SettleRequest>) -> RpcResult<v1::SettleResponse> {
         let session = self.session(&request);
         let answers = self.answers(&request);
         let request = request.into_inner();
@@ -295,13 +291,13 @@ impl Subscriber for GrpcContext {
         let place = self.subscriptions.permit(&session, place).or_status()?;
         let refused = leases::failures(self.subscriptions.settle(&place, items).await.or_status()?);
         let refused = refused.map(|(index, error)| v1::RefusedLease { index, error }).collect();
-        Ok(answer::within(v1::SettleResponse { refused }, || answers).await)
+        Ok(response::within(v1::SettleResponse { refused }, || answers).await)
     }
 
     async fn get_position(
         &self,
         request: Request<v1::GetPositionRequest>,
-    ) -> Result<Response<v1::GetPositionResponse>, Status> {
+    ) -> RpcResult<v1::GetPositionResponse> {
         let session = self.session(&request);
         let v1::GetPositionRequest { subscription, partition, topic } = request.get_ref();
         let place = place(&session, subscription, topic, *partition).or_status()?;
@@ -310,10 +306,7 @@ impl Subscriber for GrpcContext {
         Ok(Response::new(v1::GetPositionResponse { offset }))
     }
 
-    async fn seek(
-        &self,
-        request: Request<v1::SeekRequest>,
-    ) -> Result<Response<v1::SeekResponse>, Status> {
+    async fn seek(&self, request: Request<v1::SeekRequest>) -> RpcResult<v1::SeekResponse> {
         at_leader!(self, request, Seek, seek_here, seek)
     }
 }
@@ -374,7 +367,7 @@ mod tests {
             ] {
                 let sent = engine::Response { high_watermark, content, confirm_starts: true };
                 let reserved = sent.bytes_max();
-                prop_assert!(answer::wire_bytes(&response(sent)) <= reserved);
+                prop_assert!(response::wire_bytes(&response(sent)) <= reserved);
             }
         }
     }

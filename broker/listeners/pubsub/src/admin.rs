@@ -1,8 +1,8 @@
 //! Creates, reads, changes and deletes topics and subscriptions.
 
-use crate::call::Call;
+use crate::call::PubsubCall;
 use crate::paths::{SUBSCRIPTIONS, TOPICS};
-use crate::refusal::{Refusal, Result, refuse};
+use crate::refusal::{PubsubError, Result, refuse};
 use crate::{specs, wire};
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -26,7 +26,7 @@ fn check_no_owner(kind: &str, name: &str, uid: &str) -> Result<()> {
         return Ok(());
     }
     let text = format!("the {kind} resource with uid {uid} declares {name}; change that resource");
-    Err(Refusal(Status::failed_precondition(text)))
+    Err(PubsubError(Status::failed_precondition(text)))
 }
 
 fn exists<T>(name: &str) -> Result<T> {
@@ -42,7 +42,7 @@ fn check_absent<T>(name: &str, found: std::result::Result<T, Error>) -> Result<(
     }
 }
 
-impl Call {
+impl PubsubCall {
     /// Stores the topic with an id, or a new one for id 0.
     async fn store_topic(&self, name: &str, id: u64, spec: TopicSpec) -> Result<wire::Topic> {
         let answer = specs::topic(name, &spec);

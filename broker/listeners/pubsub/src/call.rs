@@ -11,18 +11,18 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::{Answers, Connection};
 use weir_engine::model::{Subscription, Topic};
 use weir_gateway::{Gateway, once_known};
-use weir_rpc::answer::{EncodedAnswer, wire_bytes};
+use weir_rpc::response::{EncodedResponse, wire_bytes};
 use weir_security::{Action, Session};
 
 /// An authenticated call.
 #[derive(Clone)]
-pub(crate) struct Call {
+pub(crate) struct PubsubCall {
     pub(crate) gateway: Gateway,
     pub(crate) session: Session,
     pub(crate) connection: Arc<Connection>,
 }
 
-impl Deref for Call {
+impl Deref for PubsubCall {
     type Target = Broker;
 
     fn deref(&self) -> &Broker {
@@ -30,7 +30,7 @@ impl Deref for Call {
     }
 }
 
-impl Call {
+impl PubsubCall {
     /// Takes the session of a request. The gateway charges its quotas.
     pub(crate) fn begin<T>(gateway: &Gateway, request: Request<T>) -> Result<(Self, T)> {
         let (_, mut extensions, request) = request.into_parts();
@@ -73,8 +73,8 @@ impl Call {
     }
 
     /// Encodes an answer without messages, within the memory budget.
-    pub(crate) async fn encode(&self, answer: &impl Message) -> EncodedAnswer {
+    pub(crate) async fn encode(&self, answer: &impl Message) -> EncodedResponse {
         let budget = self.budget().outcomes(self.connection.clone());
-        EncodedAnswer::new(answer, budget.take(wire_bytes(answer)).await)
+        EncodedResponse::new(answer, budget.take(wire_bytes(answer)).await)
     }
 }

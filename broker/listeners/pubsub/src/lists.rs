@@ -1,6 +1,6 @@
 //! Listings in pages. A page token is the full name of the last object of the previous page.
 
-use crate::call::Call;
+use crate::call::PubsubCall;
 use crate::paths::{SUBSCRIPTIONS, TOPICS, project};
 use crate::refusal::Result;
 use crate::snapshots::snapshots;
@@ -21,7 +21,7 @@ fn page<'a, T>(size: i32, mut objects: impl Iterator<Item = (&'a String, T)>) ->
     (page, objects.next().and(names.pop()).cloned().unwrap_or_default())
 }
 
-impl Call {
+impl PubsubCall {
     pub(crate) fn list_topics(&self, request: wire::ListOfProject) -> Result<wire::Topics> {
         let prefix = project(&request.project)?;
         let cluster = self.cluster(&self.session)?;

@@ -1,6 +1,6 @@
 //! Publishes and pulls messages. Attributes are headers, and the ordering key is the key.
 
-use crate::call::Call;
+use crate::call::PubsubCall;
 use crate::refusal::{Result, refuse};
 use crate::{specs, wire};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use weir_engine::error::ErrorKind;
 use weir_gateway::message::{add_trace, from_text_headers, text_headers, text_key, trace};
 use weir_gateway::{Outgoing, Publish, Published, PullSpec, ReceivedMessage, Settlement};
 use weir_records::Record;
-use weir_rpc::answer::{EncodedAnswer, wire_bytes};
+use weir_rpc::response::{EncodedResponse, wire_bytes};
 use weir_security::Action;
 
 /// Limit of the messages of a publish or a pull.
@@ -81,7 +81,7 @@ pub(crate) fn divide(messages: Vec<ReceivedMessage>) -> Vec<Vec<wire::Delivery>>
     parts
 }
 
-impl Call {
+impl PubsubCall {
     /// Fails if any message fails. Clients then repeat the whole request.
     pub(crate) async fn publish(
         &self,
@@ -107,7 +107,7 @@ impl Call {
         Ok(wire::PublishResponse { message_ids })
     }
 
-    pub(crate) async fn pull(&self, request: wire::PullRequest) -> Result<EncodedAnswer> {
+    pub(crate) async fn pull(&self, request: wire::PullRequest) -> Result<EncodedResponse> {
         let of = self.subscription(Action::Consume, &request.subscription).await?;
         let one_per_key = specs::is_one_per_key(&of.spec);
         let wanted = specs::within("max_messages", request.max_messages, 1..=i32::MAX)?;
@@ -119,6 +119,6 @@ impl Call {
         let response = wire::PullResponse { received_messages: parts.next().unwrap_or_default() };
         let surplus = parts.flatten().map(|delivery| delivery.ack_id).collect();
         self.settle(&of.name, surplus, |_| Ok(Settlement::Release)).await?;
-        Ok(received.handover.complete_with(EncodedAnswer::new(&response, received.held)))
+        Ok(received.handover.complete_with(EncodedResponse::new(&response, received.held)))
     }
 }

@@ -6,18 +6,18 @@ use weir_rpc::status;
 
 /// A refusal. Some conditions of Pub/Sub have no [`ErrorKind`].
 #[derive(Debug)]
-pub(crate) struct Refusal(pub(crate) Status);
+pub(crate) struct PubsubError(pub(crate) Status);
 
-pub(crate) type Result<T> = std::result::Result<T, Refusal>;
+pub(crate) type Result<T> = std::result::Result<T, PubsubError>;
 
-impl From<Error> for Refusal {
+impl From<Error> for PubsubError {
     fn from(error: Error) -> Self {
         Self(status::of(error))
     }
 }
 
-impl From<Refusal> for Status {
-    fn from(refusal: Refusal) -> Self {
+impl From<PubsubError> for Status {
+    fn from(refusal: PubsubError) -> Self {
         refusal.0
     }
 }
@@ -29,5 +29,5 @@ pub(crate) fn refuse<T>(kind: ErrorKind, text: impl Into<String>) -> Result<T> {
 /// Refuses a feature of Pub/Sub if a request uses it.
 pub(crate) fn not_offered(is_used: bool, feature: &str, remedy: &str) -> Result<()> {
     let refusal = || Status::unimplemented(format!("Weir does not offer {feature}; {remedy}"));
-    if is_used { Err(Refusal(refusal())) } else { Ok(()) }
+    if is_used { Err(PubsubError(refusal())) } else { Ok(()) }
 }

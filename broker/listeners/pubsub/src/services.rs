@@ -1,15 +1,15 @@
-//! The table of methods. Each is a method of [`Call`] with the same name.
+//! The table of methods. Each is a method of [`PubsubCall`] with the same name.
 
-use crate::call::Call;
+use crate::call::PubsubCall;
 use crate::refusal::not_offered;
 use crate::wire::publisher_server::{Publisher, PublisherServer};
 use crate::wire::subscriber_server::{Subscriber, SubscriberServer};
 use crate::{lists, specs, stream, wire};
 use tonic::service::Routes;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status, Streaming};
 use weir_gateway::Gateway;
-use weir_rpc::answer::{self, EncodedAnswer};
-use weir_rpc::api::{CallKind, ForeignApi};
+use weir_rpc::api::{CallKind, ForeignApi, RpcResult};
+use weir_rpc::response::{self, EncodedResponse};
 use weir_security::settings::Api;
 
 /// The served part of the API, as an encoded `FileDescriptorSet`.
@@ -54,8 +54,6 @@ fn method(path: &str) -> Option<CallKind> {
 
 struct Services(Gateway);
 
-type Answered<T> = Result<Response<T>, Status>;
-
 /// Implements a service. The memory of a listing is reserved before it is built.
 macro_rules! service {
     (
@@ -66,18 +64,18 @@ macro_rules! service {
     ) => {
         #[tonic::async_trait]
         impl $service for Services {
-            $(async fn $call(&self, request: Request<wire::$request>) -> Answered<wire::$response> {
-                let (call, request) = Call::begin(&self.0, request)?;
+            $(async fn $call(&self, sent: Request<wire::$request>) -> RpcResult<wire::$response> {
+                let (call, request) = PubsubCall::begin(&self.0, sent)?;
                 let response = call.$call(request).await?;
-                Ok(answer::once(Default::default(), call.encode(&response).await))
+                Ok(response::once(Default::default(), call.encode(&response).await))
             })*
 
-            $(async fn $list(&self, request: Request<wire::$query>) -> Answered<wire::$page> {
-                let (call, request) = Call::begin(&self.0, request)?;
+            $(async fn $list(&self, request: Request<wire::$query>) -> RpcResult<wire::$page> {
+                let (call, request) = PubsubCall::begin(&self.0, request)?;
                 let budget = call.budget().status(call.connection.clone());
                 let held = budget.take(lists::PAGE_BYTES_MAX).await;
-                let page = EncodedAnswer::new(&call.$list(request)?, held);
-                Ok(answer::once(Default::default(), page))
+                let page = EncodedResponse::new(&call.$list(request)?, held);
+                Ok(response::once(Default::default(), page))
             })*
 
             $($others)*
@@ -121,9 +119,9 @@ service! {
         list_snapshots(ListOfProject) -> Snapshots,
     }
 
-    async fn pull(&self, request: Request<wire::PullRequest>) -> Answered<wire::PullResponse> {
-        let (call, request) = Call::begin(&self.0, request)?;
-        Ok(answer::once(Default::default(), call.pull(request).await?))
+    async fn pull(&self, request: Request<wire::PullRequest>) -> RpcResult<wire::PullResponse> {
+        let (call, request) = PubsubCall::begin(&self.0, request)?;
+        Ok(response::once(Default::default(), call.pull(request).await?))
     }
 
     type StreamingPullStream = futures::stream::Empty<Result<wire::StreamResponse, Status>>;
@@ -131,8 +129,8 @@ service! {
     async fn streaming_pull(
         &self,
         request: Request<Streaming<wire::StreamRequest>>,
-    ) -> Answered<Self::StreamingPullStream> {
-        let (call, requests) = Call::begin(&self.0, request)?;
-        Ok(answer::stream(futures::stream::empty(), stream::open(call, requests).await?))
+    ) -> RpcResult<Self::StreamingPullStream> {
+        let (call, requests) = PubsubCall::begin(&self.0, request)?;
+        Ok(response::stream(futures::stream::empty(), stream::open(call, requests).await?))
     }
 }

@@ -2,8 +2,8 @@
 //! an id whose lease has ended. The others accept a late acknowledgement where they can, and report
 //! no failure, as in Pub/Sub.
 
-use crate::call::Call;
-use crate::refusal::{Refusal, Result};
+use crate::call::PubsubCall;
+use crate::refusal::{PubsubError, Result};
 use crate::{specs, wire};
 use std::collections::HashMap;
 use tonic::{Code, Status};
@@ -30,7 +30,7 @@ pub(crate) fn deadline(seconds: i32) -> Result<Settlement> {
 
 /// The error for failed ids. Some clients take every id that it does not list for settled, unless
 /// it lists none. So it lists all failed acknowledgements or none.
-fn failure(outcomes: wire::AckOutcomes, is_ack: bool) -> Refusal {
+fn failure(outcomes: wire::AckOutcomes, is_ack: bool) -> PubsubError {
     let invalid = outcomes.invalid_ack_ids;
     let temporary = outcomes.temporary_failed_ack_ids;
     let ended = invalid.len();
@@ -49,12 +49,12 @@ fn failure(outcomes: wire::AckOutcomes, is_ack: bool) -> Refusal {
     let listed: HashMap<String, String> =
         all.take(if lists_none { 0 } else { REPORTED_MAX }).collect();
     let details = ErrorDetails::with_error_info("EXACTLY_ONCE_ACKID_FAILURE", "weir.dev", listed);
-    Refusal(Status::with_error_details(code, text, details))
+    PubsubError(Status::with_error_details(code, text, details))
 }
 
-impl Call {
-    /// Settles each id as `how` decides for its position. Returns the ids by outcome. A malformed id
-    /// fails the whole call before anything is settled.
+impl PubsubCall {
+    /// Settles each id as `how` decides for its position. Returns the ids by outcome. A malformed
+    /// id fails the whole call before anything is settled.
     pub(crate) async fn settle(
         &self,
         subscription: &str,
@@ -120,7 +120,7 @@ mod tests {
     fn an_error_is_small_and_lets_no_failed_acknowledgement_pass_for_settled() {
         for (count, is_ack, listed) in [(32, true, 32), (33, true, 0), (999, false, 32)] {
             let invalid_ack_ids = (0..count).map(|n| format!("{n:086}")).collect();
-            let Refusal(status) =
+            let PubsubError(status) =
                 failure(wire::AckOutcomes { invalid_ack_ids, ..Default::default() }, is_ack);
             assert_eq!(status.get_details_error_info().unwrap().metadata.len(), listed);
             assert!(status.details().len() < 5 << 10);

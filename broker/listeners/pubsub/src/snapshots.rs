@@ -1,9 +1,9 @@
 //! Snapshots and seeks. In Pub/Sub a snapshot belongs to a project, and in Weir to a subscription,
 //! so it is searched among the subscriptions that the caller sees.
 
-use crate::call::Call;
+use crate::call::PubsubCall;
 use crate::paths::{SNAPSHOTS, TOPICS};
-use crate::refusal::{Refusal, Result, not_offered, refuse};
+use crate::refusal::{PubsubError, Result, not_offered, refuse};
 use crate::{specs, wire};
 use std::collections::HashMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -49,7 +49,7 @@ fn missing<T>(path: &str) -> Result<T> {
     refuse(ErrorKind::UnknownSnapshot, format!("snapshot {path} does not exist"))
 }
 
-impl Call {
+impl PubsubCall {
     fn snapshots_at(&self, path: &str) -> Result<Vec<Found>> {
         let full = SNAPSHOTS.name(path)?;
         let cluster = self.cluster(&self.session)?;
@@ -67,7 +67,7 @@ impl Call {
         if found.len() > 1 {
             let text =
                 "several subscriptions have a snapshot of this name; use `weir subscription`";
-            return Err(Refusal(Status::failed_precondition(text)));
+            return Err(PubsubError(Status::failed_precondition(text)));
         }
         found.pop().map_or_else(|| missing(path), Ok)
     }

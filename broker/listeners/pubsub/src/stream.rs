@@ -1,8 +1,8 @@
 //! StreamingPull. Messages are fetched when the connection asks for a response. A task handles the
 //! later requests, so that a client that has paused reading can still settle and ping.
 
-use crate::call::Call;
-use crate::refusal::{Refusal, Result, refuse};
+use crate::call::PubsubCall;
+use crate::refusal::{PubsubError, Result, refuse};
 use crate::{messages, settle, specs, wire};
 use futures::Stream;
 use std::hash::{BuildHasher as _, RandomState};
@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 use weir_engine::error::ErrorKind;
 use weir_engine::model::SubscriptionSpec;
 use weir_gateway::{Credit, Lease, ReceiveSpec, Received, Receiver};
-use weir_rpc::answer::EncodedAnswer;
+use weir_rpc::response::EncodedResponse;
 use weir_security::Action::Consume;
 
 /// Limit of the unsettled messages of a stream, also of one that sets none.
@@ -19,7 +19,7 @@ const OUTSTANDING_MAX: u32 = 100_000;
 /// Limit of the confirmations that wait for a client.
 const CONFIRMATIONS_MAX: usize = 16;
 
-type Replies = mpsc::Sender<Result<EncodedAnswer>>;
+type Replies = mpsc::Sender<Result<EncodedResponse>>;
 
 fn receive_spec(first: &wire::StreamRequest, of: &SubscriptionSpec) -> Result<ReceiveSpec> {
     let seconds = first.stream_ack_deadline_seconds;
@@ -43,10 +43,10 @@ fn receive_spec(first: &wire::StreamRequest, of: &SubscriptionSpec) -> Result<Re
 
 /// Opens the stream that the first request describes. It ends when the requests end.
 pub(crate) async fn open(
-    call: Call,
+    call: PubsubCall,
     mut requests: Streaming<wire::StreamRequest>,
-) -> Result<impl Stream<Item = std::result::Result<EncodedAnswer, Status>>> {
-    let first = requests.message().await.map_err(Refusal)?.unwrap_or_default();
+) -> Result<impl Stream<Item = std::result::Result<EncodedResponse, Status>>> {
+    let first = requests.message().await.map_err(PubsubError)?.unwrap_or_default();
     let of = call.subscription(Consume, &first.subscription).await?;
     let spec = receive_spec(&first, &of.spec)?;
     let receiver = call.gateway.receive(&call.session, &of.name, spec, &call.answers()).await?;
@@ -76,7 +76,7 @@ pub(crate) async fn open(
 /// An open stream.
 #[derive(Clone)]
 struct Open {
-    call: Call,
+    call: PubsubCall,
     /// Full name of the subscription.
     name: String,
 }
@@ -89,14 +89,14 @@ impl Open {
     }
 
     /// Waits for messages. It is safe to cancel.
-    async fn deliver(&self, receiver: &mut Receiver) -> Result<EncodedAnswer> {
+    async fn deliver(&self, receiver: &mut Receiver) -> Result<EncodedResponse> {
         let received = receiver.next().await;
         let rest = self.response()?;
         let Received { messages, held, handover } = received?;
         let response =
             |received_messages| wire::StreamResponse { received_messages, ..rest.clone() };
         let responses: Vec<_> = messages::divide(messages).into_iter().map(response).collect();
-        Ok(handover.complete_with(EncodedAnswer::several(&responses, held)))
+        Ok(handover.complete_with(EncodedResponse::several(&responses, held)))
     }
 
     async fn read(
@@ -115,7 +115,7 @@ impl Open {
                 let _ = replies.send(Ok(self.call.encode(&response).await)).await;
             }
             drop(response);
-            next = requests.message().await.map_err(Refusal)?;
+            next = requests.message().await.map_err(PubsubError)?;
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! Consumer groups. A group reads a topic through the subscription `GROUP` if that reads the topic,
 //! and otherwise through `GROUP.TOPIC`. Consumers create and change only the latter.
 
-use crate::call::{Call, hash};
-use crate::refusal::Refusal;
+use crate::call::{MqCall, hash};
+use crate::refusal::MqError;
 use crate::v2::{self, Code};
 use weir_engine::error::ErrorKind;
 use weir_engine::model::{
@@ -33,16 +33,16 @@ fn split(full_name: &str) -> (Names<'_>, &str) {
     (Names(namespace), name)
 }
 
-fn check_name((names, name): (Names<'_>, String)) -> Result<String, Refusal> {
-    names.full(&name).map_err(|error| Refusal { code: Code::IllegalConsumerGroup, error })
+fn check_name(names: Names<'_>, name: String) -> Result<String, MqError> {
+    names.full(&name).map_err(|error| MqError { code: Code::IllegalConsumerGroup, error })
 }
 
-impl Call {
+impl MqCall {
     pub(crate) fn group(
         &self,
         group: &Option<v2::Resource>,
         topic: &Option<v2::Resource>,
-    ) -> Result<Group, Refusal> {
+    ) -> Result<Group, MqError> {
         let name = self.name(group, Code::IllegalConsumerGroup)?;
         let topic = self.topic(topic)?;
         let find = |name: &str| self.broker().subscription_if_visible(&self.session, name);
@@ -51,7 +51,7 @@ impl Call {
         let reads_topic = |found: &Subscription| found.spec.topic == topic;
         if !stored.as_ref().is_some_and(reads_topic) {
             let (names, short) = split(&name);
-            subscription = check_name((names, format!("{short}.{}", split(&topic).1)))?;
+            subscription = check_name(names, format!("{short}.{}", split(&topic).1))?;
             stored = find(&subscription);
         }
         let place =
@@ -59,7 +59,7 @@ impl Call {
         self.broker().subscriptions.permit(&self.session, place)?;
         if !stored.as_ref().is_none_or(reads_topic) {
             let text = format!("{subscription} does not read {topic}; use another group");
-            return Err(Refusal::new(Code::IllegalConsumerGroup, text));
+            return Err(MqError::new(Code::IllegalConsumerGroup, text));
         }
         Ok(Group { name, topic, subscription, stored })
     }
@@ -69,7 +69,7 @@ impl Call {
         &self,
         group: &Group,
         selector: String,
-    ) -> Result<SubscriptionSpec, Refusal> {
+    ) -> Result<SubscriptionSpec, MqError> {
         let name = &group.subscription;
         let client = self.client();
         self.clients.note_filter(&client, hash(name), hash(&selector));
@@ -87,7 +87,7 @@ impl Call {
         } else {
             return self.apply(group, SubscriptionSpec { selector, ..spec.clone() }).await;
         };
-        Err(Refusal::new(Code::IllegalFilterExpression, text))
+        Err(MqError::new(Code::IllegalFilterExpression, text))
     }
 
     /// Creates the subscription of a group, and its topic for dead letters.
@@ -95,7 +95,7 @@ impl Call {
         &self,
         group: &Group,
         selector: String,
-    ) -> Result<SubscriptionSpec, Refusal> {
+    ) -> Result<SubscriptionSpec, MqError> {
         Selector::parse(&selector)?;
         let topic = self.find_topic(&self.broker().cluster(&self.session)?, &group.topic)?;
         let is_fifo = self.clients.wants_fifo(&self.client());
@@ -110,7 +110,7 @@ impl Call {
             ..Default::default()
         };
         let (names, short) = split(&group.name);
-        let dead_letters = check_name((names, format!("%25DLQ%25{short}")))?;
+        let dead_letters = check_name(names, format!("%25DLQ%25{short}"))?;
         if dead_letters != group.topic {
             self.create_dead_letter_topic(&dead_letters, &topic.spec).await?;
             spec.dead_letter_topic = dead_letters;
@@ -119,7 +119,7 @@ impl Call {
         self.apply(group, weir_rpc::declare::subscription(Some(spec))?).await
     }
 
-    async fn create_dead_letter_topic(&self, name: &str, like: &TopicSpec) -> Result<(), Refusal> {
+    async fn create_dead_letter_topic(&self, name: &str, like: &TopicSpec) -> Result<(), MqError> {
         if self.broker().visible_topic(&self.session, Action::Manage, name).is_ok() {
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl Call {
     }
 
     /// Stores a spec, unless the subscription was created or deleted in the meantime.
-    async fn apply(&self, to: &Group, spec: SubscriptionSpec) -> Result<SubscriptionSpec, Refusal> {
+    async fn apply(&self, to: &Group, spec: SubscriptionSpec) -> Result<SubscriptionSpec, MqError> {
         let name = &to.subscription;
         let id = to.stored.as_ref().map_or(0, |stored| stored.id);
         let change =

@@ -2,7 +2,7 @@
 //! properties are headers. The producer's system properties are stored in one binary header. Those
 //! that other protocols and selectors understand are also headers of their own.
 
-use crate::refusal::Refusal;
+use crate::refusal::MqError;
 use crate::time;
 use crate::v2::{self, Code, Encoding, MessageType, SystemProperties};
 use prost::Message as _;
@@ -40,40 +40,40 @@ fn derived(system: &SystemProperties) -> impl Iterator<Item = (&'static str, Str
     headers.into_iter().filter_map(|(name, value)| Some((name, value.filter(|v| !v.is_empty())?)))
 }
 
-fn check(system: &SystemProperties, user: &BTreeMap<String, String>) -> Result<(), Refusal> {
+fn check(system: &SystemProperties, user: &BTreeMap<String, String>) -> Result<(), MqError> {
     match MessageType::try_from(system.message_type) {
-        Ok(MessageType::Transaction) => return Err(Refusal::of_transactions()),
-        Ok(MessageType::Lite) => return Err(Refusal::of_lite_topics()),
+        Ok(MessageType::Transaction) => return Err(MqError::of_transactions()),
+        Ok(MessageType::Lite) => return Err(MqError::of_lite_topics()),
         Ok(_) => {}
         Err(_) => {
             let text =
                 "the message type is unknown; send a normal, FIFO, delay or priority message";
-            return Err(Refusal::new(Code::Unsupported, text));
+            return Err(MqError::new(Code::Unsupported, text));
         }
     }
     if Encoding::try_from(system.body_encoding).is_err() {
         let text = "the encoding of the body is unknown; use IDENTITY or GZIP";
-        return Err(Refusal::new(Code::Unsupported, text));
+        return Err(MqError::new(Code::Unsupported, text));
     }
     if !(1..=ID_BYTES_MAX).contains(&system.message_id.len()) {
         let text = format!("a message needs an id of 1 to {ID_BYTES_MAX} bytes");
-        return Err(Refusal::new(Code::IllegalMessageId, text));
+        return Err(MqError::new(Code::IllegalMessageId, text));
     }
     if system.encoded_len() > SYSTEM_BYTES_MAX || user.len() > PROPERTIES_MAX {
         let text = format!(
             "use at most {PROPERTIES_MAX} properties, and {SYSTEM_BYTES_MAX} bytes of tag and keys"
         );
-        return Err(Refusal::new(Code::MessagePropertiesTooLarge, text));
+        return Err(MqError::new(Code::MessagePropertiesTooLarge, text));
     }
     if let Some(name) = [TAG, KEYS, ROCKETMQ].into_iter().find(|name| user.contains_key(*name)) {
         let text = format!("the property {name} is reserved; use another name");
-        return Err(Refusal::new(Code::IllegalMessagePropertyKey, text));
+        return Err(MqError::new(Code::IllegalMessagePropertyKey, text));
     }
     Ok(())
 }
 
 /// Converts a message that is sent. Refuses unsupported types and properties above the limits.
-pub fn to_record(message: v2::Message) -> Result<Record, Refusal> {
+pub fn to_record(message: v2::Message) -> Result<Record, MqError> {
     let v2::Message { topic: _, mut user_properties, system_properties, body } = message;
     let mut system = system_properties.unwrap_or_default();
     let key = system.message_group.take().filter(|group| !group.is_empty());
@@ -165,7 +165,7 @@ fn digest_of(body: &[u8]) -> v2::Digest {
 mod tests {
     use super::*;
 
-    fn sent(system: SystemProperties, properties: &[(&str, &str)]) -> Result<Record, Refusal> {
+    fn sent(system: SystemProperties, properties: &[(&str, &str)]) -> Result<Record, MqError> {
         let properties = properties.iter().map(|&(name, value)| (name.into(), value.into()));
         to_record(v2::Message {
             system_properties: Some(SystemProperties { message_id: "m".into(), ..system }),

@@ -1,8 +1,8 @@
 //! Reading a queue by offset, and the position of a group in it.
 
-use crate::call::{self, BATCH_MAX, Call};
+use crate::call::{self, BATCH_MAX, MqCall};
 use crate::group::Group;
-use crate::refusal::{Refusal, ok};
+use crate::refusal::{MqError, ok};
 use crate::v2::{self, Code, PullMessageResponse as Part, QueryOffsetPolicy};
 use crate::{filter, message, time};
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::subscribe::seek::Target;
 use weir_engine::subscribe::selector::Selector;
 use weir_gateway::{LogRecord, Records};
-use weir_rpc::answer::EncodedAnswer;
+use weir_rpc::response::EncodedResponse;
 
-fn partition(queue: &v2::MessageQueue) -> Result<u32, Refusal> {
-    queue.id.try_into().map_err(|_| Refusal::new(Code::BadRequest, "the queue id is negative"))
+fn partition(queue: &v2::MessageQueue) -> Result<u32, MqError> {
+    queue.id.try_into().map_err(|_| MqError::new(Code::BadRequest, "the queue id is negative"))
 }
 
-fn offset(offset: i64) -> Result<u64, Refusal> {
-    offset.try_into().map_err(|_| Refusal::new(Code::IllegalOffset, "the offset is negative"))
+fn offset(offset: i64) -> Result<u64, MqError> {
+    offset.try_into().map_err(|_| MqError::new(Code::IllegalOffset, "the offset is negative"))
 }
 
 /// Returns the records that pass a selector. Each costly one takes a turn of long work, so a call
@@ -43,12 +43,12 @@ async fn select(unpacker: &Unpacker, by: Arc<Selector>, records: Vec<LogRecord>)
     selected
 }
 
-impl Call {
+impl MqCall {
     /// Examines at most `batch_size` records, and returns those that pass the filter.
     pub(crate) async fn pull(
         &self,
         request: v2::PullMessageRequest,
-    ) -> Result<EncodedAnswer, Refusal> {
+    ) -> Result<EncodedResponse, MqError> {
         let queue = request.message_queue.unwrap_or_default();
         let topic = self.topic(&queue.topic)?;
         let partition = partition(&queue)?;
@@ -69,13 +69,13 @@ impl Call {
             ..Default::default()
         }));
         parts.push(Part { next_offset: Some(next_offset as i64), ..Default::default() });
-        Ok(EncodedAnswer::several(&parts, held))
+        Ok(EncodedResponse::several(&parts, held))
     }
 
     pub(crate) async fn query_offset(
         &self,
         request: v2::QueryOffsetRequest,
-    ) -> Result<v2::QueryOffsetResponse, Refusal> {
+    ) -> Result<v2::QueryOffsetResponse, MqError> {
         let policy = request.query_offset_policy();
         let queue = request.message_queue.unwrap_or_default();
         let topic = self.topic(&queue.topic)?;
@@ -86,7 +86,7 @@ impl Call {
             (QueryOffsetPolicy::Beginning, _) => offsets.start,
             (QueryOffsetPolicy::End, _) => offsets.high_watermark,
             (QueryOffsetPolicy::Timestamp, Some(_)) => offsets.found,
-            (_, None) => return Err(Refusal::new(Code::BadRequest, "the timestamp is missing")),
+            (_, None) => return Err(MqError::new(Code::BadRequest, "the timestamp is missing")),
         };
         Ok(v2::QueryOffsetResponse { status: ok(), offset: offset as i64 })
     }
@@ -96,7 +96,7 @@ impl Call {
         &self,
         group: Option<v2::Resource>,
         queue: Option<v2::MessageQueue>,
-    ) -> Result<(Group, u32), Refusal> {
+    ) -> Result<(Group, u32), MqError> {
         let queue = queue.unwrap_or_default();
         let group = self.group(&group, &queue.topic)?;
         if group.stored.is_none() {
@@ -108,7 +108,7 @@ impl Call {
     pub(crate) async fn get_offset(
         &self,
         request: v2::GetOffsetRequest,
-    ) -> Result<v2::GetOffsetResponse, Refusal> {
+    ) -> Result<v2::GetOffsetResponse, MqError> {
         let session = self.admit().await?;
         let (Group { subscription, topic, .. }, partition) =
             self.place(request.group, request.message_queue).await?;
@@ -120,7 +120,7 @@ impl Call {
     pub(crate) async fn update_offset(
         &self,
         request: v2::UpdateOffsetRequest,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), MqError> {
         let session = self.admit().await?;
         let target = Target::Offset(offset(request.offset)?);
         let (group, partition) = self.place(request.group, request.message_queue).await?;

@@ -1,9 +1,9 @@
 //! Receiving and settling. Each call to receive is a pull from all partitions, whichever queue it
 //! names. The invisible duration is the duration of the leases.
 
-use crate::call::{self, BATCH_MAX, Call};
+use crate::call::{self, BATCH_MAX, MqCall};
 use crate::group::Group;
-use crate::refusal::{Refusal, ok, status, summary};
+use crate::refusal::{MqError, ok, status, summary};
 use crate::v2::{self, Code, ReceiveMessageResponse as Part};
 use crate::{filter, message, time};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use weir_engine::error::Error;
 use weir_engine::memory::CallerKey;
 use weir_gateway::{AckId, LogRecord, PullSpec, Received, ReceivedMessage, Settlement};
-use weir_rpc::answer::EncodedAnswer;
+use weir_rpc::response::EncodedResponse;
 
 /// Suffix of the receipt handles of push consumers, whose leases are renewed.
 pub(crate) const RENEWED: &str = ".r";
@@ -23,11 +23,11 @@ fn ack_id(handle: &str) -> &str {
     handle.strip_suffix(RENEWED).unwrap_or(handle)
 }
 
-fn invisible(duration: Option<prost_types::Duration>) -> Result<Duration, Refusal> {
+fn invisible(duration: Option<prost_types::Duration>) -> Result<Duration, MqError> {
     let longest = Duration::from_millis(weir_proto::limits::WAIT_MS_MAX);
     let text = "use an invisible duration of at most one day";
     let valid = time::span(duration).filter(|duration| *duration <= longest);
-    valid.ok_or_else(|| Refusal::new(Code::IllegalInvisibleTime, text))
+    valid.ok_or_else(|| MqError::new(Code::IllegalInvisibleTime, text))
 }
 
 fn delivery(topic: &Option<v2::Resource>, received: ReceivedMessage, suffix: &str) -> Part {
@@ -40,11 +40,11 @@ fn delivery(topic: &Option<v2::Resource>, received: ReceivedMessage, suffix: &st
     Part { message: Some(message), ..Default::default() }
 }
 
-impl Call {
+impl MqCall {
     pub(crate) async fn receive(
         &self,
         request: v2::ReceiveMessageRequest,
-    ) -> Result<EncodedAnswer, Refusal> {
+    ) -> Result<EncodedResponse, MqError> {
         let until = Instant::now() + call::wait(request.long_polling_timeout)?;
         let session = self.admit().await?;
         let topic = request.message_queue.and_then(|q| q.topic);
@@ -81,7 +81,7 @@ impl Call {
         parts.extend(messages.into_iter().map(|message| delivery(&topic, message, suffix)));
         parts.push(Part { delivery_timestamp, ..Default::default() });
         let gateway = self.gateway.clone();
-        Ok(EncodedAnswer::several(&parts, held).on_end(move |is_handed_out| {
+        Ok(EncodedResponse::several(&parts, held).on_end(move |is_handed_out| {
             if is_handed_out {
                 handover.complete();
                 if let Some(renewal) = renewal {
@@ -97,7 +97,7 @@ impl Call {
         group: &Group,
         handles: &[&str],
         how: Settlement,
-    ) -> Result<Vec<Result<(), Error>>, Refusal> {
+    ) -> Result<Vec<Result<(), Error>>, MqError> {
         let ids: Vec<_> = handles.iter().map(|handle| ack_id(handle)).collect();
         let client = self.client();
         let forget = |id: &&str| id.parse::<AckId>().map(|id| self.clients.forget(&client, &id));
@@ -112,7 +112,7 @@ impl Call {
     pub(crate) async fn acknowledge(
         &self,
         v2::AckMessageRequest { group, topic, entries }: v2::AckMessageRequest,
-    ) -> Result<v2::AckMessageResponse, Refusal> {
+    ) -> Result<v2::AckMessageResponse, MqError> {
         let group = self.group(&group, &topic)?;
         call::check_entries(entries.len())?;
         let handles: Vec<_> = entries.iter().map(|entry| &*entry.receipt_handle).collect();
@@ -129,7 +129,7 @@ impl Call {
     pub(crate) async fn change_invisible(
         &self,
         request: &v2::ChangeInvisibleDurationRequest,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), MqError> {
         let group = self.group(&request.group, &request.topic)?;
         let ms = invisible(request.invisible_duration)?.as_millis() as u64;
         let how = if request.suspend {
@@ -147,15 +147,15 @@ impl Call {
     pub(crate) async fn reject(
         &self,
         request: v2::ForwardMessageToDeadLetterQueueRequest,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), MqError> {
         let group = self.group(&request.group, &request.topic)?;
         ack_id(&request.receipt_handle).parse::<AckId>()?;
         let reason = format!("the consumer failed {} times", request.delivery_attempt);
         let handles = [&*request.receipt_handle];
         let mut outcomes = self.settle(&group, &handles, Settlement::Reject { reason }).await?;
-        match outcomes.remove(0).map_err(Refusal::from) {
+        match outcomes.remove(0).map_err(MqError::from) {
             // Clients would repeat the call without end. The message is redelivered instead.
-            Err(Refusal { code: Code::InvalidReceiptHandle, .. }) => Ok(()),
+            Err(MqError { code: Code::InvalidReceiptHandle, .. }) => Ok(()),
             outcome => outcome,
         }
     }
@@ -164,7 +164,7 @@ impl Call {
     pub(crate) async fn terminate(
         &self,
         _: v2::NotifyClientTerminationRequest,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), MqError> {
         for ((subscription, ..), releases) in self.clients.terminate(&self.client()) {
             self.gateway.settle(&self.session, &subscription, &releases).await?;
         }

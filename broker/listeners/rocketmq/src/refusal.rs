@@ -5,12 +5,12 @@ use weir_engine::error::{Class, Error, ErrorKind};
 
 /// An error with its code in RocketMQ.
 #[derive(Clone, Debug)]
-pub struct Refusal {
+pub struct MqError {
     pub(crate) code: Code,
     pub(crate) error: Error,
 }
 
-impl Refusal {
+impl MqError {
     pub(crate) fn new(code: Code, text: impl Into<String>) -> Self {
         Self { code, error: Error::new(ErrorKind::Invalid, text.into()) }
     }
@@ -24,7 +24,7 @@ impl Refusal {
     }
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for MqError {
     fn from(error: Error) -> Self {
         Self { code: code(error.kind), error }
     }

@@ -1,7 +1,7 @@
 //! Routes and assignments. They name leaders only to save a hop: every broker serves every queue.
 
-use crate::call::Call;
-use crate::refusal::{Refusal, ok};
+use crate::call::MqCall;
+use crate::refusal::{MqError, ok};
 use crate::v2::{self, AddressScheme, Code, MessageType};
 use std::net::IpAddr;
 use std::ops::Bound;
@@ -38,19 +38,19 @@ fn reachable(advertised: &str, called: &Option<v2::Endpoints>) -> Option<v2::End
     Some(tunnel.cloned().unwrap_or(advertised))
 }
 
-impl Call {
+impl MqCall {
     /// Finds a topic. One that the caller may not see is reported as missing.
-    pub(crate) fn find_topic(&self, view: &ClusterView<'_>, name: &str) -> Result<Topic, Refusal> {
+    pub(crate) fn find_topic(&self, view: &ClusterView<'_>, name: &str) -> Result<Topic, MqError> {
         // The view also has the topics that the caller sees only through a subscription.
         let found = view.topics(Bound::Included(name.to_owned())).next().filter(|t| t.name == name);
         let or_reason = || self.broker().visible_topic(&self.session, Action::Describe, name);
         found.cloned().map_or_else(or_reason, Ok).map_err(|error| match error.kind {
-            ErrorKind::NotFound => Refusal { code: Code::TopicNotFound, error },
+            ErrorKind::NotFound => MqError { code: Code::TopicNotFound, error },
             _ => error.into(),
         })
     }
 
-    fn queues(&self, request: v2::QueryRouteRequest) -> Result<Vec<v2::MessageQueue>, Refusal> {
+    fn queues(&self, request: v2::QueryRouteRequest) -> Result<Vec<v2::MessageQueue>, MqError> {
         let view = self.broker().cluster(&self.session)?;
         let topic = self.find_topic(&view, &self.topic(&request.topic)?)?;
         let queue = |(id, group): (i32, &u64)| {
@@ -74,7 +74,7 @@ impl Call {
     pub(crate) async fn route(
         &self,
         request: v2::QueryRouteRequest,
-    ) -> Result<v2::QueryRouteResponse, Refusal> {
+    ) -> Result<v2::QueryRouteResponse, MqError> {
         self.admit().await?;
         Ok(v2::QueryRouteResponse { status: ok(), message_queues: self.queues(request)? })
     }
@@ -83,7 +83,7 @@ impl Call {
     pub(crate) async fn assignment(
         &self,
         v2::QueryAssignmentRequest { topic, group, endpoints }: v2::QueryAssignmentRequest,
-    ) -> Result<v2::QueryAssignmentResponse, Refusal> {
+    ) -> Result<v2::QueryAssignmentResponse, MqError> {
         self.admit().await?;
         self.group(&group, &topic)?;
         let queues = self.queues(v2::QueryRouteRequest { topic, endpoints })?;

@@ -1,9 +1,9 @@
 //! Sending messages, and recalling delayed ones. A recall handle is
 //! `TOPIC_ID-PARTITION-OFFSET-MESSAGE_ID`.
 
-use crate::call::{Call, check_entries};
+use crate::call::{MqCall, check_entries};
 use crate::message;
-use crate::refusal::{Refusal, ok, summary};
+use crate::refusal::{MqError, ok, summary};
 use crate::v2::{self, Code};
 use weir_engine::error::Error;
 use weir_engine::facade::fetch::Position;
@@ -17,17 +17,17 @@ fn parse_handle(topic: String, handle: &str) -> Option<(Position, &str)> {
     Some((Position { topic, topic_id, partition, offset: number()? }, parts.next()?))
 }
 
-impl Call {
+impl MqCall {
     /// Publishes messages. The gateway chooses their partitions, so that a message group has the
     /// same one in every protocol.
     pub(crate) async fn send(
         &self,
         v2::SendMessageRequest { messages: sent }: v2::SendMessageRequest,
-    ) -> Result<v2::SendMessageResponse, Refusal> {
+    ) -> Result<v2::SendMessageResponse, MqError> {
         check_entries(sent.len())?;
         let topic = self.topic(&sent[0].topic)?;
         if sent[1..].iter().any(|message| message.topic != sent[0].topic) {
-            return Err(Refusal::new(Code::BadRequest, "send to one topic in each request"));
+            return Err(MqError::new(Code::BadRequest, "send to one topic in each request"));
         }
         let mut ids = Vec::new();
         let mut messages = Vec::new();
@@ -57,10 +57,10 @@ impl Call {
     pub(crate) async fn recall(
         &self,
         request: v2::RecallMessageRequest,
-    ) -> Result<v2::RecallMessageResponse, Refusal> {
+    ) -> Result<v2::RecallMessageResponse, MqError> {
         let text = "the recall handle is invalid; use the one from the receipt of the message";
         let parsed = parse_handle(self.topic(&request.topic)?, &request.recall_handle);
-        let (position, id) = parsed.ok_or_else(|| Refusal::new(Code::BadRequest, text))?;
+        let (position, id) = parsed.ok_or_else(|| MqError::new(Code::BadRequest, text))?;
         self.gateway.cancel_scheduled(&self.session, &position).await?;
         Ok(v2::RecallMessageResponse { status: ok(), message_id: id.to_owned() })
     }

@@ -1,10 +1,10 @@
-//! The methods of the service. Each passes its request to a [`Call`], and turns a refusal into the
+//! The methods of the service. Each passes its request to a [`MqCall`], and turns a refusal into the
 //! status of its response.
 
-use crate::call::Call;
+use crate::call::MqCall;
 use crate::clients::Clients;
 use crate::receive::RENEWED;
-use crate::refusal::{Refusal, ok};
+use crate::refusal::{MqError, ok};
 use crate::v2::messaging_service_server::{MessagingService, MessagingServiceServer};
 use crate::v2::*;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -12,8 +12,8 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
 use weir_gateway::Gateway;
-use weir_rpc::answer::{self, EncodedAnswer};
-use weir_rpc::api::{CallKind, ForeignApi};
+use weir_rpc::api::{CallKind, ForeignApi, RpcResult};
+use weir_rpc::response::{self, EncodedResponse};
 use weir_security::settings::Api;
 
 /// The encoded `FileDescriptorSet` of the API.
@@ -21,7 +21,6 @@ pub const DESCRIPTORS: &[u8] = include_bytes!("gen/descriptor.bin");
 /// Responses up to this size in bytes are outside of the memory budget.
 const SMALL_BYTES_MAX: usize = 2 << 10;
 
-type Answer<T> = Result<Response<T>, Status>;
 type Parts<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Returns the API for a gRPC listener.
@@ -46,19 +45,19 @@ struct Service {
 }
 
 impl Service {
-    fn begin<T>(&self, request: Request<T>) -> Result<(Call, T), Status> {
+    fn begin<T>(&self, request: Request<T>) -> Result<(MqCall, T), Status> {
         let (metadata, mut extensions, request) = request.into_parts();
         let Some((session, connection)) = extensions.remove().zip(extensions.remove()) else {
             return Err(Status::unauthenticated("the call has no session"));
         };
         let Self { gateway, clients } = self.clone();
-        Ok((Call { gateway, clients, session, connection, metadata }, request))
+        Ok((MqCall { gateway, clients, session, connection, metadata }, request))
     }
 }
 
 /// Holds a response in the memory budget if it is large. Fails if the budget is exhausted.
-fn reply<T: prost::Message + Default>(call: &Call, response: T) -> Answer<T> {
-    let bytes = answer::wire_bytes(&response);
+fn reply<T: prost::Message + Default>(call: &MqCall, response: T) -> RpcResult<T> {
+    let bytes = response::wire_bytes(&response);
     if bytes <= SMALL_BYTES_MAX {
         return Ok(Response::new(response));
     }
@@ -67,10 +66,10 @@ fn reply<T: prost::Message + Default>(call: &Call, response: T) -> Answer<T> {
         let text = "the call was executed, but the broker has no memory for its response";
         return Err(weir_rpc::status::of(Error::new(ErrorKind::Overloaded, text)));
     };
-    Ok(answer::once(T::default(), EncodedAnswer::new(&response, held)))
+    Ok(response::once(T::default(), EncodedResponse::new(&response, held)))
 }
 
-/// Implements the service from a table. A row has a method, and the method of [`Call`] that serves it.
+/// Implements the service from a table. A row has a method, and the method of [`MqCall`] that serves it.
 macro_rules! service {
     (
         responses { $($method:ident($request:ident) -> $response:ident = $by:ident,)* }
@@ -80,21 +79,21 @@ macro_rules! service {
     ) => {
         #[tonic::async_trait]
         impl MessagingService for Service {
-            $(async fn $method(&self, request: Request<$request>) -> Answer<$response> {
+            $(async fn $method(&self, request: Request<$request>) -> RpcResult<$response> {
                 let (call, request) = self.begin(request)?;
                 let refused = |why| $response { status: call.refuse(why), ..Default::default() };
                 reply(&call, call.$by(request).await.unwrap_or_else(refused))
             })*
 
-            $(async fn $action(&self, request: Request<$command>) -> Answer<$status> {
+            $(async fn $action(&self, request: Request<$command>) -> RpcResult<$status> {
                 let (call, request) = self.begin(request)?;
                 reply(&call, $status { status: call.status(call.$does(request).await) })
             })*
 
-            $(async fn $read(&self, request: Request<$query>) -> Answer<Parts<$part>> {
+            $(async fn $read(&self, request: Request<$query>) -> RpcResult<Parts<$part>> {
                 let (call, request) = self.begin(request)?;
                 let status = match call.$from(request).await {
-                    Ok(parts) => return Ok(answer::once(stream::empty().boxed(), parts)),
+                    Ok(parts) => return Ok(response::once(stream::empty().boxed(), parts)),
                     Err(why) => call.refuse(why),
                 };
                 let refusal = $part { status, ..Default::default() };
@@ -131,7 +130,7 @@ service! {
     type PullMessageStream = Parts<PullMessageResponse>;
     type TelemetryStream = Parts<TelemetryCommand>;
 
-    async fn ack_message(&self, request: Request<AckMessageRequest>) -> Answer<AckMessageResponse> {
+    async fn ack_message(&self, request: Request<AckMessageRequest>) -> RpcResult<AckMessageResponse> {
         let (call, request) = self.begin(request)?;
         // The simple consumer for Go would report a refused acknowledgement as successful.
         let ignores_status = call.header("x-mq-language").starts_with("GO")
@@ -148,7 +147,7 @@ service! {
     async fn change_invisible_duration(
         &self,
         request: Request<ChangeInvisibleDurationRequest>,
-    ) -> Answer<ChangeInvisibleDurationResponse> {
+    ) -> RpcResult<ChangeInvisibleDurationResponse> {
         let (call, request) = self.begin(request)?;
         let status = call.status(call.change_invisible(&request).await);
         // Clients take over the handle of the response, also after a refusal.
@@ -156,7 +155,7 @@ service! {
         reply(&call, ChangeInvisibleDurationResponse { status, receipt_handle })
     }
 
-    async fn heartbeat(&self, request: Request<HeartbeatRequest>) -> Answer<HeartbeatResponse> {
+    async fn heartbeat(&self, request: Request<HeartbeatRequest>) -> RpcResult<HeartbeatResponse> {
         let (call, _) = self.begin(request)?;
         reply(&call, HeartbeatResponse { status: ok() })
     }
@@ -164,24 +163,24 @@ service! {
     async fn end_transaction(
         &self,
         request: Request<EndTransactionRequest>,
-    ) -> Answer<EndTransactionResponse> {
+    ) -> RpcResult<EndTransactionResponse> {
         let (call, _) = self.begin(request)?;
-        reply(&call, EndTransactionResponse { status: call.refuse(Refusal::of_transactions()) })
+        reply(&call, EndTransactionResponse { status: call.refuse(MqError::of_transactions()) })
     }
 
     async fn sync_lite_subscription(
         &self,
         request: Request<SyncLiteSubscriptionRequest>,
-    ) -> Answer<SyncLiteSubscriptionResponse> {
+    ) -> RpcResult<SyncLiteSubscriptionResponse> {
         let (call, _) = self.begin(request)?;
-        let status = call.refuse(Refusal::of_lite_topics());
+        let status = call.refuse(MqError::of_lite_topics());
         reply(&call, SyncLiteSubscriptionResponse { status })
     }
 
     async fn telemetry(
         &self,
         request: Request<Streaming<TelemetryCommand>>,
-    ) -> Answer<Self::TelemetryStream> {
+    ) -> RpcResult<Self::TelemetryStream> {
         // the client for Node.js calls its language HTTP
         let is_node = request.metadata().get("x-mq-language").is_some_and(|name| name == "HTTP");
         let (call, requests) = self.begin(request)?;

@@ -1,7 +1,7 @@
 //! The telemetry stream. A client sends its settings on it, and starts once the broker has answered
 //! with its own. The client is attached while the stream is open.
 
-use crate::call::{BATCH_MAX, Call, hash};
+use crate::call::{BATCH_MAX, MqCall, hash};
 use crate::clients::FILTERS_MAX;
 use crate::group::{BACKOFF_MS_MAX, DELIVERIES_MAX};
 use crate::refusal::ok;
@@ -58,7 +58,7 @@ fn as_exponential(mut policy: v2::RetryPolicy) -> v2::RetryPolicy {
     policy
 }
 
-impl Call {
+impl MqCall {
     /// A client has one policy for all its topics, so the subscription that allows most deliveries
     /// decides. Refusals are left to the calls that receive, where clients report them.
     fn of_consumer(&self, wanted: &v2::Subscription) -> v2::Settings {

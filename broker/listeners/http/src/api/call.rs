@@ -21,14 +21,14 @@ use weir_engine::memory::budget::{Answers, Connection};
 use weir_engine::memory::{CallerKey, Reservation};
 use weir_gateway::Gateway;
 use weir_net::Deadlines;
-use weir_rpc::answer::holding;
+use weir_rpc::response::holding;
 use weir_security::Session;
 
 /// Limit of a request together with its decoded form, in bytes.
 const DECODED_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Clone)]
-pub(super) struct Call {
+pub(super) struct HttpCall {
     pub(super) gateway: Arc<Gateway>,
     pub(super) connection: Arc<Connection>,
     pub(super) login: Arc<Login>,
@@ -80,7 +80,7 @@ impl Memory {
     }
 }
 
-impl Call {
+impl HttpCall {
     pub(super) fn broker(&self) -> &Broker {
         self.gateway.broker()
     }

@@ -1,6 +1,6 @@
 //! Pulling and settling. A pull leaves nothing behind but leases, which any broker can settle.
 
-use super::call::{Call, json_response, query};
+use super::call::{HttpCall, json_response, query};
 use super::json::{self, Span};
 use super::problem::{Outcomes, invalid};
 use super::{body, message};
@@ -11,7 +11,7 @@ use serde::Deserialize;
 use std::time::Duration;
 use weir_engine::error::{Error, ErrorKind};
 use weir_gateway::{PullSpec, Received, Settlement};
-use weir_rpc::answer::holding;
+use weir_rpc::response::holding;
 
 /// Longest wait of a pull. Brokers and proxies close connections that are silent for a minute.
 const WAIT_MAX: Duration = Duration::from_secs(50);
@@ -77,7 +77,7 @@ impl Settle {
     }
 }
 
-impl Call {
+impl HttpCall {
     pub(super) async fn pull(&self, request: Request) -> Result<Response, Error> {
         let Options { wait: Span(wait), max, deadline, consumer } = query(request.uri())?;
         if wait > WAIT_MAX || max.is_some_and(|max| max == 0 || max as usize > json::ITEMS_MAX) {

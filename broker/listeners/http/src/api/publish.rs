@@ -1,6 +1,6 @@
 //! Publishing of a body, of a list of messages, or of CloudEvents. The answer follows the commit.
 
-use super::call::{Call, json_response, media_type, query};
+use super::call::{HttpCall, json_response, media_type, query};
 use super::json::Flag;
 use super::message::{Submitted, id_of, with_id};
 use super::problem::{Outcomes, invalid};
@@ -69,7 +69,7 @@ pub(super) fn list(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Outgoing>, Er
     Ok(messages)
 }
 
-impl Call {
+impl HttpCall {
     /// Authorizes a publish before its body is read, and returns the limit of that body in bytes.
     /// JSON may be larger, for escapes and base64.
     fn body_bytes_max(&self, is_json: bool) -> Result<usize, Error> {

@@ -1,7 +1,7 @@
 //! Serves one connection with HTTP/1.1 or HTTP/2. A request passes the check of its web page, finds
 //! its route, and is authenticated before its body is read.
 
-use super::call::{Call, media_type};
+use super::call::{HttpCall, media_type};
 use super::consume::Verb;
 use super::problem::{Problem, invalid};
 use super::unread::Unread;
@@ -233,7 +233,8 @@ impl Peer {
         let open = connection.calls.begin();
         let name = Names(&login.session.namespace).full(&name)?;
         let deadlines = self.server.deadlines;
-        let call = Call { gateway, connection, login, name, deadlines, stop: self.stop.clone() };
+        let call =
+            HttpCall { gateway, connection, login, name, deadlines, stop: self.stop.clone() };
         let response = match route {
             Route::Messages => call.publish_messages(request).await?,
             Route::Events => call.publish_events(request).await?,

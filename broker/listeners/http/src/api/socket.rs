@@ -2,7 +2,7 @@
 //! settlements and changes of that credit. A Close frame releases the leases without counting a
 //! failed delivery, and a lost connection counts one.
 
-use super::call::{Call, query};
+use super::call::{HttpCall, query};
 use super::consume::{Settle, Settlements, Verb};
 use super::json::{self, Flag, Span};
 use super::message;
@@ -111,7 +111,7 @@ fn handshake(request: &mut Request) -> Option<(Response, OnUpgrade)> {
     Some((response.body(Body::empty()).ok()?, upgrade))
 }
 
-impl Call {
+impl HttpCall {
     /// Attaches a consumer. Returns the response, and the future that then serves the socket.
     pub(super) async fn open_socket(
         self,
@@ -161,7 +161,7 @@ enum End {
 }
 
 struct SocketConsumer<'a> {
-    call: &'a Call,
+    call: &'a HttpCall,
     socket: WebSocketStream<TokioIo<Upgraded>>,
     /// tasks, so that settlements do not wait while the client does not read
     settling: JoinSet<Bytes>,
@@ -221,24 +221,24 @@ impl SocketConsumer<'_> {
         loop {
             let may_read = self.settling.len() < SETTLING_MAX;
             tokio::select! {
-                            biased;
-                            Some(reply) = self.settling.join_next() => {
-                                self.send(Data::Text, reply.map_err(|_| End::Lost)?).await?;
-                            }
-                            frame = self.socket.next(), if may_read => {
-                                is_pinged = false;
-                                self.on_frame(frame.ok_or(End::Lost)?, receiver)?;
-                            }
-                            () = tokio::time::sleep_until(ping_at), if may_read => {
-                                if is_pinged {
-                                    return Err(End::Lost);
-                                }
-                                self.write(Message::Ping(Bytes::new())).await?;
-                                ping_at = Instant::now() + interval;
-            is_pinged = true;
-                            }
-                            next = receiver.next() => self.deliver(next.map_err(End::Ended)?).await?,
-                        }
+                biased;
+                Some(reply) = self.settling.join_next() => {
+                    self.send(Data::Text, reply.map_err(|_| End::Lost)?).await?;
+                }
+                frame = self.socket.next(), if may_read => {
+                    is_pinged = false;
+                    self.on_frame(frame.ok_or(End::Lost)?, receiver)?;
+                }
+                () = tokio::time::sleep_until(ping_at), if may_read => {
+                    if is_pinged {
+                        return Err(End::Lost);
+                    }
+                    self.write(Message::Ping(Bytes::new())).await?;
+                    ping_at = Instant::now() + interval;
+                    is_pinged = true;
+                }
+                next = receiver.next() => self.deliver(next.map_err(End::Ended)?).await?,
+            }
         }
     }
 

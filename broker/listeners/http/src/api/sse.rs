@@ -2,7 +2,7 @@
 //! partitions, so any broker can resume after it. The log is the only buffer: records are read as
 //! the connection takes them, and a reader that takes nothing for too long is dropped.
 
-use super::call::{Call, query};
+use super::call::{HttpCall, query};
 use super::json;
 use super::message::Shown;
 use super::problem::{Problem, invalid};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc::{self, Sender};
 use weir_engine::error::{Error, ErrorKind};
 use weir_gateway::{ReadFrom, Reader, Records};
-use weir_rpc::answer::holding;
+use weir_rpc::response::holding;
 
 /// Size from which encoded events are passed to the connection, in bytes.
 const PIECE_BYTES: usize = 32 << 10;
@@ -104,7 +104,7 @@ fn first_comment(from: &ReadFrom) -> &'static str {
     }
 }
 
-impl Call {
+impl HttpCall {
     pub(super) async fn stream(self, request: Request) -> Result<Response, Error> {
         let from = start(&request)?;
         let answers = self.answers();

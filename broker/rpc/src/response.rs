@@ -1,8 +1,8 @@
-//! Encoded answers that contain messages. tonic keeps the buffer of a stream's last answer until
-//! the next one, and passes an answer to HTTP/2 as a whole. Here an answer is encoded when the
+//! Encoded responses that contain messages. tonic keeps the buffer of a stream's last response
+//! until the next one, and passes each to HTTP/2 as a whole. Here a response is encoded when the
 //! connection requests it and passed on in pieces as windows open. Its bytes belong to the
-//! [budget](weir_engine::memory::budget) until the last piece is written. Answers that tonic encodes have
-//! their memory reserved before they are built ([`Reserving`]).
+//! [budget](weir_engine::memory::budget) until the last piece is written. Responses that tonic
+//! encodes have their memory reserved before they are built ([`Reserving`]).
 
 use bytes::{BufMut as _, Bytes};
 use futures::future::BoxFuture;
@@ -53,7 +53,7 @@ impl Drop for OnEnd {
 }
 
 /// An encoded answer.
-pub struct EncodedAnswer {
+pub struct EncodedResponse {
     bytes: Bytes,
     end: OnEnd,
     pieces: Option<Arc<AtomicU64>>,
@@ -76,7 +76,7 @@ pub fn holding(bytes: Vec<u8>, held: impl Send + 'static) -> Bytes {
     Bytes::from_owner(Owned { bytes, _held: held })
 }
 
-impl EncodedAnswer {
+impl EncodedResponse {
     /// Encodes a message. What `held` has beyond its size is returned to the budget at once, the
     /// rest when its bytes are written.
     pub fn new(message: &impl Message, held: Held) -> Self {
@@ -135,7 +135,7 @@ struct Replacement(Arc<Mutex<Option<Body>>>);
 /// Builds a response whose body is a stream of answers. tonic's own body is discarded.
 pub fn stream<T>(
     placeholder: T,
-    answers: impl Stream<Item = Result<EncodedAnswer, Status>> + Send + 'static,
+    answers: impl Stream<Item = Result<EncodedResponse, Status>> + Send + 'static,
 ) -> Response<T> {
     let frames = answers.flat_map(|answer| match answer {
         Ok(answer) => answer.into_frames().map(Ok).left_stream(),
@@ -162,7 +162,7 @@ pub fn stream<T>(
 }
 
 /// Builds a response with one answer.
-pub fn once<T>(placeholder: T, answer: EncodedAnswer) -> Response<T> {
+pub fn once<T>(placeholder: T, answer: EncodedResponse) -> Response<T> {
     stream(placeholder, futures::stream::iter([Ok(answer)]))
 }
 
@@ -176,7 +176,7 @@ pub async fn within<T: Message + Default>(
         return Response::new(message);
     }
     let held = answers().take(bytes).await;
-    once(T::default(), EncodedAnswer::new(&message, held))
+    once(T::default(), EncodedResponse::new(&message, held))
 }
 
 /// Takes the body of a [`stream`] from its response.
@@ -240,11 +240,11 @@ mod tests {
     use weir_engine::memory::budget::ANSWER_BYTES_MAX;
     use weir_proto::v1;
 
-    fn answer(bytes: usize, budget: &Budget, handed: &Arc<AtomicUsize>) -> EncodedAnswer {
+    fn answer(bytes: usize, budget: &Budget, handed: &Arc<AtomicUsize>) -> EncodedResponse {
         let message = v1::Message { value: Some(vec![7; bytes].into()), ..Default::default() };
         let held = budget.answers(Default::default()).try_take(wire_bytes(&message)).unwrap();
         let handed = handed.clone();
-        EncodedAnswer::new(&message, held).on_end(move |all| {
+        EncodedResponse::new(&message, held).on_end(move |all| {
             handed.fetch_add(if all { 1 } else { 100 }, Ordering::SeqCst);
         })
     }
@@ -294,8 +294,8 @@ mod tests {
         let budget = Budget::default();
         let reserve = || budget.metadata(Default::default()).try_take(ANSWER_BYTES_MAX);
         let answer =
-            |_| EncodedAnswer::new(&v1::Message::default(), reserve().expect("memory is free"));
-        let unread: Vec<EncodedAnswer> = (0..1_000).map(answer).collect();
+            |_| EncodedResponse::new(&v1::Message::default(), reserve().expect("memory is free"));
+        let unread: Vec<EncodedResponse> = (0..1_000).map(answer).collect();
         drop(unread);
     }
 

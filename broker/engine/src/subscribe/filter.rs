@@ -29,7 +29,7 @@ const COMPILING_STACK_BYTES: usize = 128 << 20;
 /// Stack that the evaluation needs for one level of an expression without optimization, in bytes.
 const LEVEL_STACK_BYTES: usize = 64 << 10;
 /// Highest cost of evaluating one message, in steps of about 1 ns (at most 1.3 ns, measured by
-/// group `filters` of `make bench`). A message that could cost more is delivered without
+/// `make bench WHAT=paths ONLY=filters`). A message that could cost more is delivered without
 /// evaluation.
 pub const WORK_MAX: u64 = 100_000_000;
 /// Messages that cost less are evaluated beside other tasks, the others on a separate thread.

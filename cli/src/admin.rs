@@ -8,5 +8,5 @@ mod subscription;
 mod topic;
 
 pub(crate) use self::apply::{read, replicas_on, subscription_request, topic_request};
-pub(crate) use self::subscription::{Subscription, read_by, subscription};
+pub(crate) use self::subscription::{Subscription, subscription};
 pub(crate) use self::topic::{Topic, topic};

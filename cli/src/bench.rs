@@ -1,14 +1,17 @@
 //! `weir bench`: measures throughput and latency, with HDR histograms.
 
+mod measurement;
 mod share;
 
-use crate::{Output, args, usage};
+pub(crate) use self::measurement::memory_of_each;
+use self::measurement::{Measurement, bar, histogram};
+use crate::{Output, args};
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use futures::FutureExt as _;
 use hdrhistogram::Histogram;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -133,16 +136,6 @@ const CHUNK: usize = 256;
 /// about 10 µs.
 const CLOCK_EVERY: u64 = 16;
 
-struct Measurement {
-    records: u64,
-    bytes: u64,
-    seconds: f64,
-    latency_us: Histogram<u64>,
-    /// Number of offsets between the acknowledged ones that were not acknowledged. They belong to
-    /// records of other producers, or to records that were stored twice.
-    gaps: Option<u64>,
-}
-
 /// Returns the processor time that this process has used, or 0 if the system does not report it.
 fn cpu_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
@@ -151,16 +144,6 @@ fn cpu_seconds() -> f64 {
     let behind = stat.rsplit_once(')').map_or("", |(_, behind)| behind);
     behind.split_whitespace().skip(11).take(2).filter_map(|n| n.parse::<f64>().ok()).sum::<f64>()
         / 100.0
-}
-
-fn histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(1, 600_000_000, 3).expect("right bounds")
-}
-
-fn bar(records: u64) -> ProgressBar {
-    let style = ProgressStyle::with_template("{bar:40} {pos}/{len} {per_sec} {eta}")
-        .expect("a right template");
-    ProgressBar::new(records).with_style(style) // draws on standard error, and only on a terminal
 }
 
 pub(crate) async fn run(client: &Client, bench: Bench, output: Output) -> anyhow::Result<()> {
@@ -196,24 +179,6 @@ pub(crate) async fn run(client: &Client, bench: Bench, output: Output) -> anyhow
         outln!("latency: p50 {p50} µs, p99 {p99} µs, p99.9 {p999} µs, max {max} µs")?;
     }
     Ok(())
-}
-
-/// Limit for the size of all unacknowledged records of a benchmark, in bytes.
-const MEMORY_BYTES_MAX: usize = 1 << 30;
-
-/// Divides the memory for unacknowledged records among `count` senders. Returns the bytes of each.
-///
-/// # Errors
-/// Wrong usage if a record of `size` bytes does not fit. `flag` is the argument with the count.
-pub(crate) fn memory_of_each(flag: &str, count: usize, size: usize) -> anyhow::Result<usize> {
-    let each = MEMORY_BYTES_MAX / count;
-    if size <= each {
-        return Ok(each);
-    }
-    Err(usage(format!(
-        "{flag} {count} with --size {size} takes too much memory; use {flag} {} or less",
-        MEMORY_BYTES_MAX / size
-    )))
 }
 
 async fn produce(client: &Client, load: &Load) -> anyhow::Result<Measurement> {
@@ -449,6 +414,7 @@ async fn latency(client: &Client, load: &Single) -> anyhow::Result<Measurement> 
 
 #[cfg(test)]
 mod tests {
+    use super::measurement::MEMORY_BYTES_MAX;
     use super::*;
 
     #[test]

@@ -16,6 +16,7 @@ mod group;
 mod kubectl;
 mod man;
 mod objects;
+mod outcome;
 mod position;
 mod private;
 mod publish;
@@ -26,9 +27,9 @@ mod security;
 mod serve;
 mod verify;
 
-use clap::{CommandFactory as _, Parser, Subcommand, ValueEnum};
+use clap::{CommandFactory as _, Parser, Subcommand};
+pub(crate) use outcome::{Exit, Output, counted, usage};
 use serde_json::json;
-use std::fmt::Display;
 use std::process::ExitCode;
 use std::time::Duration;
 use weir_client::Client;
@@ -71,37 +72,6 @@ fn with_negative_numbers(command: clap::Command) -> clap::Command {
         arg.allow_negative_numbers(takes_values)
     };
     command.mut_args(accept).mut_subcommands(with_negative_numbers)
-}
-
-/// Output format of results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Output {
-    /// Text for users.
-    Text,
-    /// JSON for programs: one value, or one per line; also for errors and notes (docs/cli.md).
-    Json,
-    /// Values only.
-    Raw,
-}
-
-impl Output {
-    /// Prints the result of a command: a text for users or an object for programs.
-    pub(crate) fn done(self, text: impl Display, json: serde_json::Value) -> Result<(), Unwritten> {
-        if self == Self::Json { output::line(json) } else { output::line(text) }
-    }
-
-    /// Prints a note on standard error, in addition to the result.
-    pub(crate) fn note(self, text: impl Display) {
-        match self {
-            Self::Json => output::note(json!({"note": text.to_string()})),
-            Self::Text | Self::Raw => output::note(format_args!("weir: {text}")),
-        }
-    }
-}
-
-/// Returns a number with its noun, such as `1 message` or `2 messages`.
-pub(crate) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[derive(Subcommand)]
@@ -190,7 +160,8 @@ fn execute(arguments: Vec<std::ffi::OsString>) -> anyhow::Result<()> {
     {
         let plugin = kubectl::Plugin::try_parse_from(arguments)?;
         let runtime = tokio::runtime::Runtime::new()?;
-        let done = runtime.block_on(kubectl::run(plugin));
+        let weir = async |cli, connection| run(Cli { connection, ..cli }).await;
+        let done = runtime.block_on(kubectl::run::<Cli>(plugin, weir));
         runtime.shutdown_background(); // does not wait for a pending read of standard input
         return done;
     }
@@ -206,20 +177,15 @@ fn execute(arguments: Vec<std::ffi::OsString>) -> anyhow::Result<()> {
     done?
 }
 
-/// Ends the program with this code and without a message, because the output has the result.
-#[derive(Debug)]
-pub(crate) struct Exit(pub(crate) u8);
-
-impl Display for Exit {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "exit code {}", self.0)
-    }
-}
-
-impl std::error::Error for Exit {}
-
 fn report(done: anyhow::Result<()>, output: Output) -> ExitCode {
-    let Err(error) = done else { return ExitCode::SUCCESS };
+    let Err(mut error) = done else { return ExitCode::SUCCESS };
+    if let Some(wrong) = error.downcast_mut::<clap::Error>()
+        && wrong.kind() == clap::error::ErrorKind::ValueValidation
+    {
+        // adds the usage text to an error of `usage`
+        let raw = std::mem::replace(wrong, clap::Error::new(clap::error::ErrorKind::Io));
+        *wrong = raw.format(&mut Cli::command());
+    }
     if error.downcast_ref().is_some_and(Unwritten::is_unread) {
         return ExitCode::from(output::UNREAD);
     }
@@ -268,11 +234,6 @@ fn message(error: &anyhow::Error) -> String {
     }
 }
 
-/// Creates the error for a wrong argument. The program ends as for the errors that clap detects.
-fn usage(message: impl Display) -> anyhow::Error {
-    Cli::command().error(clap::error::ErrorKind::ValueValidation, message).into()
-}
-
 /// Exit code after wrong usage.
 const WRONG_USAGE: u8 = 2;
 
@@ -314,8 +275,12 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
             clap_complete::generate(shell, &mut Cli::command(), "weir", &mut script);
             Ok(output::write(&script)?)
         }
-        Command::Man(man) => man::write(&man, cli.output),
+        Command::Man(man) => man::write(&man, commands_with_pages(), cli.output),
     }
+}
+
+fn commands_with_pages() -> [clap::Command; 2] {
+    [Cli::command(), kubectl::Plugin::command()]
 }
 
 async fn connected(connection: context::Connection) -> anyhow::Result<Client> {

@@ -1,8 +1,8 @@
 //! `weir man`: the help of every command as a man page.
 
-use crate::{Cli, Output, kubectl};
+use crate::Output;
 use anyhow::Context as _;
-use clap::{Args, CommandFactory as _};
+use clap::{Args, Command};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -15,16 +15,16 @@ pub(crate) struct Man {
     folder: PathBuf,
 }
 
-pub(crate) fn write(man: &Man, output: Output) -> anyhow::Result<()> {
+pub(crate) fn write(man: &Man, commands: [Command; 2], output: Output) -> anyhow::Result<()> {
     let folder = man.folder.to_string_lossy();
-    write_pages(&man.folder).with_context(|| format!("cannot write the man pages to {folder}"))?;
+    write_pages(&man.folder, commands)
+        .with_context(|| format!("cannot write the man pages to {folder}"))?;
     Ok(output.done(format!("the man pages are in {folder}"), json!({"folder": folder}))?)
 }
 
-fn write_pages(folder: &Path) -> std::io::Result<()> {
+fn write_pages(folder: &Path, commands: [Command; 2]) -> std::io::Result<()> {
     std::fs::create_dir_all(folder)?;
-    clap_mangen::generate_to(Cli::command(), folder)?;
-    clap_mangen::generate_to(kubectl::Plugin::command(), folder)
+    commands.into_iter().try_for_each(|command| clap_mangen::generate_to(command, folder))
 }
 
 #[cfg(test)]
@@ -35,7 +35,7 @@ mod tests {
     fn nested_commands_and_the_plugin_have_pages_with_their_options() {
         let home = tempfile::tempdir().unwrap();
         let folder = home.path().join("man/man1");
-        write_pages(&folder).unwrap();
+        write_pages(&folder, crate::commands_with_pages()).unwrap();
         for (page, option) in [
             ("weir.1", r"\-\-server"),
             ("weir-topic-apply.1", r"\-\-file"),

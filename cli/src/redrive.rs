@@ -1,7 +1,6 @@
 //! `weir subscription redrive`: returns dead letters to the topic from which they came, for the
 //! subscription that failed to process them.
 
-use crate::admin::read_by;
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 use weir_client::consumer::Message;
@@ -169,6 +168,19 @@ pub(crate) async fn progress(client: &Client, subscription: &str) -> anyhow::Res
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
         client.refresh().await?;
+    }
+}
+
+/// Returns the status of the partitions that a subscription reads.
+pub(crate) async fn read_by(
+    client: &Client,
+    subscription: &proto::Subscription,
+) -> Result<Vec<proto::PartitionStatus>, Error> {
+    // An empty list would select all topics.
+    if subscription.topics.is_empty() {
+        Ok(Vec::new())
+    } else {
+        client.describe(&subscription.topics).await
     }
 }
 

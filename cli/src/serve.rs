@@ -3,21 +3,25 @@
 
 mod addresses;
 mod control;
+mod flags;
 mod folder;
 mod listeners;
 mod manifests;
+mod member;
 mod secrets;
 mod settings;
 
-use self::addresses::{Addresses, addresses};
+use self::addresses::addresses;
 use self::control::Control;
+pub(crate) use self::flags::Serve;
+use self::flags::TOKEN_LIFETIME;
+use self::member::Addresses;
 use self::secrets::{ClientFiles, Secrets};
 use crate::{Output, args, usage};
-use clap::{Args, CommandFactory as _, Parser as _};
+use clap::{CommandFactory as _, Parser as _};
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::io::Read as _;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -28,79 +32,11 @@ use weir_broker::config::{self, Config};
 pub(crate) use weir_broker::runtime;
 use weir_stderr::output::{Unwritten, flush, line, note};
 
-#[derive(Args, Clone)]
-#[command(after_help = "Examples:
-  weir serve --manifests examples --data /tmp/weir
-  weir serve --brokers 3 --data /tmp/weir3 -o json
-  weir serve --manifests examples --http-port 7423 --apis pubsub,rocketmq
-  weir serve --kafka
-  weir serve --secure --listen 0.0.0.0:7420 --advertise-host laptop.example.com
-When all brokers are ready, their addresses are printed on standard output.")]
-pub(crate) struct Serve {
-    /// Folder with manifests of topics, subscriptions, policies and users. They are applied again
-    /// when they change.
-    #[arg(long)]
-    manifests: Option<PathBuf>,
-    /// Folder for the data; it is created with mode 0700 if it does not exist. Only one `weir serve`
-    /// can use it at a time.
-    #[arg(long, default_value = "weir-data")]
-    data: PathBuf,
-    /// Number of brokers. Several brokers run as separate processes, which end with this one.
-    /// The limit is 9. If the folder has data of more brokers, the start is refused.
-    #[arg(long, default_value_t = 1)]
-    #[arg(value_parser = args::number::<u16>(1..=folder::BROKERS_MAX.into()))]
-    brokers: u16,
-    /// Address at which the first broker serves clients. Its peer and admin ports are the next two,
-    /// always on loopback. The ports of each further broker are higher by ten. With port 0, free
-    /// ports are chosen. An address other than loopback needs --secure or --insecure.
-    #[arg(long, default_value = "127.0.0.1:7420", value_parser = config::listen_address)]
-    listen: SocketAddr,
-    /// Address at which the first broker serves metrics. Each further broker uses the next port.
-    /// With port 0, free ports are chosen. Default: 127.0.0.1:9464, or free ports if --listen has
-    /// port 0.
-    #[arg(long, value_parser = config::listen_address)]
-    metrics_listen: Option<SocketAddr>,
-    /// Host, without a port, at which clients reach this machine. Required if --listen
-    /// has an unspecified address, such as 0.0.0.0.
-    #[arg(long, value_parser = weir_proto::names::host)]
-    advertise_host: Option<String>,
-    /// Path of a Unix socket for clients, which use it with `--server unix:PATH`. Only for a single
-    /// broker.
-    #[arg(long)]
-    socket: Option<PathBuf>,
-    #[command(flatten)]
-    listeners: listeners::Flags,
-    /// Require TLS, a credential and a grant. A CA and the tokens of an application and of an
-    /// administrator are written to the folder `security` of --data.
-    #[arg(long)]
-    secure: bool,
-    /// Let everybody who reaches --listen read, write and administer everything.
-    #[arg(long, conflicts_with = "secure")]
-    insecure: bool,
-    /// Lifetime of the tokens of --secure. Their files are replaced after half of it.
-    #[arg(long, default_value = TOKEN_LIFETIME, value_parser = args::token_lifetime)]
-    token_lifetime: Duration,
-    /// File with sections of broker.yaml, such as listeners, authorization and quotas. It is read
-    /// again when it changes.
-    #[arg(long, value_name = "FILE")]
-    settings: Option<PathBuf>,
-    /// Do not restart broker processes that have ended.
-    #[arg(long)]
-    no_restart: bool,
-    /// Start although acknowledged records are lost. WRITE is the number from the error message of
-    /// the failed start; the option has no effect on any other loss.
-    #[arg(long, env = "WEIR_ACCEPT_LOSS", value_name = "WRITE")]
-    #[arg(value_parser = args::number::<u64>(0..=u64::MAX))]
-    accept_loss: Option<u64>,
-}
-
 /// First argument of a broker process that `weir serve` starts.
 pub(crate) const BROKER: &str = "__broker";
 /// Argument of a broker process whose standard input is a pipe of its parent. The process ends when
 /// the pipe is closed.
 const WITH_PARENT: &str = "--with-parent";
-/// Default of `--token-lifetime`.
-const TOKEN_LIFETIME: &str = "1h";
 /// Number of starts of each broker if none of them has ever answered. Further starts would fail for
 /// the same reason.
 const STARTS_MAX: u32 = 3;

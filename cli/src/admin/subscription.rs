@@ -212,23 +212,10 @@ fn list(cluster: &weir_client::Cluster, all: bool, output: Output) -> anyhow::Re
     Ok(())
 }
 
-/// Returns the status of the partitions that a subscription reads.
-pub(crate) async fn read_by(
-    client: &Client,
-    subscription: &v1::Subscription,
-) -> Result<Vec<v1::PartitionStatus>, Error> {
-    // An empty list would select all topics.
-    if subscription.topics.is_empty() {
-        Ok(Vec::new())
-    } else {
-        client.describe(&subscription.topics).await
-    }
-}
-
 async fn list_snapshots(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
     let cluster = client.cluster();
     let found = &client.subscription(name, v1::Action::Describe).await?;
-    let statuses = read_by(client, found).await?;
+    let statuses = crate::redrive::read_by(client, found).await?;
     let mut rows = Vec::new();
     for snapshot in cluster.metadata.subscriptions.iter().filter(|s| s.snapshot_of == found.id) {
         let mine = statuses
@@ -398,7 +385,11 @@ async fn positions(
         let own = p.subscriptions.iter().find(|s| s.subscription == subscription.name);
         own.cloned().map(|own| (p, own))
     };
-    Ok(read_by(client, subscription).await?.into_iter().filter_map(with_position).collect())
+    Ok(crate::redrive::read_by(client, subscription)
+        .await?
+        .into_iter()
+        .filter_map(with_position)
+        .collect())
 }
 
 async fn describe_subscription(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {

@@ -1,6 +1,6 @@
 //! `weir bench share`: processes the backlog of a subscription with many consumers.
 
-use super::{Measurement, bar, histogram};
+use super::measurement::{Measurement, bar, histogram};
 use crate::args;
 use crate::redrive::backlog;
 use anyhow::Context as _;

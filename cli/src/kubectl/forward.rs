@@ -1,12 +1,11 @@
 //! Runs one `kubectl port-forward` for each broker, for a command of `weir` in this process or for
 //! other clients.
 
-use super::{Account, Flags, output_of};
-use crate::Cli;
+use super::account::{Account, Flags, output_of};
 use crate::consume::Stop;
 use crate::context::Connection;
 use anyhow::Context as _;
-use clap::Parser as _;
+use clap::Parser;
 use serde_json::Value;
 use std::process::Stdio;
 use std::time::Duration;
@@ -20,8 +19,12 @@ const LISTENS_WITHIN: Duration = Duration::from_secs(15);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Runs the command to its end. Brokers that start meanwhile are not reached.
-pub(super) async fn run(account: &Account, arguments: Vec<String>) -> anyhow::Result<()> {
-    let cli = Cli::try_parse_from(["weir".to_owned()].into_iter().chain(arguments))?;
+pub(super) async fn run<C: Parser>(
+    account: &Account,
+    arguments: Vec<String>,
+    weir: impl AsyncFnOnce(C, Connection) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let cli = C::try_parse_from(["weir".to_owned()].into_iter().chain(arguments))?;
     let flags @ Flags { cluster: (namespace, name), .. } = &account.flags;
     let server = flags.server().await?;
     let (host, port) = server.rsplit_once(':').context("set --server to host:port")?;
@@ -46,7 +49,7 @@ pub(super) async fn run(account: &Account, arguments: Vec<String>) -> anyhow::Re
         tunnels,
         ..Default::default()
     };
-    crate::run(Cli { connection, ..cli }).await
+    weir(cli, connection).await
 }
 
 /// Forwards the ports that the brokers advertise for a listener, until a signal arrives. kubectl

@@ -1,6 +1,6 @@
 //! Runs `weir` in a pod that meets the restricted profile.
 
-use super::{Account, output_of};
+use super::account::{Account, output_of};
 use crate::Exit;
 use crate::consume::Stop;
 use anyhow::Context as _;
@@ -40,13 +40,6 @@ pub(super) async fn run(account: &Account, arguments: Vec<String>) -> anyhow::Re
     };
     let mut delete = flags.kubectl(&["delete", &object, "-n", namespace, "--wait=false"]);
     ended.and(output_of(&mut delete).await.map(drop))
-}
-
-/// Parses a label or an annotation. The API server checks its characters.
-pub(super) fn entry(text: &str) -> Result<(String, String), String> {
-    let parts = text.split_once('=').filter(|(key, _)| !key.is_empty());
-    let (key, value) = parts.ok_or("use KEY=VALUE, such as sidecar.istio.io/inject=false")?;
-    Ok((key.to_owned(), value.to_owned()))
 }
 
 /// What the pod takes from its cluster.
@@ -197,6 +190,7 @@ async fn wait_for<T>(
 mod tests {
     use super::*;
     use crate::kubectl::Plugin;
+    use crate::kubectl::account::entry;
     use clap::Parser as _;
 
     fn pod(flags: &[&str], brokers: Value) -> Value {

@@ -2,13 +2,14 @@
 //! address is known, so that a port in use is reported before a broker starts.
 
 use super::Serve;
+use super::member::Addresses;
 use crate::usage;
 use anyhow::Context as _;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::time::{Duration, Instant};
-use weir_security::settings::{Protocol, ProtocolRow};
+use weir_security::settings::ProtocolRow;
 
 /// Range of the ports that are chosen for port 0. It lies below the ephemeral ports, so that no
 /// outgoing connection takes the port of a broker while it is restarted.
@@ -18,24 +19,6 @@ const FREE_PORTS: Range<u16> = 10_000..32_768;
 const FREE_TRIES: u32 = 1_000;
 /// Default address for metrics.
 const METRICS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9464);
-
-/// Name and addresses of one broker.
-#[derive(Clone)]
-pub(super) struct Addresses {
-    pub(super) name: String,
-    pub(super) client: SocketAddr,
-    pub(super) peer: SocketAddr,
-    pub(super) admin: SocketAddr,
-    pub(super) metrics: SocketAddr,
-    /// Those of the protocols beside gRPC.
-    pub(super) further: Vec<(Protocol, SocketAddr)>,
-}
-
-impl Addresses {
-    pub(super) fn of(&self, protocol: Protocol) -> Option<SocketAddr> {
-        self.further.iter().find(|(own, _)| *own == protocol).map(|(_, at)| *at)
-    }
-}
 
 /// Calls `take`, and repeats the call until `end` if it fails because the resource is in use.
 pub(super) fn once_free<T>(

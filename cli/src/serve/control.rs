@@ -1,7 +1,7 @@
 //! Calls of `weir serve` to its brokers. Like the operator it uses their admin ports, which do not
 //! depend on the listeners and the grants that the user declares.
 
-use super::addresses::Addresses;
+use super::member::Addresses;
 use super::secrets::Secrets;
 use anyhow::Context as _;
 use std::collections::HashMap;

@@ -3,6 +3,7 @@
 
 use super::Serve;
 use super::addresses::once_free;
+use super::flags::BROKERS_MAX;
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -10,9 +11,6 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 use weir_broker::data_dir::{self, cluster_id};
-
-/// Largest number of brokers.
-pub(super) const BROKERS_MAX: u16 = 9;
 
 /// Locks the data folder for this process, for as long as the returned file is open.
 pub(super) fn take(serve: &Serve, end: Instant) -> anyhow::Result<File> {

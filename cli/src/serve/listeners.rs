@@ -1,6 +1,6 @@
 //! The flags of `weir serve` that add APIs and listeners.
 
-use super::addresses::Addresses;
+use super::member::Addresses;
 use crate::args;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use weir_security::settings::{Api, Listener, Mechanism, Protocol, ProtocolRow};

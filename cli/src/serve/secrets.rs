@@ -2,7 +2,7 @@
 //! that clients continue after a restart. Everything else is issued at each start.
 
 use super::Serve;
-use super::addresses::Addresses;
+use super::member::Addresses;
 use crate::certificates::{CA_LIFETIME, INTERNAL_CA, SERVING, SERVING_CA, authority, files, store};
 use crate::private;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! The file `broker.yaml` of `weir serve`: the defaults of its flags, in which the sections of
 //! `--settings` replace those of the same name.
 
-use super::addresses::Addresses;
+use super::member::Addresses;
 use super::secrets::{self, Secrets};
 use super::{Serve, folder};
 use anyhow::Context as _;

@@ -3,15 +3,16 @@
 
 mod credit;
 mod delivered;
+mod options;
 mod partition;
 mod seek;
 
 pub use self::delivered::Delivered;
+pub use self::options::Options;
 pub use self::seek::{seek, seek_to_snapshot};
 
 use self::credit::Quota;
 use self::partition::{OpenPartitions, SubscriptionPartition, follow_growth};
-use crate::consumer::PassedOver;
 use crate::{Client, Error};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,34 +25,6 @@ const LISTS_MAX: usize = 4;
 /// Longest wait for the confirmation of a start. A broker sends none on a stream that is full, and
 /// one that does not answer must not stop the partitions of the others.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(1);
-
-/// Options of a subscriber.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Name of this consumer, unique within the subscription.
-    pub consumer: String,
-    /// Number of messages of one partition that may be in flight or unanswered. The broker sends
-    /// more as messages are acknowledged or returned.
-    pub credit: u32,
-    /// Largest number of messages that the caller will take with [`Subscriber::next`]; `None` for
-    /// no limit. The partitions share credit for this number. If those with credit deliver nothing
-    /// for 20 ms, other partitions get credit, too. Messages beyond the maximum are released when
-    /// they arrive, and do not count as failed deliveries.
-    pub max: Option<u64>,
-    /// Receives the batches that are skipped because their records cannot be decoded, in any
-    /// subscription mode. A batch is reported before later messages are delivered. All skipped
-    /// batches are logged; if the channel is full or `None`, they are only logged.
-    pub passed_over: Option<mpsc::Sender<PassedOver>>,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        let consumer = format!("weir-{}-{:08x}", std::process::id(), fastrand::u32(..));
-        Self { consumer, credit: 1_000, max: None, passed_over: None }
-    }
-}
-
-type Lists = mpsc::Sender<Result<Vec<Delivered>, Error>>;
 
 /// A consumer of a subscription. When it is closed or dropped, it first sends the acknowledgements,
 /// and then releases all unanswered messages, including prefetched ones. They become available to

@@ -1,11 +1,16 @@
 //! Transports to brokers. The prefix of an address selects one: `http://`, `https://`, `unix:PATH`,
 //! or `inproc:NAME` for a broker in this process.
 
+mod deadline;
 mod detour;
 pub(crate) mod diagnosis;
 mod link;
 mod login;
 mod reach;
+mod scheme;
+
+pub(crate) use self::deadline::response_of;
+pub(crate) use self::scheme::Scheme;
 
 use self::detour::Detour;
 use self::link::Link;
@@ -19,7 +24,6 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::body::Body;
-use tonic::codegen::http::uri::Authority;
 use tonic::codegen::{Service, StdError, http};
 use tonic::service::Routes;
 use weir_proto::inproc;
@@ -81,63 +85,6 @@ impl Service<http::Request<Body>> for Transport {
     }
 }
 
-/// Scheme of an address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scheme {
-    Http,
-    Https,
-    Unix,
-    Inproc,
-}
-
-impl Scheme {
-    /// Splits an address into its scheme and the remainder, which is `host:port` for the first two
-    /// schemes.
-    pub(crate) fn split(address: &str) -> (Self, &str) {
-        let known = [
-            ("http://", Self::Http),
-            ("https://", Self::Https),
-            ("unix:", Self::Unix),
-            ("inproc:", Self::Inproc),
-        ];
-        let found = known
-            .into_iter()
-            .find_map(|(prefix, scheme)| Some((scheme, address.strip_prefix(prefix)?)));
-        match found.unwrap_or((Self::Http, address)) {
-            (scheme @ (Self::Http | Self::Https), rest) => (scheme, rest.trim_end_matches('/')),
-            (scheme, rest) => (scheme, rest),
-        }
-    }
-
-    /// Splits an address like [`Self::split`], and refuses one that is incomplete. The HTTP client
-    /// would connect to port 80 if an address had no port or an invalid one.
-    pub(crate) fn parse(address: &str) -> Result<(Self, &str), Error> {
-        let (scheme, rest) = Self::split(address);
-        let has_host_and_port = |authority: Authority| {
-            !authority.host().is_empty() && authority.port_u16().is_some_and(|port| port > 0)
-        };
-        let is_valid = match scheme {
-            Self::Unix | Self::Inproc => !rest.is_empty(),
-            Self::Http | Self::Https => rest.parse::<Authority>().is_ok_and(has_host_and_port),
-        };
-        if is_valid { Ok((scheme, rest)) } else { Err(Error::Address(address.to_owned())) }
-    }
-
-    /// Parses an address, which has this scheme unless it names another.
-    pub(crate) fn resolve(self, address: &str) -> Result<(Self, &str), Error> {
-        match Self::parse(address)? {
-            (Self::Http, rest) if !address.starts_with("http://") => Ok((self, rest)),
-            named => Ok(named),
-        }
-    }
-
-    /// Returns true if the address is valid on this machine only. Other clients reach the broker at
-    /// its advertised address.
-    pub(crate) fn is_local(self) -> bool {
-        matches!(self, Self::Unix | Self::Inproc)
-    }
-}
-
 /// Returns true if the server at an address answers an HTTP/1 request. Brokers do so only on their
 /// metrics port.
 pub(crate) async fn speaks_http1(address: &str, within: Duration) -> bool {
@@ -167,15 +114,6 @@ pub(crate) fn open(
         Scheme::Inproc => Kind::Inproc(inproc::find(address).ok_or_else(unknown)?),
         _ => Kind::Socket(Link::open(scheme, keyring.sources.route(address), keyring)?),
     }))
-}
-
-/// Returns the answer to a call, or `DEADLINE_EXCEEDED` if it does not arrive in time.
-pub(crate) async fn response_of<T>(
-    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    within: Duration,
-) -> Result<T, tonic::Status> {
-    let late = |_| Err(tonic::Status::deadline_exceeded("no answer"));
-    tokio::time::timeout(within, call).await.unwrap_or_else(late).map(tonic::Response::into_inner)
 }
 
 #[cfg(test)]

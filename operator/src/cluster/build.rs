@@ -1,6 +1,7 @@
 //! Builds the objects that a StreamCluster owns from its spec and the plan. All functions are pure
 //! and cannot fail.
 
+pub(super) use super::names::metadata;
 use super::names::{
     ADMIN_PORT, CLIENT_PORT, CLUSTER_LABEL, CONTAINER, FILES_VOLUME, METRICS_PORT, Names,
     PEER_PORT, PORTS, SETTINGS_FILE, STORAGE_ANNOTATION,
@@ -27,7 +28,6 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use kube::Resource as _;
 use std::collections::BTreeMap;
 use weir_crds::cluster::WhenUnsatisfiable;
 use weir_crds::{DeletionPolicy, StreamCluster};
@@ -64,17 +64,6 @@ impl Children {
     pub fn allows_disruption(&self) -> bool {
         let max = self.budget.spec.as_ref().and_then(|s| s.max_unavailable.clone());
         max != Some(IntOrString::Int(0))
-    }
-}
-
-/// Returns the metadata of an object that a cluster owns.
-pub(super) fn metadata(cluster: &StreamCluster, names: &Names, name: String) -> ObjectMeta {
-    ObjectMeta {
-        name: Some(name),
-        namespace: Some(names.namespace.clone()),
-        labels: Some(names.labels()),
-        owner_references: cluster.controller_owner_ref(&()).map(|owner| vec![owner]),
-        ..Default::default()
     }
 }
 

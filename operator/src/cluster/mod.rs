@@ -6,12 +6,14 @@ mod calls;
 mod cause;
 pub mod claims;
 mod config;
+mod error;
 pub mod kstatus;
 pub mod names;
 mod network;
 mod observe;
 mod owned;
 pub mod plan;
+mod pod_cause;
 mod queue;
 pub mod security;
 pub mod seen;
@@ -29,14 +31,15 @@ use crate::reason::{Blocked, Reason};
 use crate::tokens::issuers;
 use build::Children;
 use calls::call_brokers;
-use k8s_openapi::api::core::v1::{Pod, Service};
+use error::kube;
+pub use error::{ClusterError, RECONCILE_TIMEOUT};
+use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use k8s_openapi::jiff::Timestamp;
 use kstatus::Outlook;
-use kube::api::{DeleteParams, Preconditions};
 use kube::runtime::controller::Action;
 use kube::{Api, Resource as _, ResourceExt as _};
 use names::{LISTENER_LABEL, Names};
@@ -44,11 +47,10 @@ use observe::observe;
 use owned::Foreign;
 use plan::Plan;
 use security::Security;
-use seen::{PodSeen, Seen};
+use seen::Seen;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::SetStep;
-use thiserror::Error;
 use weir_crds::{StreamCluster, StreamClusterStatus};
 use weir_proto::v1;
 
@@ -56,36 +58,6 @@ use weir_proto::v1;
 const IDLE: Duration = Duration::from_secs(10);
 /// Interval between reconciliations of any other cluster.
 const BUSY: Duration = Duration::from_secs(1);
-
-/// Timeout of a reconciliation.
-pub const RECONCILE_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Why the reconciliation of a cluster failed. It is retried.
-#[derive(Debug, Error)]
-pub enum ClusterError {
-    /// A request to the API server failed.
-    #[error("{doing}: {source}")]
-    Kube { doing: &'static str, source: kube::Error },
-    /// The API server or a broker did not respond in time.
-    #[error("the reconciliation took longer than {RECONCILE_TIMEOUT:?}")]
-    TooLong,
-    /// A call to the brokers failed.
-    #[error("{doing}: {source}")]
-    Brokers { doing: &'static str, source: BrokerError },
-    /// An object has changed since it was read; the next reconciliation decides again.
-    #[error("{0}")]
-    Outdated(String),
-    /// A certificate cannot be issued.
-    #[error("{0}")]
-    Certificate(#[from] weir_tls::Error),
-    /// The cluster stays as it is until an administrator acts.
-    #[error("{}", .0.message)]
-    Blocked(Blocked),
-}
-
-fn kube(doing: &'static str) -> impl Fn(kube::Error) -> ClusterError {
-    move |source| ClusterError::Kube { doing, source }
-}
 
 /// Reconciles a cluster once, within [`RECONCILE_TIMEOUT`].
 pub async fn reconcile(
@@ -206,7 +178,7 @@ async fn execute_plan(
         plan.report_blocked(Reason::DrainRefused, &refusal);
     }
     if let Some(pod) = &plan.replace {
-        replace(context, cluster, pod).await?;
+        volumes::replace(context, cluster, pod).await?;
     }
     // applied last, so that evictions stay forbidden if the operator ends before this point
     let mut has_changed = false;
@@ -449,31 +421,6 @@ async fn apply_children(
         }
     }
     Ok(refusal)
-}
-
-/// Deletes a pod if it is unchanged, so that Kubernetes creates it again from the newest template.
-async fn replace(
-    context: &Context,
-    cluster: &StreamCluster,
-    pod: &PodSeen,
-) -> Result<(), ClusterError> {
-    let pods: Api<Pod> =
-        Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
-    let exactly = Preconditions {
-        uid: Some(pod.uid.clone()),
-        resource_version: Some(pod.resource_version.clone()),
-    };
-    let parameters = DeleteParams { preconditions: Some(exactly), ..Default::default() };
-    match pods.delete(&pod.name, &parameters).await {
-        Ok(_) => {
-            let note = format!("{} is replaced", pod.name);
-            context.event(&cluster.object_ref(&()), Reason::BrokerReplaced, "Roll", note).await;
-            Ok(())
-        }
-        // it has changed or was deleted: the next reconciliation decides again
-        Err(kube::Error::Api(e)) if e.code == 404 || e.code == 409 => Ok(()),
-        Err(error) => Err(kube("deleting a pod")(error)),
-    }
 }
 
 /// Returns true if the change of a condition requires an event.

@@ -1,7 +1,8 @@
 //! Names, labels and ports of the objects that a StreamCluster owns.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use kube::ResourceExt as _;
+use kube::api::ObjectMeta;
+use kube::{Resource as _, ResourceExt as _};
 use std::collections::BTreeMap;
 use weir_crds::StreamCluster;
 pub use weir_crds::cluster::template::CONTAINER;
@@ -168,6 +169,17 @@ impl Names {
             .insert("app.kubernetes.io/managed-by".to_owned(), crate::context::MANAGER.to_owned());
         labels.insert("app.kubernetes.io/part-of".to_owned(), "weir".to_owned());
         labels
+    }
+}
+
+/// Returns the metadata of an object that a cluster owns.
+pub(super) fn metadata(cluster: &StreamCluster, names: &Names, name: String) -> ObjectMeta {
+    ObjectMeta {
+        name: Some(name),
+        namespace: Some(names.namespace.clone()),
+        labels: Some(names.labels()),
+        owner_references: cluster.controller_owner_ref(&()).map(|owner| vec![owner]),
+        ..Default::default()
     }
 }
 

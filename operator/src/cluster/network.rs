@@ -1,8 +1,7 @@
 //! Builds the Services and the NetworkPolicy of a cluster. All functions are pure.
 
-use super::build::metadata;
 use super::names::{
-    ADMIN_PORT, LISTENER_LABEL, METRICS_PORT, METRICS_TLS_PORT, Names, PEER_PORT, PORTS,
+    ADMIN_PORT, LISTENER_LABEL, METRICS_PORT, METRICS_TLS_PORT, Names, PEER_PORT, PORTS, metadata,
 };
 use super::seen::Seen;
 use crate::context::Settings;

@@ -1,9 +1,9 @@
 //! Observed state of a cluster, from which its next steps are planned.
 
-use super::cause;
 use super::names::{
     CONTAINER, FILES_ANNOTATION, FILES_VOLUME, Names, REMOVED_ANNOTATION, STORAGE_ANNOTATION,
 };
+use super::pod_cause;
 use crate::brokers::ClusterSnapshot;
 use crate::reason::Blocked;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -148,7 +148,7 @@ impl PodSeen {
                 || pod.labels().get("controller-revision-hash").map(String::as_str) == revision,
             terminating: pod.metadata.deletion_timestamp.is_some(),
             is_pending: pod.status.as_ref().is_some_and(|s| s.phase.as_deref() == Some("Pending")),
-            fault: cause::of_pod(pod, unready_since).filter(|_| !ready),
+            fault: pod_cause::of_pod(pod, unready_since).filter(|_| !ready),
             node: pod.spec.as_ref().and_then(|s| s.node_name.clone()),
             zone,
             files: pod.annotations().get(FILES_ANNOTATION).cloned().unwrap_or_default(),
@@ -174,7 +174,7 @@ impl ClaimSeen {
             || spec.data_source_ref.is_some();
         let conditions = status.conditions.into_iter().flatten();
         let resizing = conditions.filter(|c| c.type_.contains("Resiz")).filter_map(|c| {
-            let message = cause::quote(&c.message?);
+            let message = pod_cause::quote(&c.message?);
             Some(EventSeen { is_warning: c.type_.ends_with("Error"), message })
         });
         Some(Self {
@@ -215,7 +215,10 @@ impl EventSeen {
             |e: &Event| matches!(e.reason.as_deref(), Some("Provisioning" | "Resizing"));
         let telling = events.iter().filter(|e| !(has_failed && (is_reminder(e) || is_attempt(e))));
         let last = telling.max_by_key(|e| (time(e).map(|t| t.0), is_warning(e)))?;
-        Some(Self { is_warning: is_warning(last), message: cause::quote(last.message.as_ref()?) })
+        Some(Self {
+            is_warning: is_warning(last),
+            message: pod_cause::quote(last.message.as_ref()?),
+        })
     }
 }
 

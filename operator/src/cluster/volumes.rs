@@ -3,15 +3,15 @@
 
 use super::claims::Step;
 use super::names::{Names, REMOVED_ANNOTATION};
-use super::seen::{ClaimSeen, Seen};
+use super::seen::{ClaimSeen, PodSeen, Seen};
 use super::storage::SetStep;
-use super::{ClusterError, kube, replace};
+use super::{ClusterError, kube};
 use crate::context::{Context, MANAGER};
 use crate::reason::Reason;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
-use kube::{Api, Resource as _};
+use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::json;
 use weir_crds::{StreamCluster, quantity};
 
@@ -176,4 +176,29 @@ pub(super) async fn retain_when_scaled(context: &Context, names: &Names) -> kube
     let patch = json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}});
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..Default::default() };
     sets.patch(&names.stateful_set(), &parameters, &Patch::Merge(patch)).await.map(drop)
+}
+
+/// Deletes a pod if it is unchanged, so that Kubernetes creates it again from the newest template.
+pub(super) async fn replace(
+    context: &Context,
+    cluster: &StreamCluster,
+    pod: &PodSeen,
+) -> Result<(), ClusterError> {
+    let pods: Api<Pod> =
+        Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
+    let exactly = Preconditions {
+        uid: Some(pod.uid.clone()),
+        resource_version: Some(pod.resource_version.clone()),
+    };
+    let parameters = DeleteParams { preconditions: Some(exactly), ..Default::default() };
+    match pods.delete(&pod.name, &parameters).await {
+        Ok(_) => {
+            let note = format!("{} is replaced", pod.name);
+            context.event(&cluster.object_ref(&()), Reason::BrokerReplaced, "Roll", note).await;
+            Ok(())
+        }
+        // it has changed or was deleted: the next reconciliation decides again
+        Err(kube::Error::Api(e)) if e.code == 404 || e.code == 409 => Ok(()),
+        Err(error) => Err(kube("deleting a pod")(error)),
+    }
 }

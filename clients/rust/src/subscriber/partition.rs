@@ -2,7 +2,7 @@
 
 use super::credit::{Credit, Quota};
 use super::delivered::{Action, Delivered, Source};
-use super::{Lists, Options};
+use super::options::Options;
 use crate::consumer::{Message, Pull};
 use crate::{BACKOFF_MAX, Client, Error, backoff};
 use parking_lot::{Mutex, MutexGuard};
@@ -16,6 +16,8 @@ use weir_proto::v1;
 const GROWTH_INTERVAL: Duration = Duration::from_secs(5);
 /// The same interval for a subscription with a pattern, to which new topics may belong.
 const TOPICS_INTERVAL: Duration = Duration::from_millis(500);
+
+type Lists = mpsc::Sender<Result<Vec<Delivered>, Error>>;
 
 /// The partitions that are being read, by topic and number.
 pub(super) type OpenPartitions = Arc<Mutex<HashSet<(String, u32)>>>;

@@ -1,9 +1,9 @@
 //! Requests the certificates of listeners from cert-manager. Its kinds are dynamic objects, because
 //! it need not be installed.
 
+use super::files;
 use super::plan::Input;
-use super::state::{file, identity};
-use super::{contents, files};
+use super::state::{contents, file, identity};
 use crate::apply;
 use crate::cluster::{ClusterError, build};
 use crate::context::{Context, MANAGER};

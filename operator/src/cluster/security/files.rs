@@ -1,34 +1,26 @@
 //! Builds the contents of the Secret that brokers mount: their settings, the certificates that the
 //! operator issues, and those that it copies after checking them.
 
-use super::plan::{Input, Plan, RENEW, ROTATE_NOW};
-use super::state::{Copied, Files, file, identity, insert_identity};
+use super::plan::{INTERNAL_LIFETIME, Input, Plan, RENEW, ROTATE_NOW, trust_domain};
+use super::state::{
+    Copied, Files, INTERNAL_BUNDLE, SERVING_BUNDLE, file, identity, insert_identity,
+};
 use crate::cluster::names::{METRICS_TLS_PORT, Names, SETTINGS_FILE};
-use kube::ResourceExt as _;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use weir_crds::StreamCluster;
 use weir_crds::cluster::listeners::{Listener, ORDINAL};
 use weir_proto::levels;
 use weir_security::settings::{self, CertificateFiles, ClientCertificates, Internal, TlsMode};
 use weir_tls::internal::Role;
 use weir_tls::{Certificate, Error, Identity, Leaf};
 
-pub(super) const INTERNAL_BUNDLE: &str = "bundle.crt";
-pub(super) const SERVING_BUNDLE: &str = "serving-bundle.crt";
 const CLIENT_BUNDLE: &str = "clients.crt";
 const SERVING: &str = "serving";
-/// It is renewed after a third, so the operator may be absent for 60 days.
-pub(super) const INTERNAL_LIFETIME: Duration = Duration::from_hours(90 * 24);
 /// Limits of what is copied from one Secret; the brokers' Secret holds at most 1 MiB.
 const CLIENT_CA_BYTES_MAX: usize = 64 << 10;
 const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
 /// A certificate that expires within this time is replaced even if clients may lack the new CA.
 const EXPIRY_MARGIN_MS: u64 = 600_000;
-
-pub(super) fn trust_domain(cluster: &StreamCluster) -> String {
-    format!("{}.weir", cluster.uid().unwrap_or_default())
-}
 
 /// Returns the Secret from which the certificate of a listener is copied, and the field for it.
 pub(super) fn source(names: &Names, listener: &Listener) -> Option<(String, &'static str)> {

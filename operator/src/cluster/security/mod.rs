@@ -25,7 +25,7 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource as _, ResourceExt as _};
 use plan::{DRAIN_MS_MAX, Input, Plan, Stored};
 use serde_json::json;
-use state::{Files, STATE_FILE, State, file};
+use state::{Files, STATE_FILE, State, contents, file};
 use std::collections::BTreeMap;
 use weir_crds::StreamCluster;
 use weir_crds::cluster::listeners::Listener;
@@ -48,11 +48,6 @@ pub(super) struct Security<'a> {
     /// The operator's Secrets as they were read, by name.
     secrets: BTreeMap<String, Secret>,
     bundle: Option<ConfigMap>,
-}
-
-fn contents(secret: &Secret) -> Files {
-    let data = secret.data.iter().flatten();
-    data.map(|(key, bytes)| (key.clone(), String::from_utf8_lossy(&bytes.0).into_owned())).collect()
 }
 
 fn blocked(reason: Reason, message: String) -> ClusterError {

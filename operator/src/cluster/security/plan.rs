@@ -3,12 +3,12 @@
 //! of the step before. Therefore no certificate is in use whose issuer is missing from any bundle.
 
 use super::authority::{Authority, Phase, Rotation};
-use super::files::{INTERNAL_BUNDLE, INTERNAL_LIFETIME, SERVING_BUNDLE, trust_domain};
-use super::state::{Files, STATE_FILE, State, file};
+use super::state::{Files, INTERNAL_BUNDLE, SERVING_BUNDLE, STATE_FILE, State, file};
 use crate::cluster::names::Names;
 use crate::reason::Reason;
 use kube::ResourceExt as _;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use weir_crds::StreamCluster;
 use weir_proto::levels;
 use weir_proto::v1::SecurityReport;
@@ -24,6 +24,13 @@ pub(super) const ROTATE_NOW: &str = "weir.dev/rotate-now";
 pub(super) const RENEW: &str = "weir.dev/renew-certificates";
 /// Longest wait for old connections to end. Any caller could keep one open indefinitely.
 pub(super) const DRAIN_MS_MAX: u64 = 300_000;
+
+/// It is renewed after a third, so the operator may be absent for 60 days.
+pub(super) const INTERNAL_LIFETIME: Duration = Duration::from_hours(90 * 24);
+
+pub(super) fn trust_domain(cluster: &StreamCluster) -> String {
+    format!("{}.weir", cluster.uid().unwrap_or_default())
+}
 
 /// Contents of the operator's Secrets.
 #[derive(Clone, Default)]

@@ -2,6 +2,7 @@
 //! that it describes.
 
 use crate::reason::Reason;
+use k8s_openapi::api::core::v1::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_crds::cluster::access::{Audit, Authorization, Monitoring, PushRules, Quotas};
@@ -14,6 +15,14 @@ use weir_tls::Identity;
 pub(super) type Files = BTreeMap<String, String>;
 
 pub(super) const STATE_FILE: &str = "operator.json";
+
+pub(super) const INTERNAL_BUNDLE: &str = "bundle.crt";
+pub(super) const SERVING_BUNDLE: &str = "serving-bundle.crt";
+
+pub(super) fn contents(secret: &Secret) -> Files {
+    let data = secret.data.iter().flatten();
+    data.map(|(key, bytes)| (key.clone(), String::from_utf8_lossy(&bytes.0).into_owned())).collect()
+}
 
 /// Returns a file; a missing one is empty.
 pub(super) fn file<'a>(files: &'a Files, name: &str) -> &'a str {

@@ -1,8 +1,7 @@
 //! The plan against a model of brokers that load files and report at arbitrary times.
 
-use super::files::{INTERNAL_BUNDLE, SERVING_BUNDLE};
 use super::plan::{self, Input, RENEW, ROTATE, Stored};
-use super::state::{Files, identity};
+use super::state::{Files, INTERNAL_BUNDLE, SERVING_BUNDLE, identity};
 use crate::cluster::names::Names;
 use kube::ResourceExt as _;
 use proptest::prelude::*;

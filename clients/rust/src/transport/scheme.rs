@@ -1,0 +1,61 @@
+//! The prefix of an address, which selects its transport.
+
+use crate::Error;
+use tonic::codegen::http::uri::Authority;
+
+/// Scheme of an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scheme {
+    Http,
+    Https,
+    Unix,
+    Inproc,
+}
+
+impl Scheme {
+    /// Splits an address into its scheme and the remainder, which is `host:port` for the first two
+    /// schemes.
+    pub(crate) fn split(address: &str) -> (Self, &str) {
+        let known = [
+            ("http://", Self::Http),
+            ("https://", Self::Https),
+            ("unix:", Self::Unix),
+            ("inproc:", Self::Inproc),
+        ];
+        let found = known
+            .into_iter()
+            .find_map(|(prefix, scheme)| Some((scheme, address.strip_prefix(prefix)?)));
+        match found.unwrap_or((Self::Http, address)) {
+            (scheme @ (Self::Http | Self::Https), rest) => (scheme, rest.trim_end_matches('/')),
+            (scheme, rest) => (scheme, rest),
+        }
+    }
+
+    /// Splits an address like [`Self::split`], and refuses one that is incomplete. The HTTP client
+    /// would connect to port 80 if an address had no port or an invalid one.
+    pub(crate) fn parse(address: &str) -> Result<(Self, &str), Error> {
+        let (scheme, rest) = Self::split(address);
+        let has_host_and_port = |authority: Authority| {
+            !authority.host().is_empty() && authority.port_u16().is_some_and(|port| port > 0)
+        };
+        let is_valid = match scheme {
+            Self::Unix | Self::Inproc => !rest.is_empty(),
+            Self::Http | Self::Https => rest.parse::<Authority>().is_ok_and(has_host_and_port),
+        };
+        if is_valid { Ok((scheme, rest)) } else { Err(Error::Address(address.to_owned())) }
+    }
+
+    /// Parses an address, which has this scheme unless it names another.
+    pub(crate) fn resolve(self, address: &str) -> Result<(Self, &str), Error> {
+        match Self::parse(address)? {
+            (Self::Http, rest) if !address.starts_with("http://") => Ok((self, rest)),
+            named => Ok(named),
+        }
+    }
+
+    /// Returns true if the address is valid on this machine only. Other clients reach the broker at
+    /// its advertised address.
+    pub(crate) fn is_local(self) -> bool {
+        matches!(self, Self::Unix | Self::Inproc)
+    }
+}

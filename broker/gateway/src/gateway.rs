@@ -50,8 +50,8 @@ impl Gateway {
         Ok(self.caller(self.broker().quotas().admit_request(session).await?))
     }
 
-    /// Calls the leader of a partition, and repeats the call after a failover. `call` must authorize
-    /// the request; this broker is called if the partition does not exist.
+    /// Calls the leader of a partition, and repeats the call after a failover. `call` must
+    /// authorize the request; this broker is called if the partition does not exist.
     pub async fn at_leader<T, R: Future<Output = Result<T, Error>>>(
         &self,
         session: &Session,

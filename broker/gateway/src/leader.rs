@@ -2,8 +2,8 @@
 //! [`Leader`], which calls the facade here or `weir.v1` at the peer port of another broker.
 //! [`Caller::at_leader`] finds the leader, and repeats the operation after a failover.
 //!
-//! The other broker may have an earlier version, so operations use only calls that it knows. The two
-//! that start leases stand beside the guards of these, in `pull.rs` and `receive/attachment.rs`.
+//! The other broker may have an earlier version, so operations use only calls that it knows.
+//! Those that start leases stand beside their guards, in `pull.rs` and `receive/attachment.rs`.
 
 use crate::links::{Caller, PATIENCE, from_link, from_peer, from_wire, is_passing, unreachable};
 use bytes::Bytes;

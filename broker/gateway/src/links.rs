@@ -122,7 +122,7 @@ impl Caller {
         pool.take_for(CallerKey::of(&self.session), partitions.saturating_sub(1))
     }
 
-    /// Enlarges the reservation of a call whose partitions have become more. Fails with `Overloaded`.
+    /// Enlarges the reservation of a call that has gained partitions. Fails with `Overloaded`.
     pub(crate) fn enlarge(
         &self,
         reserved: &mut Reservation,
@@ -217,5 +217,18 @@ impl Links for Caller {
             }
         };
         Ok(acks.inspect(count).err_into().boxed())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ErrorKind::*;
+
+    #[test]
+    fn a_failover_is_waited_for_and_an_exhausted_resource_is_reported_at_once() {
+        let passes = |kind| is_passing(&Error::new(kind, ""));
+        assert!([NotLeader, NoAnswer, Restarted, LeadershipLost, Stopping].into_iter().all(passes));
+        assert!(![Overloaded, Throttled, DiskFull, BacklogFull, Replaced].into_iter().any(passes));
     }
 }

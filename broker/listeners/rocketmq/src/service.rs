@@ -1,5 +1,5 @@
-//! The methods of the service. Each passes its request to a [`MqCall`], and turns a refusal into the
-//! status of its response.
+//! The methods of the service. Each passes its request to an [`MqCall`], and turns a refusal into
+//! the status of its response.
 
 use crate::call::MqCall;
 use crate::clients::Clients;
@@ -25,7 +25,7 @@ type Parts<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Returns the API for a gRPC listener.
 pub fn api(gateway: Gateway) -> ForeignApi {
-    let server = MessagingServiceServer::new(Service { gateway, clients: Clients::new() });
+    let server = MessagingServiceServer::new(Service { gateway, clients: Clients::default() });
     let routes = Routes::new(server.max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX));
     ForeignApi { api: Api::Rocketmq, routes, descriptors: DESCRIPTORS, method }
 }
@@ -69,7 +69,7 @@ fn reply<T: prost::Message + Default>(call: &MqCall, response: T) -> RpcResult<T
     Ok(response::once(T::default(), EncodedResponse::new(&response, held)))
 }
 
-/// Implements the service from a table. A row has a method, and the method of [`MqCall`] that serves it.
+/// Implements the service. A row has a method, and the method of [`MqCall`] that serves it.
 macro_rules! service {
     (
         responses { $($method:ident($request:ident) -> $response:ident = $by:ident,)* }
@@ -130,7 +130,10 @@ service! {
     type PullMessageStream = Parts<PullMessageResponse>;
     type TelemetryStream = Parts<TelemetryCommand>;
 
-    async fn ack_message(&self, request: Request<AckMessageRequest>) -> RpcResult<AckMessageResponse> {
+    async fn ack_message(
+        &self,
+        request: Request<AckMessageRequest>,
+    ) -> RpcResult<AckMessageResponse> {
         let (call, request) = self.begin(request)?;
         // The simple consumer for Go would report a refused acknowledgement as successful.
         let ignores_status = call.header("x-mq-language").starts_with("GO")

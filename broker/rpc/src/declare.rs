@@ -440,86 +440,49 @@ mod tests {
 
     #[test]
     fn each_number_outside_of_its_bounds_is_refused_by_its_name() {
-        let topic_of = |change: fn(&mut v1::TopicSpec)| {
+        type Case<Spec> = (fn(&mut Spec), &'static str);
+        fn push(spec: &mut v1::SubscriptionSpec) -> &mut v1::Push {
+            spec.push.insert(v1::Push { endpoint: "http://mail/".into(), ..Default::default() })
+        }
+        let of_topics: [Case<v1::TopicSpec>; 6] = [
+            (
+                |s| s.retention_ms = Some(u64::MAX),
+                "retention_ms must be 1s to 36500d, not 18446744073709551615ms",
+            ),
+            (|s| s.retention_ms = Some(0), "retention_ms must be 1s to 36500d"),
+            (|s| s.retention_bytes = Some(u64::MAX), "retention_bytes must be 1 to 1024Ti"),
+            (|s| s.message_bytes_max = Some(0), "message_bytes_max must be 64 to 32Mi"),
+            (|s| s.partitions = 0, "partitions must be 1 to 10000"),
+            (|s| s.replicas = u32::MAX, "replicas must be 1 to 7"),
+        ];
+        for (change, expected) in of_topics {
             let mut spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
             change(&mut spec);
-            topic(Some(spec)).expect_err("out of bounds").message
-        };
-        assert_eq!(
-            topic_of(|s| s.retention_ms = Some(u64::MAX)),
-            "retention_ms must be 1s to 36500d, not 18446744073709551615ms"
-        );
-        assert!(
-            topic_of(|s| s.retention_ms = Some(0)).starts_with("retention_ms must be 1s to 36500d")
-        );
-        assert!(
-            topic_of(|s| s.retention_bytes = Some(u64::MAX))
-                .starts_with("retention_bytes must be 1 to 1024Ti")
-        );
-        assert!(
-            topic_of(|s| s.message_bytes_max = Some(0))
-                .starts_with("message_bytes_max must be 64 to 32Mi")
-        );
-        assert!(topic_of(|s| s.partitions = 0).starts_with("partitions must be 1 to 10000"));
-        assert!(topic_of(|s| s.replicas = u32::MAX).starts_with("replicas must be 1 to 7"));
-        let subscription_of = |change: fn(&mut v1::SubscriptionSpec)| {
+            let refused = topic(Some(spec)).expect_err(expected).message;
+            assert!(refused.starts_with(expected), "{refused}");
+        }
+        let of_subscriptions: [Case<v1::SubscriptionSpec>; 14] = [
+            (|s| s.ack_deadline_ms = Some(0), "ack_deadline_ms must be 1ms to 1d"),
+            (|s| s.ack_deadline_ms = Some(u64::MAX), "ack_deadline_ms must be 1ms to 1d"),
+            (|s| s.backoff_min_ms = u64::MAX, "backoff_min_ms must be 0ms to 1d"),
+            (|s| s.backoff_max_ms = Some(0), "backoff_max_ms must be 1ms to 1d"),
+            (|s| s.in_flight_max = Some(0), "in_flight_max must be 1 to 1000000"),
+            (|s| s.in_flight_consumer_max = Some(u32::MAX), "in_flight_consumer_max must be"),
+            (|s| s.deliveries_max = Some(0), "deliveries_max must be 1 to 1000"),
+            (|s| s.messages_per_second = Some(u64::MAX), "messages_per_second must be"),
+            (|s| s.bytes_per_second = Some(0), "bytes_per_second must be 1 to 1Ti"),
+            (|s| s.burst_messages = Some(u64::MAX), "burst_messages must be"),
+            (|s| s.start_ms = Some(u64::MAX), "start_ms must be"),
+            (|s| s.mode = 9, "unknown subscription mode 9"),
+            (|s| push(s).concurrency = Some(0), "push.concurrency must be 1 to 100"),
+            (|s| push(s).timeout_ms = Some(600_001), "push.timeout_ms must be 1ms to 10m"),
+        ];
+        for (change, expected) in of_subscriptions {
             let mut spec = spec();
             change(&mut spec);
-            subscription(Some(spec)).expect_err("out of bounds").message
-        };
-        assert!(
-            subscription_of(|s| s.ack_deadline_ms = Some(0))
-                .starts_with("ack_deadline_ms must be 1ms to 1d")
-        );
-        assert!(
-            subscription_of(|s| s.ack_deadline_ms = Some(u64::MAX))
-                .starts_with("ack_deadline_ms must be 1ms to 1d")
-        );
-        assert!(
-            subscription_of(|s| s.backoff_min_ms = u64::MAX)
-                .starts_with("backoff_min_ms must be 0ms to 1d")
-        );
-        assert!(
-            subscription_of(|s| s.backoff_max_ms = Some(0))
-                .starts_with("backoff_max_ms must be 1ms to 1d")
-        );
-        assert!(
-            subscription_of(|s| s.in_flight_max = Some(0))
-                .starts_with("in_flight_max must be 1 to 1000000")
-        );
-        assert!(
-            subscription_of(|s| s.in_flight_consumer_max = Some(u32::MAX))
-                .starts_with("in_flight_consumer_max must be")
-        );
-        assert!(
-            subscription_of(|s| s.deliveries_max = Some(0))
-                .starts_with("deliveries_max must be 1 to 1000")
-        );
-        assert!(
-            subscription_of(|s| s.messages_per_second = Some(u64::MAX))
-                .starts_with("messages_per_second must be")
-        );
-        assert!(
-            subscription_of(|s| s.bytes_per_second = Some(0))
-                .starts_with("bytes_per_second must be 1 to 1Ti")
-        );
-        assert!(
-            subscription_of(|s| s.burst_messages = Some(u64::MAX))
-                .starts_with("burst_messages must be")
-        );
-        assert!(subscription_of(|s| s.start_ms = Some(u64::MAX)).starts_with("start_ms must be"));
-        assert!(subscription_of(|s| s.mode = 9).contains("mode 9"));
-        let push = |push: v1::Push| {
-            subscription(Some(v1::SubscriptionSpec { push: Some(push), ..spec() }))
-        };
-        let there = v1::Push { endpoint: "http://mail/".into(), ..Default::default() };
-        let refused = push(v1::Push { concurrency: Some(0), ..there.clone() })
-            .expect_err("none at a time")
-            .message;
-        assert!(refused.starts_with("push.concurrency must be 1 to 100"), "{refused}");
-        let refused =
-            push(v1::Push { timeout_ms: Some(600_001), ..there }).expect_err("too long").message;
-        assert!(refused.starts_with("push.timeout_ms must be 1ms to 10m"), "{refused}");
+            let refused = subscription(Some(spec)).expect_err(expected).message;
+            assert!(refused.starts_with(expected), "{refused}");
+        }
         assert!(subscription(None).is_err() && topic(None).is_err());
     }
 

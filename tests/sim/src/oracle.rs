@@ -71,6 +71,12 @@ impl World {
         self.become_whole(); // leadership may be on its way to the preferred replicas
     }
 
+    /// Ends all faults and checks the result: [`Self::settle`], then [`Self::check`].
+    pub fn finish(&mut self) {
+        self.settle();
+        self.check();
+    }
+
     pub(crate) fn become_whole(&mut self) {
         let begun = self.now;
         self.heal();

@@ -19,8 +19,7 @@ fn run(seed: u64) -> World {
         create(seed, brokers, 3, level)
     };
     world.run(20_000, faults);
-    world.settle();
-    world.check();
+    world.finish();
     world
 }
 
@@ -152,8 +151,7 @@ fn break_consumer_groups(create: fn(u64, u64) -> World) {
                 if seed % 2 == 1 { (3, Faults::Crashes) } else { (5, Faults::All) };
             let mut world = create(seed, brokers);
             world.run(20_000, faults);
-            world.settle();
-            world.check();
+            world.finish();
             world.check_consumer_group()
         };
         generations += catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));

@@ -249,6 +249,5 @@ fn a_step_is_dropped_if_retention_has_removed_its_entries_meanwhile() {
     world.run(12_000, Faults::None);
     assert!(world.log_starts().iter().all(|(_, start, _)| *start > 100));
     world.compaction.as_mut().unwrap().idle.clear();
-    world.settle();
-    world.check();
+    world.finish();
 }

@@ -14,8 +14,7 @@ fn a_checkpoint_whose_answer_is_lost_is_sent_again() {
         let new = *world.brokers().last().unwrap();
         world.lose_acks_of(new);
         world.run(1_000, Faults::None);
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 
@@ -134,8 +133,7 @@ fn a_replica_that_does_not_gain_slows_publishers_until_it_has_everything() {
         let behind = BrokerId(1 + leader.0 % 3);
         world.stop(behind, 8_000);
         world.run(8_000, Faults::None);
-        world.settle();
-        world.check();
+        world.finish();
         assert!(world.slowed > 0, "seed {seed}: publishers were not slowed");
     }
 }

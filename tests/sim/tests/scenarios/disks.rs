@@ -133,8 +133,7 @@ fn a_leader_whose_disk_is_slow_gives_leadership_away_and_does_not_get_it_back() 
             );
             world.run(1_000, Faults::None);
         }
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 
@@ -162,8 +161,7 @@ fn leadership_does_not_move_while_all_disks_stall() {
             world.run(2_000, Faults::None);
         }
         assert_eq!(world.claims(), before, "seed {seed}");
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 
@@ -193,6 +191,5 @@ fn healing_ends_the_stall_of_writes_that_have_begun() {
     let mut world = healthy(0, 3_000);
     world.stall_disks(600_000);
     world.run(200, Faults::None);
-    world.settle();
-    world.check();
+    world.finish();
 }

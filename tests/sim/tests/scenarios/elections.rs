@@ -12,8 +12,7 @@ fn a_partition_with_a_first_term_has_only_leaders_above_it_and_can_move() {
     assert!(term > first_term, "term {term}");
     world.drain(leader);
     world.run(3_000, Faults::None);
-    world.settle();
-    world.check();
+    world.finish();
     assert!(world.claims().iter().all(|claim| claim.0 > term && claim.1 != leader));
 }
 
@@ -65,8 +64,7 @@ fn a_leader_cut_from_its_followers_steps_down_and_acknowledges_nothing() {
         let before = world.history.acknowledged();
         world.run(2_000, Faults::None);
         assert!(world.history.acknowledged() > before, "seed {seed}: nothing is acknowledged");
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 
@@ -85,8 +83,7 @@ fn a_one_way_cut_does_not_let_terms_run_away() {
         world.run(20_000, Faults::None);
         let newest = world.claims().into_iter().max().expect("somebody leads").0;
         assert!(newest <= term + 2, "seed {seed}: from term {term} to {newest}");
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 
@@ -109,8 +106,7 @@ fn over_a_bridge_one_leads_in_a_term_and_one_side_commits() {
             }
         }
         assert!(world.history.acknowledged() > before, "seed {seed}: nobody commits");
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 
@@ -226,8 +222,7 @@ fn a_broker_whose_peers_are_stopped_knows_no_leader() {
         others.iter().for_each(|b| world.start_again(*b));
         world.run(1_000, Faults::None);
         assert!(world.leaders().iter().all(|(at, ..)| *at != left), "seed {seed}");
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 

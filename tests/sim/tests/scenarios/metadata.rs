@@ -65,8 +65,7 @@ fn of_a_drain_and_a_topic_that_needs_the_broker_one_is_refused() {
                 world.drain(BrokerId(5));
             }
             world.run(5_000, Faults::None);
-            world.settle();
-            world.check();
+            world.finish();
             assert_eq!(world.is_led("default/new"), !drain_first, "seed {seed}");
             assert_eq!(world.brokers().contains(&BrokerId(5)), !drain_first, "seed {seed}");
             assert_eq!(world.faults.contains_key("refused drain"), !drain_first, "seed {seed}");
@@ -150,8 +149,7 @@ fn a_record_of_a_newer_version_waits_for_all_brokers_and_stops_an_older_one() {
     // An older broker stops at its next start, and takes part again after an upgrade.
     assert_eq!(world.faults.get("stop of a broker that is too old"), None);
     world.set_version(BrokerId(3), false);
-    world.settle();
-    world.check();
+    world.finish();
     assert_eq!(world.faults.get("stop of a broker that is too old"), Some(&1));
 }
 

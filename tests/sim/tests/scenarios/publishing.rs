@@ -76,8 +76,7 @@ fn all_replicas_forget_idle_producers_and_these_continue_without_duplicates() {
         world.stop(world.claims()[0].1, 12_000);
         world.run(20_000, Faults::None);
         assert_eq!(world.remembered_producers(), [0; 3]);
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 

@@ -45,8 +45,7 @@ fn an_idle_partition_sends_nothing_and_accepts_the_next_message_at_once() {
         world.lull(0);
         world.run(300, Faults::None);
         assert!(world.history.acknowledged() > before, "seed {seed}");
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 
@@ -64,8 +63,7 @@ fn a_leader_lost_while_its_partition_is_quiescent_is_replaced_as_soon_as_any() {
         }
         let took = until_replaced(&mut world, before, &format!("seed {seed}"));
         assert!(took < 2_500, "seed {seed}: {took} ms");
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 
@@ -94,8 +92,7 @@ fn a_partition_that_is_quiescent_between_two_messages_keeps_its_leader() {
             world.run(700, Faults::None);
             assert_eq!(world.claims(), before, "seed {seed} round {round}");
         }
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 

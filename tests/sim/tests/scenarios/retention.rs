@@ -215,8 +215,7 @@ fn a_wrong_clock_removes_nothing_either_when_a_right_one_is_away() {
             );
         }
         world.start_again(away);
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 

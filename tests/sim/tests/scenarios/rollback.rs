@@ -117,8 +117,7 @@ fn brokers_take_part_again_soon_after_a_power_loss_of_all_also_if_one_stays_down
         world.run(2_000, Faults::None);
         assert!(world.history.acknowledged() > before, "seed {seed}: two of three do not continue");
         assert_eq!(world.alarms, [], "seed {seed}");
-        world.settle();
-        world.check();
+        world.finish();
     }
 }
 

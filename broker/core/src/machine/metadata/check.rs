@@ -149,40 +149,13 @@ fn subscription(change: &ApplySubscription) -> Result<(), MetadataError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::metadata::command::{
-        ApplySubscription, ApplyTopic, Command, Placement, Reassign, SetPhase, Settled,
-        TakeSnapshot,
-    };
+    use crate::machine::metadata::command::{Reassign, SetPhase, Settled, TakeSnapshot};
     use crate::machine::metadata::state::MetadataState;
+    use crate::machine::metadata::tests::{apply, broker, formed, placed, subscribe};
     use crate::machine::partition::producer::OWN_PRODUCERS;
 
-    fn broker(id: u64) -> Broker {
-        Broker { id, name: format!("b-{id}"), ..Default::default() }
-    }
-
     fn topic(name: &str, (partitions, replicas): (u32, u32), placements: &[&[u64]]) -> CommandKind {
-        let spec = TopicSpec { partitions, replicas, ..Default::default() };
-        let placements =
-            placements.iter().map(|brokers| Placement { brokers: brokers.to_vec() }).collect();
-        CommandKind::ApplyTopic(ApplyTopic {
-            name: name.to_owned(),
-            spec,
-            placements,
-            ..Default::default()
-        })
-    }
-
-    fn subscription(name: &str, topic: &str, dead: &str) -> CommandKind {
-        let spec = SubscriptionSpec {
-            topic: topic.to_owned(),
-            dead_letter_topic: dead.to_owned(),
-            ..Default::default()
-        };
-        CommandKind::ApplySubscription(ApplySubscription {
-            name: name.to_owned(),
-            spec,
-            ..Default::default()
-        })
+        placed(name, TopicSpec { partitions, replicas, ..Default::default() }, placements)
     }
 
     fn reassign(group: u64, brokers: &[u64]) -> CommandKind {
@@ -193,19 +166,15 @@ mod tests {
         CommandKind::SetPhase(SetPhase { broker, phase, removed })
     }
 
-    fn apply(state: &mut MetadataState, kind: CommandKind) -> Result<(), MetadataError> {
-        state.apply(&Command::from(kind)).map(drop)
-    }
-
     /// A topic, a subscription and the brokers 1 to 5: 2 is lost and was replaced by 5, and 4 has
     /// not joined yet.
     fn state() -> MetadataState {
-        let mut state = MetadataState::form("c", &[broker(1), broker(2), broker(3)]);
+        let mut state = formed(3);
         for kind in [
             CommandKind::Expect(broker(9)),
             CommandKind::Register(broker(2)),
             topic("default/t", (1, 2), &[&[1, 3]]),
-            subscription("default/s", "default/t", ""),
+            subscribe("default/s", "default/t", ""),
         ] {
             apply(&mut state, kind).unwrap();
         }
@@ -236,13 +205,13 @@ mod tests {
             phase(2, Phase::Active.into(), false),
             phase(4, Phase::Active.into(), false),
             phase(5, 0, true),
-            subscription("default/new", "default/a.b*", ""),
-            subscription("default/new", "default/a@b.*", ""),
-            subscription("default/new", "*", ""),
-            subscription("default/%4Eew", "default/t", ""),
-            subscription("default/new", "*/t", ""),
-            subscription("default/new", words.trim_end_matches('.'), ""),
-            subscription("default/new", "default/t", "no name"),
+            subscribe("default/new", "default/a.b*", ""),
+            subscribe("default/new", "default/a@b.*", ""),
+            subscribe("default/new", "*", ""),
+            subscribe("default/%4Eew", "default/t", ""),
+            subscribe("default/new", "*/t", ""),
+            subscribe("default/new", words.trim_end_matches('.'), ""),
+            subscribe("default/new", "default/t", "no name"),
             CommandKind::Expect(Broker { name: String::new(), ..Default::default() }),
             CommandKind::Expect(Broker { name: "two words".into(), ..Default::default() }),
             CommandKind::Expect(Broker { rack: huge.clone(), ..broker(6) }),
@@ -260,7 +229,7 @@ mod tests {
             &format!("default/{long}"),
         ] {
             forged.push(topic(name, (1, 1), &[&[1]]));
-            forged.push(subscription(name, "default/t", ""));
+            forged.push(subscribe(name, "default/t", ""));
         }
         for name in ["", "a*", "a/b", &long] {
             let (subscription, name) = ("default/s".to_owned(), name.to_owned());
@@ -305,7 +274,7 @@ mod tests {
             reassign(group, &[1, 5]),
             CommandKind::Settled(Settled { group, epoch: 1 }),
             topic("default/t", (2, 1), &[&[5]]),
-            subscription("default/all", "default/#.a-1.*", "default/t"),
+            subscribe("default/all", "default/#.a-1.*", "default/t"),
         ] {
             apply(&mut state, kind.clone()).unwrap_or_else(|e| panic!("{kind:?} {e}"));
         }

@@ -254,11 +254,10 @@ impl From<MetadataState> for Metadata {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::metadata::command::{
-        ApplySubscription, ApplyTopic, CommandKind, Delete, OpenRedrive, Placement, TakeSnapshot,
-    };
+    use crate::machine::metadata::command::{CommandKind, Delete, OpenRedrive, TakeSnapshot};
     use crate::machine::metadata::names;
     use crate::machine::metadata::state::{Broker, TopicSpec};
+    use crate::machine::metadata::tests::{formed, placed, subscribe};
     use proptest::prelude::*;
 
     fn full(name: &str) -> String {
@@ -267,34 +266,15 @@ mod tests {
 
     fn topic(name: &str) -> CommandKind {
         let spec = TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
-        let placements = vec![Placement { brokers: vec![1] }];
-        CommandKind::ApplyTopic(ApplyTopic {
-            name: full(name),
-            spec,
-            placements,
-            ..Default::default()
-        })
+        placed(&full(name), spec, &[&[1]])
     }
 
     fn subscription(name: &str, topic: &str) -> CommandKind {
-        let spec = SubscriptionSpec {
-            topic: full(topic),
-            dead_letter_topic: full("dead"),
-            ..Default::default()
-        };
-        CommandKind::ApplySubscription(ApplySubscription {
-            name: full(name),
-            spec,
-            ..Default::default()
-        })
+        subscribe(&full(name), &full(topic), &full("dead"))
     }
 
     fn deleted(name: &str) -> Delete {
         Delete { name: full(name), ..Default::default() }
-    }
-
-    fn formed() -> MetadataState {
-        MetadataState::form("c", &[Broker { id: 1, name: "b".into(), ..Default::default() }])
     }
 
     fn after(
@@ -316,13 +296,7 @@ mod tests {
             return CommandKind::AllocateProducers(1);
         };
         let spec = TopicSpec { schedule_for: full(name), ..topic.spec.clone() };
-        let placements = vec![Placement { brokers: vec![1] }];
-        CommandKind::ApplyTopic(ApplyTopic {
-            name: names::scheduled(topic.id),
-            spec,
-            placements,
-            ..Default::default()
-        })
+        placed(&names::scheduled(topic.id), spec, &[&[1]])
     }
 
     fn assert_is_plain(metadata: &Metadata) {
@@ -362,7 +336,7 @@ mod tests {
         fn the_index_equals_the_definition_after_any_commands(
             steps in prop::collection::vec(kinds(), 1..40)
         ) {
-            let mut metadata = Metadata::from(formed());
+            let mut metadata = Metadata::from(formed(1));
             let mut earlier = Vec::new();
             for (kind, name, read) in steps {
                 let kind = match kind {
@@ -393,7 +367,7 @@ mod tests {
     #[test]
     fn a_pattern_is_matched_with_a_topic_once() {
         let matched = &mut Vec::new();
-        let mut metadata = Metadata::from(formed());
+        let mut metadata = Metadata::from(formed(1));
         for kind in [
             topic("a"),
             topic("a.b"),

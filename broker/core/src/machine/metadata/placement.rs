@@ -229,7 +229,7 @@ pub fn lead_step(meta: &MetadataState) -> Option<(u64, BrokerId)> {
 #[cfg(test)]
 mod tests {
     use super::super::command::{ApplyTopic, CommandKind, Placement};
-    use super::super::state::{Broker, TopicSpec};
+    use super::super::state::TopicSpec;
     use super::*;
     use proptest::prelude::*;
 
@@ -251,8 +251,7 @@ mod tests {
 
     #[test]
     fn a_broker_gets_a_limited_number_of_replicas_also_by_changes_of_a_topic() {
-        let list = [1, 2, 3].map(|id| Broker { id, name: format!("b-{id}"), ..Default::default() });
-        let mut meta = MetadataState::form("c", &list);
+        let mut meta = super::super::tests::formed(3);
         let too_many = Err(PlacementError::TooManyReplicas);
         assert_eq!(place_topic(&meta, "default/t", REPLICAS_MAX + 1, 3), too_many);
         let placed = place_topic(&meta, "default/t", REPLICAS_MAX, 2).unwrap();

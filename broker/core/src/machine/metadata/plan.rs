@@ -182,10 +182,7 @@ mod tests {
     use super::*;
 
     fn cluster(brokers: u64, partitions: u32) -> MetadataState {
-        let list: Vec<Broker> = (1..=brokers)
-            .map(|id| Broker { id, name: format!("b-{id}"), ..Default::default() })
-            .collect();
-        let mut state = MetadataState::form("c", &list);
+        let mut state = super::super::tests::formed(brokers);
         let placed = super::super::placement::place(candidates(&state), partitions, 3).unwrap();
         let placements =
             placed.iter().map(|p| Placement { brokers: p.iter().map(|b| b.0).collect() }).collect();

@@ -14,7 +14,7 @@ fn adopt(name: &str, id: &str, holds_retention: bool) -> CommandKind {
 
 #[test]
 fn a_subscription_keeps_its_group_and_its_snapshots_have_none() {
-    let state = &mut MetadataState::form("c", &[broker(1), broker(2)]);
+    let state = &mut formed(2);
     topic(state, 1, "").unwrap();
     let snapshot = TakeSnapshot { subscription: NAME.into(), name: "x".into() };
     for command in [

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_new_disk_under_an_old_name_is_a_new_broker_and_unknown_names_are_refused() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     let Ok(Answer::Broker(id)) = state.apply(&CommandKind::Register(broker(2)).into()) else {
         panic!()
     };
@@ -21,7 +21,7 @@ fn remove(broker: u64) -> CommandKind {
 
 #[test]
 fn two_drains_at_one_time_leave_as_many_brokers_as_a_topic_has_replicas() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2), broker(3)]);
+    let mut state = formed(3);
     topic(&mut state, 1, "").unwrap();
     apply(&mut state, phase(1, Phase::Draining)).unwrap();
     let (broker, name) = ("b-2".to_owned(), "default/t".to_owned());
@@ -39,7 +39,7 @@ fn two_drains_at_one_time_leave_as_many_brokers_as_a_topic_has_replicas() {
 
 #[test]
 fn set_phase_refuses_what_would_lose_a_replica_or_never_end() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2), broker(3), broker(4)]);
+    let mut state = formed(4);
     apply(&mut state, replicated(2, &[1, 2])).unwrap();
     apply(&mut state, CommandKind::Expect(broker(9))).unwrap();
     let expected = state.broker_named("b-9").unwrap().id;
@@ -78,7 +78,7 @@ fn set_phase_refuses_what_would_lose_a_replica_or_never_end() {
 
 #[test]
 fn the_last_active_broker_is_not_drained_even_without_topics() {
-    let mut state = MetadataState::form("c", &[broker(1)]);
+    let mut state = formed(1);
     apply(&mut state, CommandKind::Expect(broker(9))).unwrap();
     let last = PlacementError::LastBroker { broker: "b-1".to_owned() };
     assert_eq!(
@@ -90,7 +90,7 @@ fn the_last_active_broker_is_not_drained_even_without_topics() {
 
 #[test]
 fn a_drain_is_cancelled_only_while_the_broker_follows_the_metadata() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     apply(&mut state, phase(2, Phase::Draining)).unwrap();
     apply(&mut state, phase(2, Phase::Active)).unwrap();
     apply(&mut state, phase(2, Phase::Draining)).unwrap();
@@ -112,7 +112,7 @@ fn register(state: &mut MetadataState, broker: Broker) -> Broker {
 
 #[test]
 fn a_broker_that_loses_its_disk_while_it_is_drained_is_drained_under_its_new_id() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2), broker(3)]);
+    let mut state = formed(3);
     apply(&mut state, replicated(2, &[2, 3])).unwrap();
     apply(&mut state, phase(3, Phase::Draining)).unwrap();
     // twice: the disk that replaces the first one is lost, too
@@ -138,7 +138,7 @@ fn a_broker_that_loses_its_disk_while_it_is_drained_is_drained_under_its_new_id(
 
 #[test]
 fn a_broker_that_registers_does_not_choose_its_phase_and_a_cancelled_drain_stays_cancelled() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2), broker(3)]);
+    let mut state = formed(3);
     apply(&mut state, phase(3, Phase::Draining)).unwrap();
     apply(&mut state, phase(3, Phase::Active)).unwrap();
     for asked in [Phase::Draining, Phase::Lost, Phase::Expected] {
@@ -149,7 +149,7 @@ fn a_broker_that_registers_does_not_choose_its_phase_and_a_cancelled_drain_stays
 
 #[test]
 fn a_rack_that_an_administrator_named_outlives_the_disk_unless_the_broker_names_another() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     apply(&mut state, CommandKind::Expect(broker(3))).unwrap();
     let expected = state.broker_named("b-3").unwrap().id;
     let located = Broker { rack: "a".into(), ..broker(expected) };
@@ -162,7 +162,7 @@ fn a_rack_that_an_administrator_named_outlives_the_disk_unless_the_broker_names_
 
 #[test]
 fn a_drain_continues_when_another_drained_broker_is_removed() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2), broker(3), broker(4)]);
+    let mut state = formed(4);
     apply(&mut state, replicated(2, &[1, 2])).unwrap();
     for id in [3, 4] {
         apply(&mut state, phase(id, Phase::Draining)).unwrap();
@@ -204,7 +204,7 @@ fn the_feature_level_never_falls_and_a_broker_below_it_cannot_join() {
 #[test]
 fn addresses_of_further_listeners_are_stored_and_an_older_broker_refuses_them() {
     use crate::features::{LEVEL_KAFKA_NAMES, LEVEL_SECURITY};
-    let mut state = MetadataState::form("c", &[broker(1)]);
+    let mut state = formed(1);
     state.feature_level = LEVEL_SECURITY.stored();
     let listeners = [("outer".to_owned(), "b.example.org:443".to_owned())].into();
     let update = Broker { listeners, client_address: "b:7420".into(), ..broker(1) };

@@ -28,7 +28,7 @@ fn a_broker_of_level_3_applies_neither_conditions_nor_annotations() {
 
 #[test]
 fn a_change_that_was_derived_from_an_earlier_spec_is_stale_and_needs_level_5() {
-    let mut state = MetadataState::form("c", &[broker(1)]);
+    let mut state = formed(1);
     state.apply(&replicated(1, &[1]).into()).unwrap();
     let read = state.topics["default/t"].spec.clone();
     let change = |retention_ms| {
@@ -47,7 +47,7 @@ proptest! {
     fn a_subscription_is_created_once_and_never_reads_the_successor_of_its_topic(
         steps in prop::collection::vec((0..6, any::<bool>()), 1..30),
     ) {
-        let mut state = MetadataState::form("c", &[broker(1)]);
+        let mut state = formed(1);
         let mut indexed = Metadata::from(state.clone());
         // the model of the subscription: whether it outlives its topic, and whether it reads one
         let (mut has_topic, mut model) = (false, None::<(bool, bool)>);

@@ -7,7 +7,7 @@ use crate::machine::metadata::plan::plan;
 use std::collections::BTreeSet;
 
 fn with_coordinators(brokers: u64) -> MetadataState {
-    let mut state = MetadataState::form("c", &(1..=brokers).map(broker).collect::<Vec<_>>());
+    let mut state = formed(brokers);
     state.feature_level = LEVEL_KAFKA.stored();
     assert_eq!(state.coordinator_of("default/g"), None);
     let create = CommandKind::CreateCoordinators(state.place_coordinators(16).unwrap());

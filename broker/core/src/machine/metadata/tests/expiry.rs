@@ -29,7 +29,7 @@ fn expire(at_ms: u64) -> CommandKind {
 
 #[test]
 fn a_subscription_expires_only_when_it_is_due_and_returns_only_for_a_changed_resource() {
-    let state = &mut MetadataState::form("c", &[broker(1), broker(2)]);
+    let state = &mut formed(2);
     topic(state, 1, "").unwrap();
     apply(state, expiring("a", 1)).unwrap();
     assert_eq!(apply(state, expire(u64::MAX)), Err(MetadataError::Stale), "it has not started");

@@ -5,13 +5,7 @@ use super::*;
 fn create(name: &str, schedule_for: &str) -> CommandKind {
     let schedule_for = schedule_for.to_owned();
     let spec = TopicSpec { partitions: 1, replicas: 1, schedule_for, ..Default::default() };
-    let placements = vec![Placement { brokers: vec![1] }];
-    CommandKind::ApplyTopic(ApplyTopic {
-        name: name.into(),
-        spec,
-        placements,
-        ..Default::default()
-    })
+    placed(name, spec, &[&[1]])
 }
 
 fn named(name: &str) -> Delete {

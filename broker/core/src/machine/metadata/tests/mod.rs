@@ -16,8 +16,20 @@ use super::placement::{self, PlacementError};
 use super::state::*;
 use crate::ids::BrokerId;
 
-fn broker(id: u64) -> Broker {
+pub(super) fn broker(id: u64) -> Broker {
     Broker { id, name: format!("b-{id}"), ..Default::default() }
+}
+
+/// A cluster of the brokers 1 to `brokers`.
+pub(super) fn formed(brokers: u64) -> MetadataState {
+    MetadataState::form("c", &(1..=brokers).map(broker).collect::<Vec<_>>())
+}
+
+/// Applies a topic, with the brokers of each new partition.
+pub(super) fn placed(name: &str, spec: TopicSpec, placements: &[&[u64]]) -> CommandKind {
+    let placements = placements.iter().map(|of| Placement { brokers: of.to_vec() }).collect();
+    let topic = ApplyTopic { name: name.into(), spec, placements, ..Default::default() };
+    CommandKind::ApplyTopic(topic)
 }
 
 fn topic(state: &mut MetadataState, partitions: u32, uid: &str) -> Result<Answer, MetadataError> {
@@ -26,19 +38,11 @@ fn topic(state: &mut MetadataState, partitions: u32, uid: &str) -> Result<Answer
         vec![Placement { brokers: vec![1, 2] }; (partitions as usize).saturating_sub(had)];
     let spec = TopicSpec { partitions, replicas: 2, ..Default::default() };
     let name = "default/t".to_owned();
-    state.apply(
-        &CommandKind::ApplyTopic(ApplyTopic {
-            name,
-            spec,
-            owner_uid: uid.into(),
-            generation: 1,
-            placements,
-        })
-        .into(),
-    )
+    let topic = ApplyTopic { name, spec, owner_uid: uid.into(), generation: 1, placements };
+    apply(state, CommandKind::ApplyTopic(topic))
 }
 
-fn apply(state: &mut MetadataState, kind: CommandKind) -> Result<Answer, MetadataError> {
+pub(super) fn apply(state: &mut MetadataState, kind: CommandKind) -> Result<Answer, MetadataError> {
     state.apply(&kind.into())
 }
 
@@ -57,17 +61,14 @@ fn schedule(state: &MetadataState, partitions: u32) -> CommandKind {
     CommandKind::ApplyTopic(ApplyTopic { name, spec, placements, ..Default::default() })
 }
 
-fn subscribe(name: &str, topic: &str, dead: &str) -> CommandKind {
+pub(super) fn subscribe(name: &str, topic: &str, dead: &str) -> CommandKind {
     let spec = SubscriptionSpec {
         topic: topic.into(),
         dead_letter_topic: dead.into(),
         ..Default::default()
     };
-    CommandKind::ApplySubscription(ApplySubscription {
-        name: name.into(),
-        spec,
-        ..Default::default()
-    })
+    let change = ApplySubscription { name: name.into(), spec, ..Default::default() };
+    CommandKind::ApplySubscription(change)
 }
 
 fn phase(broker: u64, phase: Phase) -> CommandKind {
@@ -77,13 +78,7 @@ fn phase(broker: u64, phase: Phase) -> CommandKind {
 /// Creates `default/t` with replicas on the first of these brokers.
 fn replicated(replicas: u32, brokers: &[u64]) -> CommandKind {
     let spec = TopicSpec { partitions: 1, replicas, ..Default::default() };
-    let placements = vec![Placement { brokers: brokers[..replicas as usize].to_vec() }];
-    CommandKind::ApplyTopic(ApplyTopic {
-        name: "default/t".into(),
-        spec,
-        placements,
-        ..Default::default()
-    })
+    placed("default/t", spec, &[&brokers[..replicas as usize]])
 }
 
 /// Removes a broker from the metadata group, as the plan does once it has no partition.

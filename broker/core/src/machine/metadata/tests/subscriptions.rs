@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_redrive_has_one_position_in_each_topic_which_is_deleted_with_it_or_the_subscription() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     let made = |name: &str| {
         let (spec, placements) = (
             TopicSpec { partitions: 1, replicas: 1, ..Default::default() },
@@ -52,7 +52,7 @@ fn a_redrive_has_one_position_in_each_topic_which_is_deleted_with_it_or_the_subs
 
 #[test]
 fn internal_objects_cannot_be_created_changed_read_or_deleted() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     topic(&mut state, 1, "").unwrap();
     let made = schedule(&state, 1);
     apply(&mut state, made).unwrap();
@@ -106,7 +106,7 @@ fn internal_objects_cannot_be_created_changed_read_or_deleted() {
 
 #[test]
 fn snapshots_and_the_redrive_are_deleted_with_their_subscription_and_nothing_else() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     topic(&mut state, 1, "").unwrap();
     for name in ["default/s", "default/s.redrive", "default/s.scheduled"] {
         apply(&mut state, subscribe(name, "default/t", "default/t")).unwrap();

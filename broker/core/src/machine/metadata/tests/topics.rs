@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn topics_grow_never_shrink_and_have_one_owner() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     topic(&mut state, 2, "a").unwrap();
     topic(&mut state, 4, "a").unwrap();
     assert_eq!(state.topics["default/t"].groups.len(), 4);
@@ -14,7 +14,7 @@ fn topics_grow_never_shrink_and_have_one_owner() {
 
 #[test]
 fn a_topic_made_again_has_new_groups_and_the_old_ones_are_recorded_as_deleted() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     topic(&mut state, 1, "").unwrap();
     let old = state.topics["default/t"].groups[0];
     state
@@ -30,7 +30,7 @@ fn a_topic_made_again_has_new_groups_and_the_old_ones_are_recorded_as_deleted() 
 
 #[test]
 fn reassigning_keeps_replicas_that_stay_and_gives_new_ids_to_the_others() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2), broker(3)]);
+    let mut state = formed(3);
     topic(&mut state, 1, "").unwrap();
     let group = state.topics["default/t"].groups[0];
     let before = state.groups[&group].replicas.clone();
@@ -55,7 +55,7 @@ fn reassigning_keeps_replicas_that_stay_and_gives_new_ids_to_the_others() {
 
 #[test]
 fn the_schedule_of_a_topic_follows_the_topic_and_is_deleted_with_it() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     topic(&mut state, 1, "").unwrap();
     let made = schedule(&state, 1);
     apply(&mut state, made).unwrap();
@@ -103,7 +103,7 @@ fn the_schedule_of_a_topic_follows_the_topic_and_is_deleted_with_it() {
 
 #[test]
 fn a_topic_that_was_decided_before_a_drain_does_not_keep_it_from_ending() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     apply(&mut state, phase(1, Phase::Draining)).unwrap();
     assert_eq!(topic(&mut state, 1, ""), Err(MetadataError::Stale));
     apply(&mut state, replicated(1, &[2])).unwrap();
@@ -124,7 +124,7 @@ fn a_topic_that_was_decided_before_a_drain_does_not_keep_it_from_ending() {
 
 #[test]
 fn a_partition_is_placed_on_active_brokers_only_even_if_decided_before() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2), broker(3)]);
+    let mut state = formed(3);
     apply(&mut state, phase(2, Phase::Draining)).unwrap();
     leave_metadata(&mut state, 2);
     let Ok(Answer::Broker(successor)) = apply(&mut state, CommandKind::Register(broker(3))) else {
@@ -142,7 +142,7 @@ fn a_partition_is_placed_on_active_brokers_only_even_if_decided_before() {
 
 #[test]
 fn a_schedule_that_was_decided_before_its_topic_changed_does_not_keep_a_drain_from_ending() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     topic(&mut state, 1, "").unwrap();
     let decided = schedule(&state, 1);
     let mut fewer = state.topics["default/t"].spec.clone();
@@ -171,7 +171,7 @@ fn names_that_older_brokers_refuse_need_the_second_feature_level() {
 
 #[test]
 fn a_schedule_that_was_decided_for_a_deleted_topic_is_not_given_to_its_successor() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     topic(&mut state, 1, "").unwrap();
     let decided = schedule(&state, 1);
     let deletion = Delete { name: "default/t".into(), ..Default::default() };
@@ -183,7 +183,7 @@ fn a_schedule_that_was_decided_for_a_deleted_topic_is_not_given_to_its_successor
 #[test]
 fn wide_names_need_feature_level_4() {
     for name in ["a b", "é", "%25g", &"x".repeat(254)] {
-        let mut state = MetadataState::form("c", &[broker(1)]);
+        let mut state = formed(1);
         let full = format!("default/{name}");
         let CommandKind::ApplyTopic(topic) = replicated(1, &[1]) else { unreachable!() };
         let snapshot = TakeSnapshot { subscription: full.clone(), name: name.into() };
@@ -202,7 +202,7 @@ fn wide_names_need_feature_level_4() {
 
 #[test]
 fn new_partitions_begin_with_the_first_term_which_only_grows_and_is_bounded() {
-    let mut state = MetadataState::form("c", &[broker(1), broker(2)]);
+    let mut state = formed(2);
     let raise = |term| Command::from(CommandKind::RaiseFirstTerm(term));
     assert!(!raise(1).is_enabled(crate::features::LEVEL_REACH));
     for (partitions, term) in [(1, 0), (2, 50), (3, 7), (4, u64::MAX)] {

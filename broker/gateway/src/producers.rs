@@ -90,8 +90,8 @@ impl Producers {
         let begun = Instant::now();
         let share = memory.acquire_many(bytes.min(CLIENT_BYTES_MAX) as u32).await;
         let share = (&memory, share.expect("never closed"));
-        let budget = Some(caller.broker().budget().relayed.take(bytes).await);
-        let receipt = producer.0.push_all(&messages.records, bytes, &options, share, budget);
+        let budget = Box::new(caller.broker().budget().relayed.take(bytes).await);
+        let receipt = producer.0.push_all(&messages.records, bytes, &options, share, Some(budget));
         drop(messages);
         caller.metrics().forwarded(caller.session.origin.protocol);
         caller.count_bytes(bytes);

@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot};
 use weir_records::{Builder, Compression, Record};
 
 /// A batch that cannot be sent accepts records for this time or for the linger time, whichever is
@@ -104,7 +104,7 @@ pub(super) struct BatchWaiters {
     last: coarsetime::Instant,
     memory: UsedMemory,
     /// Memory of a broker that forwards the records.
-    budget: Vec<OwnedSemaphorePermit>,
+    budget: Vec<Box<dyn Send + Sync>>,
 }
 
 impl BatchWaiters {
@@ -186,7 +186,7 @@ impl PartitionBuffer {
         bytes: usize,
         options: &Options,
         (memory, share): (&Arc<Semaphore>, SemaphorePermit<'_>),
-        budget: Option<OwnedSemaphorePermit>,
+        budget: Option<Box<dyn Send + Sync>>,
     ) -> Result<Receipt, Error> {
         let now = coarsetime::Instant::now();
         let mut batches = self.lock();

@@ -108,7 +108,7 @@ apis! { |call, request|
     DescribeConfigsRequest, 1..=4, 0 => configs::describe(call.cx, request).await;
     AlterConfigsRequest, 0..=2, REACH => configs::alter(call.cx, request).await;
     IncrementalAlterConfigsRequest, 0..=1, REACH =>
-        configs::alter_incrementally(call.cx, request).await;
+        configs::alter_incrementally(call.cx, request, false).await;
     ListConfigResourcesRequest, 0..=1, 0 => configs::list(call.cx, request).await;
     DescribeTopicPartitionsRequest, 0..=0, 0 =>
         topic_pages::describe(call.cx, &mut call.state.delayed, request).await;

@@ -190,11 +190,12 @@ fn edit_all(
     Ok(())
 }
 
-async fn alter_all(
+/// Handles IncrementalAlterConfigs. With `replaces_all`, it first resets all configurations.
+pub(crate) async fn alter_incrementally(
     cx: &RequestContext,
     IncrementalAlterConfigsRequest { resources, validate_only }: IncrementalAlterConfigsRequest,
     replaces_all: bool,
-) -> Result<Vec<AlterConfigsResourceResponse>, Close> {
+) -> Result<AlterConfigsResponse, Close> {
     check_elements(cx, resources.len())?;
     let mut responses = Vec::new();
     for resource in resources {
@@ -207,16 +208,7 @@ async fn alter_all(
             resource_name: resource.resource_name,
         });
     }
-    Ok(responses)
-}
-
-/// Handles IncrementalAlterConfigs.
-pub(crate) async fn alter_incrementally(
-    cx: &RequestContext,
-    request: IncrementalAlterConfigsRequest,
-) -> Result<IncrementalAlterConfigsResponse, Close> {
-    let responses = alter_all(cx, request, false).await?;
-    Ok(IncrementalAlterConfigsResponse { responses, ..Default::default() })
+    Ok(AlterConfigsResponse { responses, ..Default::default() })
 }
 
 /// Handles AlterConfigs, which resets every configuration that it does not name.
@@ -234,6 +226,5 @@ pub(crate) async fn alter(
         configs: resource.configs.into_iter().map(set).collect(),
     });
     let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only };
-    let responses = alter_all(cx, request, true).await?;
-    Ok(AlterConfigsResponse { responses, ..Default::default() })
+    alter_incrementally(cx, request, true).await
 }

@@ -6,7 +6,7 @@ use crate::context::{NAME_BYTES_MAX, RequestContext};
 use crate::fetch_session::{FetchSession, Key, Sessions};
 use crate::limits::{Close, PARTITIONS_MAX, check_partitions};
 use crate::memory::Charge;
-use crate::partition::{self, code, epoch, leader_hint, throttle_time};
+use crate::partition::{self, TOPIC_IDS_FROM, code, epoch, leader_hint, throttle_time};
 use bytes::{BufMut as _, BytesMut};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -17,8 +17,6 @@ use weir_engine::memory::CallerKey;
 use weir_engine::memory::budget::Held;
 use weir_engine::model::LogBatch;
 
-/// First version that names topics by their ids.
-const TOPIC_IDS_FROM: i16 = 13;
 /// Limit of the batches in one answer, in bytes, unless its only batch is larger.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Memory of a partition in an answer beside its batches, in bytes.

@@ -10,6 +10,9 @@ use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::facade::log::OpenLog;
 use weir_security::{Action, Resource};
 
+/// First version of Produce and of Fetch that names topics by their ids.
+pub(crate) const TOPIC_IDS_FROM: i16 = 13;
+
 /// A term as a leader epoch, or -1 for "unknown" if it does not fit.
 pub(crate) fn epoch(term: u64) -> i32 {
     term.try_into().unwrap_or(-1)

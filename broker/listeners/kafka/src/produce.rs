@@ -3,7 +3,7 @@
 use crate::codec::*;
 use crate::context::{Reply, RequestContext};
 use crate::limits::check_partitions;
-use crate::partition::{self, leader_hint, throttle_time};
+use crate::partition::{self, TOPIC_IDS_FROM, leader_hint, throttle_time};
 use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -15,8 +15,6 @@ use weir_engine::publish::{Batch, RequestAppender, Stored};
 /// Earlier versions have the old message formats. They are advertised nevertheless, because old
 /// versions of librdkafka would not compress otherwise.
 const VERSION_MIN: i16 = 3;
-/// First version that names topics by their ids.
-const TOPIC_IDS_FROM: i16 = 13;
 /// Memory of a partition's outcome until it is written, in bytes.
 const OUTCOME_BYTES: usize = 1_024;
 /// Longest wait for quotas, memory and slow partitions. By then the client has repeated the request

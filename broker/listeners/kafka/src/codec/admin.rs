@@ -164,7 +164,7 @@ messages! {
     }
 }
 
-api!(44, 0..=1, flexible 1: IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse);
+api!(44, 0..=1, flexible 1: IncrementalAlterConfigsRequest => AlterConfigsResponse);
 messages! {
     IncrementalAlterConfigsRequest {
         resources: Vec<IncrementalResource>,
@@ -179,10 +179,6 @@ messages! {
         name: Text,
         config_operation: i8,
         value: Option<Text>,
-    }
-    IncrementalAlterConfigsResponse {
-        throttle_time_ms: i32,
-        responses: Vec<AlterConfigsResourceResponse>,
     }
 }
 
@@ -260,16 +256,7 @@ messages! {
 api!(31, 1..=3, flexible 2: DeleteAclsRequest => DeleteAclsResponse);
 messages! {
     DeleteAclsRequest {
-        filters: Vec<DeleteAclsFilter>,
-    }
-    DeleteAclsFilter {
-        resource_type_filter: i8,
-        resource_name_filter: Option<Text>,
-        pattern_type_filter: i8 = 3,
-        principal_filter: Option<Text>,
-        host_filter: Option<Text>,
-        operation: i8,
-        permission_type: i8,
+        filters: Vec<DescribeAclsRequest>,
     }
     DeleteAclsResponse {
         throttle_time_ms: i32,

@@ -219,15 +219,7 @@ messages! {
     OffsetDeleteResponse {
         error_code: Code,
         throttle_time_ms: i32,
-        topics: Vec<OffsetDeleteResponseTopic>,
-    }
-    OffsetDeleteResponseTopic {
-        name: Text,
-        partitions: Vec<OffsetDeleteResponsePartition>,
-    }
-    OffsetDeleteResponsePartition {
-        partition_index: i32,
-        error_code: Code,
+        topics: Vec<OffsetCommitResponseTopic>,
     }
 }
 

@@ -186,11 +186,11 @@ pub(crate) async fn delete_offsets(
         let topic = found.map_or(0, |(id, _)| id);
         wanted.push(NamedPartitions { topic, name: name.to_string(), partitions: existing });
         let answer =
-            |(partition_index, place): (i32, Result<_, Code>)| OffsetDeleteResponsePartition {
+            |(partition_index, place): (i32, Result<_, Code>)| OffsetCommitResponsePartition {
                 partition_index,
                 error_code: place.err().unwrap_or_default(),
             };
-        topics.push(OffsetDeleteResponseTopic { name, partitions: places().map(answer).collect() });
+        topics.push(OffsetCommitResponseTopic { name, partitions: places().map(answer).collect() });
     }
     let results = match ask(cx, &request.group_id, GroupRequest::DeleteOffsets(wanted)).await {
         Ok(GroupAnswer::Each(results)) => results,

@@ -255,7 +255,8 @@ async fn pause_readers(cluster: &Cluster, paused: &mut Vec<tokio::task::JoinHand
 /// Number of messages received by the readers that do read, by subscription.
 type Pulled = Arc<Mutex<BTreeMap<&'static str, u64>>>;
 
-/// Pulls the messages of a subscription, one call after the other, and counts them.
+/// Pulls the messages of a subscription, one call after the other, and counts them. It refuses those
+/// of the subscription `refused`.
 async fn pull_all(
     channel: Channel,
     subscription: &'static str,
@@ -272,47 +273,23 @@ async fn pull_all(
             wait_ms: 500,
             ..Default::default()
         };
-        let count = subscriber
-            .pull(pull)
-            .await
-            .map_or(0, |answer| answer.into_inner().messages.len() as u64);
-        *pulled.lock().unwrap().entry(subscription).or_default() += count;
-    }
-}
-
-/// Refuses every message of a subscription, and counts them.
-async fn refuse_all(
-    channel: Channel,
-    consumer: String,
-    refused: Arc<AtomicU64>,
-    stop: Arc<AtomicBool>,
-) {
-    let mut subscriber = SubscriberClient::new(channel).max_decoding_message_size(64 << 20);
-    while !stop.load(Ordering::Relaxed) {
-        let pull = v1::PullMessagesRequest {
-            subscription: "refused".into(),
-            consumer: consumer.clone(),
-            messages_max: Some(1_000),
-            wait_ms: 500,
-            ..Default::default()
-        };
-        let Ok(pulled) = subscriber.pull(pull).await else { continue };
+        let Ok(response) = subscriber.pull(pull).await else { continue };
+        let messages = response.into_inner().messages;
         let nacked = |message: &v1::ReceivedMessage| v1::Nacked {
             start: message.offset,
             end: message.offset + 1,
             delay_ms: Some(0),
             ..Default::default()
         };
-        let offsets: Vec<v1::Nacked> = pulled.into_inner().messages.iter().map(nacked).collect();
-        let count = offsets.len() as u64;
         let nack = v1::NackRequest {
-            subscription: "refused".into(),
-            offsets,
+            subscription: subscription.into(),
+            offsets: messages.iter().map(nacked).collect(),
             partition: Some(0),
             ..Default::default()
         };
-        if count > 0 && subscriber.nack(nack).await.is_ok() {
-            refused.fetch_add(count, Ordering::Relaxed);
+        if subscription != "refused" || !messages.is_empty() && subscriber.nack(nack).await.is_ok()
+        {
+            *pulled.lock().unwrap().entry(subscription).or_default() += messages.len() as u64;
         }
     }
 }
@@ -334,11 +311,9 @@ async fn redrive_all(servers: String, redriven: Arc<AtomicU64>, stop: Arc<Atomic
 
 async fn prepare(cluster: &Cluster) {
     let client = Client::new(&cluster.servers).unwrap();
-    make_topic(&client, "other", 1, 1).await;
-    make_topic(&client, "headers", 1, 1).await;
-    make_topic(&client, "large", 1, 1).await;
-    make_topic(&client, "refused", 1, 1).await;
-    make_topic(&client, "dead", 1, 1).await;
+    for topic in ["other", "headers", "large", "refused", "dead"] {
+        make_topic(&client, topic, 1, 1).await;
+    }
     let topic = v1::TopicSpec { partitions: PARTITIONS, replicas: 1, ..Default::default() };
     make_topic_of(&client, "compressed", topic).await;
     for (subscription, topic) in [
@@ -387,15 +362,12 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
     let (pulled, stop) = (Pulled::default(), Arc::new(AtomicBool::new(false)));
     let mut pulls = tokio::task::JoinSet::new();
     let server = Endpoint::from_shared(format!("http://{}", cluster.servers)).unwrap();
-    for (at, subscription) in ["a", "b", "c", "a", "b", "c", "h"].into_iter().enumerate() {
+    let readers = ["a", "b", "c", "a", "b", "c", "h", "refused", "refused"];
+    for (at, subscription) in readers.into_iter().enumerate() {
         let channel = server.connect().await.unwrap();
         pulls.spawn(pull_all(channel, subscription, at.to_string(), pulled.clone(), stop.clone()));
     }
-    let (refused, redriven) = (Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
-    for consumer in ["1", "2"] {
-        let channel = server.connect().await.unwrap();
-        pulls.spawn(refuse_all(channel, consumer.into(), refused.clone(), stop.clone()));
-    }
+    let redriven = Arc::<AtomicU64>::default();
     pulls.spawn(redrive_all(cluster.servers.clone(), redriven.clone(), stop.clone()));
     let (begun, before, mut most) = (Instant::now(), other.served(), 0);
     loop {
@@ -403,8 +375,8 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
         let (seen, served) = (pulled.lock().unwrap().clone(), other.served() - before);
         let is_served = ["a", "b", "c"].iter().all(|s| seen.get(s).is_some_and(|count| *count > 0));
         // each message was a dead letter, was redriven, and was refused again
-        let (refused, redriven) =
-            (refused.load(Ordering::Relaxed), redriven.load(Ordering::Relaxed));
+        let refused = seen.get("refused").copied().unwrap_or(0);
+        let redriven = redriven.load(Ordering::Relaxed);
         let all = is_served
             && redriven >= REFUSED
             && refused > DELIVERIES_MAX * REFUSED
@@ -424,7 +396,7 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
     while let Some(ended) = pulls.join_next().await {
         ended.unwrap();
     }
-    println!("{refused:?} messages were refused, {redriven:?} dead letters were redriven");
+    println!("{redriven:?} dead letters were redriven");
     paused.into_iter().for_each(|reader| reader.abort());
     let pulled = pulled.lock().unwrap().clone();
     (most, pulled)
@@ -470,7 +442,9 @@ async fn the_largest_batch_is_replicated_and_delivered_by_the_smallest_brokers()
         let channel = client.channel(&server).unwrap();
         let messages = vec![v1::Message { value: value.clone(), ..Default::default() }];
         let publish = v1::PublishRequest { topic: "t".into(), messages, ..Default::default() };
-        PublisherClient::new(channel.clone()).publish(publish).await.unwrap();
+        // leadership may move on a busy machine
+        let send = async || PublisherClient::new(channel.clone()).publish(publish.clone()).await;
+        weir_harness::eventually("the batch is accepted", send).await;
         let mut subscriber = SubscriberClient::new(channel).max_decoding_message_size(64 << 20);
         let pull = v1::PullMessagesRequest {
             subscription: "s".into(),

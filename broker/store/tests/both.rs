@@ -307,8 +307,6 @@ fn a_truncation_writes_only_what_recovery_counts() {
     assert_eq!(weir_store::synced::read(folder.path()), Some(written));
 }
 
-/// Found by the test above: if one round created and quarantined a replica, the quarantine was
-/// lost.
 #[test]
 fn a_replica_that_is_created_and_quarantined_in_one_round_is_quarantined() {
     let folder = tempfile::tempdir().unwrap();
@@ -361,8 +359,7 @@ fn retention_keeps_a_table_whose_last_entry_is_retained() {
     assert_eq!(store.entries(group, last, last + 1, 0).map(|e| e.len()), Ok(1));
 }
 
-/// Found by the test above: a table that reached from a removed checkpoint to the first retained
-/// entry was deleted.
+/// The table reaches from a removed checkpoint to that entry.
 #[test]
 fn a_table_that_ends_with_the_first_retained_entry_is_kept() {
     let folder = tempfile::tempdir().unwrap();

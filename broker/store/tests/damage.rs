@@ -13,25 +13,27 @@ use weir_store::rocks::RocksStore;
 
 const GROUP: RaftGroupId = RaftGroupId(1);
 
-/// Appends entries `from..to` of ten records each, and syncs them.
+/// Returns the write of an entry with ten records.
+fn entry(index: u64, bytes: usize) -> WriteOp {
+    let base_offset = (index - 2) * 10;
+    let context =
+        EntryContext { kind: EntryKind::Batch, base_offset, count: 10, append_time_ms: index };
+    let data = vec![index as u8; bytes].into();
+    let entry = Entry { index, term: 1, context: context.encode(), data, ..Default::default() };
+    WriteOp::Append { group: GROUP, entries: vec![entry], replace_from: None }
+}
+
+/// Appends entries `from..to`, and syncs each.
 fn append(store: &RocksStore, from: u64, to: u64, bytes: usize) {
     for index in from..to {
-        let base_offset = (index - 2) * 10;
-        let context =
-            EntryContext { kind: EntryKind::Batch, base_offset, count: 10, append_time_ms: index }
-                .encode();
-        let entry = Entry {
-            index,
-            term: 1,
-            context,
-            data: vec![index as u8; bytes].into(),
-            ..Default::default()
-        };
         let hard = HardState { term: 1, vote: 1, commit: index };
-        let append = WriteOp::Append { group: GROUP, entries: vec![entry], replace_from: None };
-        store.write(&[append, WriteOp::SetHardState { group: GROUP, hard }]).unwrap();
+        store.write(&[entry(index, bytes), WriteOp::SetHardState { group: GROUP, hard }]).unwrap();
         store.sync().unwrap();
     }
+}
+
+fn is_noted(store: &RocksStore, file: &Path) -> bool {
+    store.damage().is_some_and(|what| what.contains(file.file_name().unwrap().to_str().unwrap()))
 }
 
 fn begin(path: &Path) -> RocksStore {
@@ -135,9 +137,7 @@ fn a_truncated_or_deleted_log_is_refused_with_the_size_of_the_loss_until_it_is_r
 fn a_loss_is_accepted_only_once_and_later_writes_are_kept() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
-    let store = begin(path);
-    append(&store, 2, 52, 500);
-    drop(store);
+    append(&begin(path), 2, 52, 500);
     let log = files(path, "log").pop().unwrap();
     let whole = std::fs::read(&log).unwrap();
     std::fs::write(&log, &whole[..whole.len() / 2]).unwrap();
@@ -179,15 +179,7 @@ fn a_power_loss_of_unsynced_writes_is_not_an_error() {
     let store = begin(path);
     append(&store, 2, 20, 500);
     let synced = files(path, "log").pop().unwrap().metadata().unwrap().len();
-    // written and never synced
-    let context =
-        EntryContext { kind: EntryKind::Batch, base_offset: 180, count: 10, append_time_ms: 20 }
-            .encode();
-    let entry =
-        Entry { index: 20, term: 1, context, data: vec![9; 500].into(), ..Default::default() };
-    store
-        .write(&[WriteOp::Append { group: GROUP, entries: vec![entry], replace_from: None }])
-        .unwrap();
+    store.write(&[entry(20, 500)]).unwrap(); // never synced
     drop(store);
     let log = files(path, "log").pop().unwrap();
     let whole = std::fs::read(&log).unwrap();
@@ -220,11 +212,7 @@ fn damage_of_a_table_is_noted_for_the_store_and_writes_succeed_after_the_next_st
     assert_eq!(store.damage(), None);
     let error = store.entries(GROUP, 2, 1_000, u64::MAX).expect_err("a bit has flipped");
     assert!(matches!(&error, StoreError::Corrupt(text) if text.contains(".sst")), "{error:?}");
-    assert!(
-        store
-            .damage()
-            .is_some_and(|what| what.contains(table.file_name().unwrap().to_str().unwrap()))
-    );
+    assert!(is_noted(&store, &table));
     drop(store);
     let store = RocksStore::open(path).unwrap();
     assert!(store.damage().is_some(), "the damage is known at the next start");
@@ -255,11 +243,7 @@ fn damage_of_the_incarnations_is_noted_for_the_store() {
     let store = RocksStore::open(path).unwrap();
     assert_eq!(store.damage(), None);
     assert!(matches!(store.incarnations(), Err(StoreError::Corrupt(_))));
-    assert!(
-        store
-            .damage()
-            .is_some_and(|what| what.contains(table.file_name().unwrap().to_str().unwrap()))
-    );
+    assert!(is_noted(&store, &table));
     drop(store);
     assert!(
         RocksStore::open(path).unwrap().damage().is_some(),

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use weir_checker::Event;
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Error, Record, proto as v1};
-use weir_harness::{Cluster, PATIENCE, Signal, eventually};
+use weir_harness::{Cluster, PATIENCE, Signal, eventually, requests};
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_records as records;
 
@@ -86,8 +86,7 @@ async fn a_paused_leader_acknowledges_nothing_afterwards_and_names_its_successor
         let value = format!("900-{number}").into();
         let record = Record { value: Some(value), ..Default::default() };
         let batch = records::encode(&[record], Default::default(), None).unwrap();
-        let batch =
-            v1::PublishBatch { topic: "t".into(), partition: Some(0), batch, ..Default::default() };
+        let batch = requests::batch(0, "t", batch);
         (refusal_of(publisher.clone(), batch), (900, number))
     };
     let asked_while_stopped = tokio::spawn(attempt().0);

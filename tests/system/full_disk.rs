@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use weir_client::{Client, Error, proto as v1};
-use weir_harness::{Cluster, Need, PATIENCE, eventually, program, requires};
+use weir_harness::{Cluster, Need, PATIENCE, eventually, program, requests, requires};
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_records as records;
 
@@ -154,13 +154,7 @@ async fn flood(servers: String, bytes: usize, stop: Arc<AtomicBool>) -> u64 {
     let (to, batches) = tokio::sync::mpsc::channel(64);
     let sender = tokio::spawn(async move {
         for id in 1.. {
-            let batch = v1::PublishBatch {
-                id,
-                topic: "t".into(),
-                batch: batch.clone(),
-                partition: Some(0),
-                ..Default::default()
-            };
+            let batch = requests::batch(id, "t", batch.clone());
             if stop.load(Ordering::Relaxed) || to.send(batch).await.is_err() {
                 return;
             }

@@ -12,7 +12,7 @@ use weir_client::producer::{Options, Producer};
 use weir_client::schedule::{cancel, schedule};
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Error, Record};
-use weir_harness::{PATIENCE, eventually};
+use weir_harness::{PATIENCE, eventually, requests};
 use weir_proto::v1;
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_proto::v1::subscriber_client::SubscriberClient;
@@ -162,16 +162,7 @@ async fn clients_cannot_use_internal_objects() {
     for name in topics.iter().chain(&subscriptions).cloned().chain(["weir-system/new".to_owned()]) {
         let topic = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
         let delete = || v1::DeleteRequest { name: name.clone(), ..Default::default() };
-        refused.push(
-            admin
-                .apply_topic(v1::ApplyTopicRequest {
-                    name: name.clone(),
-                    spec: Some(topic),
-                    ..Default::default()
-                })
-                .await
-                .err(),
-        );
+        refused.push(admin.apply_topic(requests::topic(name.clone(), topic)).await.err());
         refused.push(admin.delete_topic(delete()).await.err());
         refused.push(admin.delete_subscription(delete()).await.err());
         for (own, reads, dead) in [
@@ -185,12 +176,7 @@ async fn clients_cannot_use_internal_objects() {
                 dead_letter_topic: dead.into(),
                 ..Default::default()
             };
-            let request = v1::ApplySubscriptionRequest {
-                name: own.into(),
-                spec: Some(spec),
-                ..Default::default()
-            };
-            refused.push(admin.apply_subscription(request).await.err());
+            refused.push(admin.apply_subscription(requests::subscription(own, spec)).await.err());
         }
         for deliver_at_ms in [None, Some(4_000_000_000_000)] {
             let message =
@@ -214,13 +200,7 @@ async fn clients_cannot_use_internal_objects() {
     // a batch on a stream is refused, too
     let batch =
         weir_records::encode(&[record("x")], weir_records::Compression::None, None).unwrap();
-    let batch = v1::PublishBatch {
-        id: 1,
-        topic: topics[0].clone(),
-        batch,
-        partition: Some(0),
-        ..Default::default()
-    };
+    let batch = requests::batch(1, topics[0].clone(), batch);
     let mut acks =
         publisher.publish_stream(tokio_stream::iter([batch])).await.unwrap().into_inner();
     let outcome = acks.message().await.unwrap().unwrap().outcome;
@@ -229,12 +209,7 @@ async fn clients_cannot_use_internal_objects() {
     // a consumer of a schedule's messages would acknowledge messages that were never published
     let mut puller = SubscriberClient::new(client.channel(&cluster.servers).unwrap());
     for subscription in subscriptions {
-        let pull = v1::PullMessagesRequest {
-            subscription: subscription.clone(),
-            partition: Some(0),
-            ..Default::default()
-        };
-        let pulled = puller.pull(pull).await;
+        let pulled = puller.pull(requests::pull(subscription.clone(), 0)).await;
         let is_redrive = subscription.contains("redrive");
         assert_eq!(
             pulled.err().map(|e| e.code()),
@@ -356,13 +331,7 @@ async fn acks_seeks_and_cancellations_for_the_earlier_topic_do_not_affect_a_re_c
     subscribe(&client, "s", spec("t.*", v1::SubscriptionMode::Shared)).await.unwrap();
     publish(&client, "t.one", &["old"]).await;
     let mut subscriber = SubscriberClient::new(client.channel(&cluster.servers).unwrap());
-    let pull = v1::PullMessagesRequest {
-        subscription: "s".into(),
-        topic: "t.one".into(),
-        partition: Some(0),
-        wait_ms: 30_000,
-        ..Default::default()
-    };
+    let pull = v1::PullMessagesRequest { topic: "t.one".into(), ..requests::pull("s", 30_000) };
     let old = subscriber.pull(pull.clone()).await.unwrap().into_inner().messages.remove(0);
     let mut reader = Subscriber::open(&client, "s", Default::default()).await.unwrap();
     let far = schedule(&client, "t.one", vec![(record("far"), SystemTime::now() + PATIENCE * 60)])
@@ -417,12 +386,7 @@ async fn answers_to_the_earlier_subscription_do_not_affect_a_re_created_one() {
     subscribe(&client, "s", spec("t", v1::SubscriptionMode::Shared)).await.unwrap();
     publish(&client, "t", &["a", "b"]).await;
     let mut calls = SubscriberClient::new(client.channel(&cluster.servers).unwrap());
-    let pull = v1::PullMessagesRequest {
-        subscription: "s".into(),
-        partition: Some(0),
-        wait_ms: 30_000,
-        ..Default::default()
-    };
+    let pull = requests::pull("s", 30_000);
     let mut reader = Subscriber::open(&client, "s", Default::default()).await.unwrap();
     let mut held = Vec::new();
     for _ in 0..2 {
@@ -509,8 +473,7 @@ async fn a_topic_that_is_re_created_on_three_brokers_has_a_leader_each_time() {
     for _ in 0..20 {
         delete_topic(&client, "t").await;
         let spec = v1::TopicSpec { partitions: 1, replicas: 3, ..Default::default() };
-        let request =
-            v1::ApplyTopicRequest { name: "t".into(), spec: Some(spec), ..Default::default() };
+        let request = requests::topic("t", spec);
         let begun = Instant::now();
         change(&client, async |mut admin| admin.apply_topic(request.clone()).await).await.unwrap();
         while refreshed(&client).await.topic("t").is_none_or(|t| t.partitions[0].leader == 0) {

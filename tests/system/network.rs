@@ -6,7 +6,7 @@ use crate::cluster::writer::{Writer, check};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use weir_client::{Client, proto as v1};
-use weir_harness::{PATIENCE, eventually};
+use weir_harness::{PATIENCE, eventually, requests};
 
 /// Returns broker id and term if the broker at this index leads the only partition of `t`.
 async fn claim(client: &Client, at: usize) -> Option<(u64, u64)> {
@@ -75,12 +75,7 @@ async fn a_leader_cut_from_its_followers_acknowledges_nothing_and_steps_down() {
     others.iter().for_each(|other| net.cut(old, *other));
     let cut = Instant::now();
     let messages = vec![v1::Message { value: Some("900-0".into()), ..Default::default() }];
-    let mut request = tonic::Request::new(v1::PublishRequest {
-        topic: "t".into(),
-        partition: Some(0),
-        messages,
-        ..Default::default()
-    });
+    let mut request = tonic::Request::new(requests::publish("t", messages));
     request.set_timeout(Duration::from_secs(5));
     publisher
         .publish(request)

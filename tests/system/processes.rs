@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 use weir_client::{Client, Record};
 use weir_harness::stats::median;
-use weir_harness::{Cluster, PATIENCE};
+use weir_harness::{Cluster, PATIENCE, requests};
 use weir_proto::v1;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -186,13 +186,7 @@ async fn invalid_requests_are_refused_with_their_reason() {
     .unwrap();
     let mut bad = good.to_vec();
     *bad.last_mut().unwrap() ^= 1;
-    let batch = |id, bytes: Vec<u8>| v1::PublishBatch {
-        id,
-        topic: "t".into(),
-        partition: Some(0),
-        batch: bytes.into(),
-        ..Default::default()
-    };
+    let batch = |id, bytes: Vec<u8>| requests::batch(id, "t", bytes.into());
     let requests = futures::stream::iter([batch(1, bad), batch(2, good.to_vec())]);
     let mut acks = publisher.publish_stream(requests).await.unwrap().into_inner();
     let mut outcomes = HashMap::new();
@@ -227,13 +221,10 @@ async fn thousands_of_invalid_requests_are_refused_and_counted_and_use_no_memory
     let (before, rejected) =
         (number("process_resident_memory_bytes").await, number("weir_rejected_total").await);
     let batches: Vec<Vec<u8>> = bad.iter().cycle().take(4_000).cloned().collect();
-    let requests = batches.into_iter().enumerate().map(|(id, batch)| v1::PublishBatch {
-        id: id as u64,
-        topic: "t".into(),
-        partition: Some(0),
-        batch: batch.into(),
-        ..Default::default()
-    });
+    let requests = batches
+        .into_iter()
+        .enumerate()
+        .map(|(id, batch)| requests::batch(id as u64, "t", batch.into()));
     let mut acks =
         publisher.publish_stream(futures::stream::iter(requests)).await.unwrap().into_inner();
     let mut refused = 0;
@@ -246,12 +237,7 @@ async fn thousands_of_invalid_requests_are_refused_and_counted_and_use_no_memory
     for name in ["", "../x", "a\0b", &"x".repeat(300), "a@b", "a/b/c"] {
         for _ in 0..100 {
             let messages = vec![v1::Message::default()];
-            let request = v1::PublishRequest {
-                topic: name.into(),
-                partition: Some(0),
-                messages,
-                ..Default::default()
-            };
+            let request = requests::publish(name, messages);
             assert_eq!(
                 publisher.publish(request).await.unwrap_err().code(),
                 tonic::Code::InvalidArgument,

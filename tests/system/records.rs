@@ -19,7 +19,7 @@ use weir_client::schedule::{cancel, schedule};
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Compression, Record, proto as v1};
 use weir_core::machine::partition::producer::PRODUCERS_MAX;
-use weir_harness::{Cluster, PATIENCE, eventually, eventually_is};
+use weir_harness::{Cluster, PATIENCE, eventually, eventually_is, requests};
 use weir_proto::v1::publish_ack::Outcome;
 use weir_records::{Stamp, encode, of_encoded};
 
@@ -118,13 +118,7 @@ async fn send(client: &Client, topic: &str, batch: Bytes) -> Result<u64, v1::Err
         let mut publisher =
             v1::publisher_client::PublisherClient::new(client.channel(&leader).unwrap());
         let batch = batch.clone();
-        let batch = v1::PublishBatch {
-            id: 1,
-            topic: topic.to_owned(),
-            partition: Some(0),
-            batch,
-            ..Default::default()
-        };
+        let batch = requests::batch(1, topic, batch);
         let mut acks =
             publisher.publish_stream(futures::stream::iter([batch])).await.unwrap().into_inner();
         match acks.message().await.unwrap().unwrap().outcome.unwrap() {
@@ -254,12 +248,9 @@ async fn every_reader_skips_and_reports_batches_that_cannot_be_decoded() {
     let mut calls = v1::subscriber_client::SubscriberClient::new(client.channel(&leader).unwrap());
     for wanted in &wanted {
         let pull = v1::PullMessagesRequest {
-            subscription: "pulled".into(),
-            partition: Some(0),
             consumer: "m".into(),
             messages_max: Some(1),
-            wait_ms: 30_000,
-            ..Default::default()
+            ..requests::pull("pulled", 30_000)
         };
         let mut messages = calls.pull(pull).await.unwrap().into_inner().messages;
         assert_eq!(messages.len(), 1);
@@ -280,15 +271,7 @@ async fn every_reader_skips_and_reports_batches_that_cannot_be_decoded() {
     // use no credit
     subscribe(&client, "streamed", spec("t", v1::SubscriptionMode::Failover)).await.unwrap();
     let (requests, receiver) = tokio::sync::mpsc::channel(16);
-    let open = v1::PullOpen {
-        subscription: "streamed".into(),
-        partition: Some(0),
-        consumer: "m".into(),
-        messages: true,
-        ..Default::default()
-    };
-    let first = v1::PullRequest { open: Some(open), credit_messages: 1, ..Default::default() };
-    requests.send(first).await.unwrap();
+    requests.send(requests::open("streamed", "m", 1)).await.unwrap();
     let stream = tokio_stream::wrappers::ReceiverStream::new(receiver);
     let mut responses = calls.streaming_pull(stream).await.unwrap().into_inner();
     let mut passed_over = 0;
@@ -606,11 +589,8 @@ async fn clients_cannot_use_the_producer_ids_of_brokers() {
             let mut publisher =
                 v1::publisher_client::PublisherClient::new(client.channel(&leader).unwrap());
             let request = v1::PublishRequest {
-                topic: "t".into(),
-                partition: Some(0),
-                messages: vec![v1::Message { deliver_at_ms, ..Default::default() }],
                 producer: Some(v1::ProducerStamp { id: id as u64, sequence: 0 }),
-                ..Default::default()
+                ..requests::publish("t", vec![v1::Message { deliver_at_ms, ..Default::default() }])
             };
             let refused = publisher.publish(request).await.unwrap_err();
             assert_eq!(refused.code(), tonic::Code::PermissionDenied, "{refused}");
@@ -648,13 +628,7 @@ async fn an_idle_producer_continues_after_its_partition_has_forgotten_it() {
         others.extend((first..first + 1_000).map(|id| {
             let stamp = Stamp { id: id as i64, epoch: 0, sequence: 0 };
             let batch = encode(&[text("other")], Compression::None, Some(stamp)).unwrap();
-            v1::PublishBatch {
-                id,
-                topic: "t".into(),
-                batch,
-                partition: Some(0),
-                ..Default::default()
-            }
+            requests::batch(id, "t", batch)
         }));
     }
     let count = others.len();

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use weir_client::consumer::{From, read_partition};
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Error, Record};
-use weir_harness::{Builder, Cluster, PATIENCE, eventually};
+use weir_harness::{Builder, Cluster, PATIENCE, eventually, requests};
 use weir_proto::v1;
 
 /// Publishes `count` values of `bytes` each, and waits for their acknowledgements.
@@ -368,8 +368,7 @@ async fn a_drained_and_removed_broker_can_join_again_under_its_name() {
     make_topic(&client, "three", 1, 1).await;
     drain(3, false).await.unwrap();
     let spec = v1::TopicSpec { partitions: 1, replicas: 3, ..Default::default() };
-    let request =
-        v1::ApplyTopicRequest { name: "three".into(), spec: Some(spec), ..Default::default() };
+    let request = requests::topic("three", spec);
     let refusal = client.admin().await.unwrap().apply_topic(request).await.unwrap_err();
     assert!(refusal.message().contains("3 replicas need 3 brokers, 2 are active"), "{refusal}");
     metadata_shows(&client, "drained and removed", |known| {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use weir_client::consumer::{Message, read_partition};
 use weir_client::schedule::{cancel, schedule};
 use weir_client::{Error, Record, proto as v1};
-use weir_harness::{Cluster, PATIENCE, eventually, eventually_is, setting};
+use weir_harness::{Cluster, PATIENCE, eventually, eventually_is, requests, setting};
 
 fn ms(at: SystemTime) -> u64 {
     at.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
@@ -144,15 +144,11 @@ async fn a_call_that_is_repeated_is_stored_once() {
         publisher.allocate_producer_ids(v1::AllocateProducerIdsRequest { count: 1 }).await.unwrap();
     let id = id.into_inner().first_id;
     let request = |sequence, deliver_at_ms| v1::PublishRequest {
-        topic: "t".into(),
-        partition: Some(0),
-        messages: vec![v1::Message {
-            value: Some("v".into()),
-            deliver_at_ms,
-            ..Default::default()
-        }],
         producer: Some(v1::ProducerStamp { id, sequence }),
-        ..Default::default()
+        ..requests::publish(
+            "t",
+            vec![v1::Message { value: Some("v".into()), deliver_at_ms, ..Default::default() }],
+        )
     };
     for sequence in [0, 1] {
         let first = publisher.publish(request(sequence, None)).await.unwrap().into_inner();

@@ -64,6 +64,14 @@ fn context(server: &Server, brokers: Brokers) -> Arc<Context> {
     })
 }
 
+/// Starts one scripted broker, and returns a context in which its cluster is ready.
+async fn with_ready_cluster(server: &Server) -> (Scripted, Arc<Context>) {
+    let (scripted, brokers) = Scripted::lonely(server).await;
+    let context = context(server, brokers);
+    cache_cluster(&context, true);
+    (scripted, context)
+}
+
 /// Reconciles the cluster once while no broker responds.
 async fn reconcile_cluster(server: &Server) -> bool {
     let object: StreamCluster = serde_json::from_value(server.get(CLUSTER).unwrap()).unwrap();
@@ -313,9 +321,7 @@ fn cache_cluster(context: &Context, known: bool) {
 #[tokio::test]
 async fn a_topic_is_applied_once_and_its_change_costs_a_constant_number_of_requests() {
     let server = Server::with(&[(TOPIC, topic_object("Retain"))]);
-    let (scripted, brokers) = Scripted::lonely(&server).await;
-    let context = context(&server, brokers);
-    cache_cluster(&context, true);
+    let (scripted, context) = with_ready_cluster(&server).await;
     for _ in 0..3 {
         reconcile_topic(&server, &context).await.unwrap();
     }
@@ -340,9 +346,7 @@ async fn a_change_that_was_made_in_the_brokers_is_reverted_once() {
     let paths = [TOPIC, SUBSCRIPTION];
     let server =
         Server::with(&[(TOPIC, topic_object("Retain")), (SUBSCRIPTION, subscription_object())]);
-    let (scripted, brokers) = Scripted::lonely(&server).await;
-    let context = context(&server, brokers);
-    cache_cluster(&context, true);
+    let (scripted, context) = with_ready_cluster(&server).await;
     for path in paths.iter().cycle().take(6) {
         reconcile(server.get(path).unwrap(), &context).await.unwrap();
     }
@@ -371,9 +375,7 @@ async fn a_resource_disappears_only_after_the_brokers_have_deleted_its_data() {
     let mut end_at = None;
     loop {
         let server = Server::with(&[topic.clone(), mail.clone()]);
-        let (scripted, brokers) = Scripted::lonely(&server).await;
-        let context = context(&server, brokers);
-        cache_cluster(&context, true);
+        let (scripted, context) = with_ready_cluster(&server).await;
         end_at.inspect(|at| server.end_at(*at));
         for turn in 0..12 {
             for path in [TOPIC, SUBSCRIPTION] {
@@ -427,9 +429,7 @@ async fn a_resource_disappears_only_after_the_brokers_have_deleted_its_data() {
 async fn a_stale_read_does_not_create_a_deleted_resource_again() {
     let server =
         Server::with(&[(TOPIC, topic_object("Delete")), (SUBSCRIPTION, subscription_object())]);
-    let (scripted, brokers) = Scripted::lonely(&server).await;
-    let context = context(&server, brokers);
-    cache_cluster(&context, true);
+    let (scripted, context) = with_ready_cluster(&server).await;
     let paths = [TOPIC, SUBSCRIPTION];
     for path in paths.iter().cycle().take(6) {
         reconcile(server.get(path).unwrap(), &context).await.unwrap();
@@ -455,9 +455,7 @@ async fn a_stale_read_does_not_create_a_deleted_resource_again() {
 #[tokio::test]
 async fn a_stale_read_does_not_revert_a_change() {
     let server = Server::with(&[(TOPIC, topic_object("Retain"))]);
-    let (scripted, brokers) = Scripted::lonely(&server).await;
-    let context = context(&server, brokers);
-    cache_cluster(&context, true);
+    let (scripted, context) = with_ready_cluster(&server).await;
     reconcile_topic(&server, &context).await.unwrap();
     let before = server.get(TOPIC).unwrap();
     server.change_spec(TOPIC, "partitions", json!(4));

@@ -2,9 +2,8 @@
 //! and all other changes are carried out.
 
 use crate::api::Server;
-use crate::brokers::Scripted;
 use crate::world::{CLUSTER, World, cluster_object, condition};
-use crate::{TOPIC, cache_cluster, context, delete, reconcile, reconcile_cluster, topic_object};
+use crate::{TOPIC, delete, reconcile, reconcile_cluster, topic_object, with_ready_cluster};
 use serde_json::{Value, json};
 
 const CLAIMS: &str = "/api/v1/namespaces/shop/persistentvolumeclaims";
@@ -111,9 +110,7 @@ async fn a_second_resource_for_a_topic_gets_it_only_after_the_first_is_deleted()
     second["metadata"]["finalizers"] = json!(["weir.dev/topic"]);
     second["spec"]["topicName"] = json!("orders");
     let server = Server::with(&[(TOPIC, topic_object("Retain")), (path, second)]);
-    let (scripted, brokers) = Scripted::lonely(&server).await;
-    let context = context(&server, brokers);
-    cache_cluster(&context, true);
+    let (scripted, context) = with_ready_cluster(&server).await;
     let owner_after = async |path: &str| {
         reconcile(server.get(path).unwrap(), &context).await.unwrap();
         scripted.state().topics.get("shop/orders").map(|topic| topic.owner_uid.clone())

@@ -5,7 +5,7 @@ use crate::brokers::Scripted;
 use crate::world::{CLUSTER, World, cluster_object, condition};
 use crate::{
     ADDRESS, SUBSCRIPTION, TOPIC, cache_cluster, context, delete, reconcile, reconcile_cluster,
-    subscription_object, topic_object,
+    subscription_object, topic_object, with_ready_cluster,
 };
 use http::Method;
 use k8s_openapi::jiff::Timestamp;
@@ -35,9 +35,7 @@ async fn reconcile_both(server: &Server, context: &Arc<Context>) {
 async fn settled() -> (Server, Scripted, Arc<Context>) {
     let server =
         Server::with(&[(TOPIC, topic_object("Retain")), (SUBSCRIPTION, subscription_object())]);
-    let (scripted, brokers) = Scripted::lonely(&server).await;
-    let context = context(&server, brokers);
-    cache_cluster(&context, true);
+    let (scripted, context) = with_ready_cluster(&server).await;
     for _ in 0..4 {
         reconcile_both(&server, &context).await;
     }
@@ -192,9 +190,7 @@ async fn a_subscription_reports_a_missing_dead_letter_topic_until_it_exists() {
     let mut object = subscription_object();
     object["spec"]["deadLetter"] = json!({"maxDeliveries": 3, "topic": "dead"});
     let server = Server::with(&[(TOPIC, topic_object("Retain")), (SUBSCRIPTION, object)]);
-    let (scripted, brokers) = Scripted::lonely(&server).await;
-    let context = context(&server, brokers);
-    cache_cluster(&context, true);
+    let (scripted, context) = with_ready_cluster(&server).await;
     for _ in 0..3 {
         reconcile_both(&server, &context).await;
     }
@@ -218,9 +214,7 @@ async fn an_expired_subscription_is_created_again_only_after_its_spec_has_change
     let mut object = subscription_object();
     object["spec"]["expireAfter"] = json!("1h");
     let server = Server::with(&[(TOPIC, topic_object("Retain")), (SUBSCRIPTION, object)]);
-    let (scripted, brokers) = Scripted::lonely(&server).await;
-    let context = context(&server, brokers);
-    cache_cluster(&context, true);
+    let (scripted, context) = with_ready_cluster(&server).await;
     let true_conditions = async |generation: u64| {
         server.change(|all| {
             all.get_mut(SUBSCRIPTION).unwrap()["metadata"]["generation"] = json!(generation)
@@ -303,9 +297,7 @@ async fn a_blocked_deletion_updates_the_observed_generation() {
 async fn a_subscription_is_not_ready_while_it_lacks_a_grant() {
     let server =
         Server::with(&[(TOPIC, topic_object("Retain")), (SUBSCRIPTION, subscription_object())]);
-    let (scripted, brokers) = Scripted::lonely(&server).await;
-    let context = context(&server, brokers);
-    cache_cluster(&context, true);
+    let (scripted, context) = with_ready_cluster(&server).await;
     for path in [TOPIC, SUBSCRIPTION, SUBSCRIPTION] {
         reconcile(server.get(path).unwrap(), &context).await.unwrap();
     }

@@ -1,5 +1,5 @@
-//! Starts, watches and ends brokers for tests and measurements. It imports no other crate of Weir,
-//! so the tests of every crate can use it. Its functions panic where a test must fail.
+//! Starts, watches and ends brokers for tests and measurements. It links neither the broker nor
+//! the client, so their tests can use it. Its functions panic where a test must fail.
 
 mod broker;
 mod cluster;
@@ -9,6 +9,7 @@ pub mod foreign;
 pub mod options;
 mod ports;
 mod process;
+pub mod requests;
 pub mod stats;
 mod wait;
 
@@ -19,6 +20,6 @@ pub use ports::{free_address, free_ports, http_get, http_get_blocking, metric};
 pub use process::{Process, Spawned};
 pub use rustix::process::Signal;
 pub use wait::{
-    Outcome, PATIENCE, eventually, eventually_blocking, eventually_is, try_eventually,
+    PATIENCE, Polled, eventually, eventually_blocking, eventually_is, try_eventually,
     try_eventually_blocking,
 };

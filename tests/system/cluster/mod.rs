@@ -15,7 +15,9 @@ use weir_client::producer::Producer;
 use weir_client::subscriber::{Delivered, Subscriber};
 use weir_client::transport::Transport;
 use weir_client::{Client, Error, Record};
-use weir_harness::{Builder, Cluster, PATIENCE, Spawned, eventually, eventually_blocking};
+use weir_harness::{
+    Builder, Cluster, PATIENCE, Spawned, eventually, eventually_blocking, requests,
+};
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 
@@ -60,8 +62,7 @@ pub(crate) async fn make_topic(client: &Client, name: &str, partitions: u32, rep
 
 pub(crate) async fn make_topic_of(client: &Client, name: &str, spec: v1::TopicSpec) {
     client.connect(PATIENCE).await.unwrap();
-    let request =
-        v1::ApplyTopicRequest { name: name.to_owned(), spec: Some(spec), ..Default::default() };
+    let request = requests::topic(name, spec);
     change(client, async |mut admin| admin.apply_topic(request.clone()).await).await.unwrap();
     metadata_shows(client, "the topic has leaders", |known| {
         known.topic(name).is_some_and(|t| t.partitions.iter().all(|p| p.leader != 0))
@@ -153,8 +154,7 @@ pub(crate) async fn subscribe(
     name: &str,
     spec: v1::SubscriptionSpec,
 ) -> Result<(), Error> {
-    let request =
-        v1::ApplySubscriptionRequest { name: name.into(), spec: Some(spec), ..Default::default() };
+    let request = requests::subscription(name, spec);
     change(client, async |mut admin| admin.apply_subscription(request.clone()).await).await
 }
 

@@ -10,7 +10,7 @@ use weir_tidy::{files, production, read, root};
 /// prefix `weir-`.
 const IMPORTS: &[(&str, &str)] = &[
     ("checker", ""),
-    ("harness", ""),
+    ("harness", "proto"),
     ("interface-tests", ""),
     ("limits", ""),
     ("pattern", ""),
@@ -69,7 +69,7 @@ const NEVER_LINKED: &[(&str, &str)] = &[
     ("sim", "tokio tonic"),
     ("operator", "rocksdb"),
     ("client", "rocksdb"),
-    ("harness", "rocksdb tonic"),
+    ("harness", "rocksdb"),
 ];
 
 /// Libraries that a crate does not import itself, although its dependencies may.

@@ -6,7 +6,7 @@ use tonic::Code;
 use tonic_types::StatusExt as _;
 use weir_core::machine::metadata::security::Rule;
 use weir_engine::model::{METADATA_GROUP, Policy};
-use weir_harness::{PATIENCE, eventually};
+use weir_harness::{PATIENCE, eventually, requests};
 use weir_proto::v1::{self, admin_client::AdminClient, security_client::SecurityClient};
 use weir_security::Session;
 use weir_security::settings::{Mechanism, Settings};
@@ -90,11 +90,11 @@ async fn each_call_of_admin_and_each_seek_is_audited_whatever_its_result() {
     let broker = Secured::start(Settings::open()).await;
     let mut admin = AdminClient::new(broker.operator().await);
     let name = || "a".to_owned();
-    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
-    let topic = v1::ApplyTopicRequest { name: name(), spec, ..Default::default() };
+    let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+    let topic = requests::topic(name(), spec);
     admin.apply_topic(topic).await.unwrap();
-    let spec = Some(v1::SubscriptionSpec { topic: name(), ..Default::default() });
-    let subscription = v1::ApplySubscriptionRequest { name: name(), spec, ..Default::default() };
+    let spec = v1::SubscriptionSpec { topic: name(), ..Default::default() };
+    let subscription = requests::subscription(name(), spec);
     let snapshot = v1::SnapshotRequest { subscription: name(), name: name() };
     let (partition, to) = (Some(0), Some(v1::seek_request::To::Offset(0)));
     let seek = v1::SeekRequest { subscription: name(), partition, to, ..Default::default() };
@@ -126,14 +126,12 @@ async fn each_call_of_admin_and_each_seek_is_audited_whatever_its_result() {
 async fn the_expiry_of_a_subscription_is_audited() {
     let broker = Secured::start(Settings::open()).await;
     let mut admin = AdminClient::new(broker.operator().await);
-    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
-    let topic = v1::ApplyTopicRequest { name: "t".into(), spec, ..Default::default() };
+    let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+    let topic = requests::topic("t", spec);
     admin.apply_topic(topic).await.unwrap();
     let expire_after_ms = Some(1_000);
     let spec = v1::SubscriptionSpec { topic: "t".into(), expire_after_ms, ..Default::default() };
-    let request =
-        v1::ApplySubscriptionRequest { name: "s".into(), spec: Some(spec), ..Default::default() };
-    admin.apply_subscription(request).await.unwrap();
+    admin.apply_subscription(requests::subscription("s", spec)).await.unwrap();
     let line = "ExpireSubscription default/s".to_owned();
     eventually("it has expired", async || acts(&broker).contains(&line)).await;
     broker.running.stop().await;

@@ -317,14 +317,7 @@ async fn open_connections(metrics: SocketAddr) -> usize {
 async fn a_connection_whose_client_neither_reads_nor_writes_is_closed() {
     let data = tempfile::tempdir().unwrap();
     let running = start_with_short_deadlines(data.path()).await;
-    let spec = v1::TopicSpec { partitions: 500, replicas: 1, ..Default::default() };
-    let request =
-        v1::ApplyTopicRequest { name: "t".into(), spec: Some(spec), ..Default::default() };
-    let admin =
-        tonic::transport::Endpoint::from_shared(format!("http://{}", running.admin)).unwrap();
-    let mut admin = v1::admin_client::AdminClient::connect(admin).await.unwrap();
-    admin.apply_topic(request).await.unwrap();
-    drop(admin);
+    node::make_topic(node::connect(running.admin).await, "t", 500).await;
     let mut before = usize::MAX;
     while before > 1 {
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -18,7 +18,7 @@ use v1::{
 };
 use weir_broker::Running;
 use weir_broker::config::Config;
-use weir_harness::{PATIENCE, broker_config, eventually, metric};
+use weir_harness::{PATIENCE, broker_config, eventually, metric, requests};
 use weir_net::Deadlines;
 use weir_proto::v1;
 
@@ -31,19 +31,12 @@ async fn declare(
     topic: v1::TopicSpec,
     subscriptions: &[(&str, v1::SubscriptionSpec)],
 ) {
-    let mut admin = AdminClient::new(connect(running.admin).await);
-    let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..topic };
-    let request =
-        v1::ApplyTopicRequest { name: "t".into(), spec: Some(spec), ..Default::default() };
-    admin.apply_topic(request).await.unwrap();
+    let admin = connect(running.admin).await;
+    node::apply_topic(admin.clone(), "t", v1::TopicSpec { partitions: 1, replicas: 1, ..topic })
+        .await;
     for (name, spec) in subscriptions {
         let spec = v1::SubscriptionSpec { topic: "t".into(), from_earliest: true, ..spec.clone() };
-        let request = v1::ApplySubscriptionRequest {
-            name: (*name).into(),
-            spec: Some(spec),
-            ..Default::default()
-        };
-        admin.apply_subscription(request).await.unwrap();
+        node::subscribe(admin.clone(), name, spec).await;
     }
     let mut metadata = v1::metadata_client::MetadataClient::new(connect(running.client).await);
     eventually("the partition has a leader", async || {
@@ -61,13 +54,7 @@ fn message(value: impl Into<Bytes>, header_bytes: usize) -> v1::Message {
 
 async fn publish(running: &Running, messages: Vec<v1::Message>) {
     let mut publisher = PublisherClient::new(connect(running.client).await);
-    let request = v1::PublishRequest {
-        topic: "t".into(),
-        partition: Some(0),
-        messages,
-        ..Default::default()
-    };
-    publisher.publish(request).await.unwrap();
+    publisher.publish(requests::publish("t", messages)).await.unwrap();
 }
 
 /// Ends the requests of a stream when it is dropped.
@@ -75,15 +62,7 @@ type Requests = tokio::sync::mpsc::Sender<v1::PullRequest>;
 
 async fn open(channel: Channel, credit: u32) -> (Requests, Streaming<v1::PullResponse>) {
     let (requests, receiver) = tokio::sync::mpsc::channel(16);
-    let open = v1::PullOpen {
-        subscription: "s".into(),
-        consumer: "m".into(),
-        messages: true,
-        partition: Some(0),
-        ..Default::default()
-    };
-    let first = v1::PullRequest { open: Some(open), credit_messages: credit, ..Default::default() };
-    requests.send(first).await.unwrap();
+    requests.send(requests::open("s", "m", credit)).await.unwrap();
     let stream = tokio_stream::wrappers::ReceiverStream::new(receiver);
     let responses =
         SubscriberClient::new(channel).streaming_pull(stream).await.unwrap().into_inner();
@@ -245,12 +224,7 @@ async fn queued_messages_do_not_count_as_delivered_when_the_connection_is_lost()
     let (mut seen, begun) = (Vec::new(), Instant::now());
     while seen.len() < COUNT as usize {
         assert!(begun.elapsed() < PATIENCE, "{seen:?}");
-        let pull = v1::PullMessagesRequest {
-            subscription: "s".into(),
-            partition: Some(0),
-            wait_ms: 1_000,
-            ..Default::default()
-        };
+        let pull = requests::pull("s", 1_000);
         let mut subscriber = SubscriberClient::new(connect(running.client).await);
         for message in subscriber.pull(pull).await.unwrap().into_inner().messages {
             seen.push((message.offset, message.delivery_attempt));
@@ -367,13 +341,7 @@ async fn a_message_that_is_larger_than_an_answer_is_sent_alone() {
     let mut publisher = PublisherClient::new(connect(running.client).await);
     for size in [10, 5 << 20, 10, 10] {
         let messages = vec![message(vec![1; size], 0)];
-        let request = v1::PublishRequest {
-            topic: "t".into(),
-            partition: Some(0),
-            messages,
-            ..Default::default()
-        };
-        publisher.publish(request).await.unwrap();
+        publisher.publish(requests::publish("t", messages)).await.unwrap();
     }
     let mut subscriber =
         SubscriberClient::new(connect(running.client).await).max_decoding_message_size(8 << 20);
@@ -428,14 +396,7 @@ async fn batches_that_wait_for_credit_do_not_use_the_memory_of_other_readers() {
     publish(&running, vec![message("1", 0), message(vec![1; 30 << 20], 0)]).await;
     let mut streams = Vec::new();
     for name in names {
-        let open = v1::PullOpen {
-            subscription: name.into(),
-            consumer: "m".into(),
-            messages: true,
-            partition: Some(0),
-            ..Default::default()
-        };
-        let first = v1::PullRequest { open: Some(open), credit_messages: 1, ..Default::default() };
+        let first = requests::open(name, "m", 1);
         let requests = futures::stream::iter([first]).chain(futures::stream::pending());
         let mut subscriber = SubscriberClient::new(connect(running.client).await);
         let mut responses = subscriber.streaming_pull(requests).await.unwrap().into_inner();
@@ -606,12 +567,12 @@ async fn a_pull_of_one_topic_returns_no_messages_of_others() {
     let mut admin = AdminClient::new(connect(running.admin).await);
     let mut publisher = PublisherClient::new(connect(running.client).await);
     for name in ["log.a", "log.b"] {
-        let spec = Some(v1::TopicSpec { partitions: 2, replicas: 1, ..Default::default() });
-        let topic = v1::ApplyTopicRequest { name: name.into(), spec, ..Default::default() };
+        let spec = v1::TopicSpec { partitions: 2, replicas: 1, ..Default::default() };
+        let topic = requests::topic(name, spec);
         admin.apply_topic(topic).await.unwrap();
     }
-    let spec = Some(v1::SubscriptionSpec { topic: "log.*".into(), from_earliest: true, ..shared });
-    let all = v1::ApplySubscriptionRequest { name: "all".into(), spec, ..Default::default() };
+    let spec = v1::SubscriptionSpec { topic: "log.*".into(), from_earliest: true, ..shared };
+    let all = requests::subscription("all", spec);
     admin.apply_subscription(all).await.unwrap();
     for (topic, partition) in [("log.a", 0), ("log.a", 1), ("log.b", 0), ("log.b", 1)] {
         let messages = vec![message(topic, 0)];

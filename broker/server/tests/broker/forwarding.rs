@@ -1,8 +1,9 @@
 //! Identity, quotas and lifetime of the calls that one broker forwards to another.
 
+use crate::node::available;
 use crate::secured::{self, DAY, now_ms};
 use crate::small_clients::{Stubs, reason, request, shared};
-use crate::trio::{NAMES, Trio, available};
+use crate::trio::{NAMES, Trio};
 use prost::Message as _;
 use std::time::Instant;
 use tonic::metadata::MetadataValue;

@@ -320,9 +320,7 @@ async fn no_broker_accepts_more_headers_than_a_reader_decodes() {
     let message_bytes_max = Some(4 << 20);
     let spec =
         v1::TopicSpec { partitions: 1, replicas: 1, message_bytes_max, ..Default::default() };
-    let wide = v1::ApplyTopicRequest { name: "w".into(), spec: Some(spec), ..Default::default() };
-    let mut admin = v1::admin_client::AdminClient::new(trio.operator());
-    crate::trio::available(async || admin.apply_topic(wide.clone()).await).await.unwrap();
+    crate::node::apply_topic(trio.operator(), "w", spec).await;
     let headers = vec![(String::new(), None); weir_records::HEADERS_MAX as usize + 1];
     let record = Record { headers, ..Default::default() };
     let results = clients[trio.follower("w", 0).await].publish("default/w", [record.into()]).await;

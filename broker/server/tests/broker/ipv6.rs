@@ -7,7 +7,7 @@ use std::process::Command;
 use tokio::net::TcpStream;
 use weir_client::producer::Producer;
 use weir_client::{Client, Record};
-use weir_harness::{Addresses, Broker, PATIENCE, eventually, free_address, is_ready};
+use weir_harness::{Addresses, Broker, PATIENCE, eventually, free_address, is_ready, requests};
 use weir_kafka::codec::MetadataRequest;
 use weir_proto::v1;
 use weir_security::settings::Settings;
@@ -45,10 +45,10 @@ async fn a_cluster_with_only_ipv6_addresses_replicates_and_announces_them_in_eac
     };
     let brokers = futures::future::join_all(members.map(start)).await;
     let client = Client::new(&brokers[0].client.to_string()).unwrap();
-    let spec = Some(v1::TopicSpec { partitions: 3, replicas: 3, ..Default::default() });
-    let request = v1::ApplyTopicRequest { name: "t".into(), spec, ..Default::default() };
+    let spec = v1::TopicSpec { partitions: 3, replicas: 3, ..Default::default() };
+    let request = requests::topic("t", spec);
     let mut admin = client.admin().await.unwrap();
-    let applied = crate::trio::available(async || admin.apply_topic(request.clone()).await).await;
+    let applied = crate::node::available(async || admin.apply_topic(request.clone()).await).await;
     client.refresh_to(applied.unwrap().version, PATIENCE).await.unwrap();
     let producer = Producer::open(&client, "t", Default::default()).await.unwrap();
     for partition in 0..3 {

@@ -1,7 +1,8 @@
 //! The latest value of a key, through any of three brokers.
 
+use crate::node::available;
 use crate::small_clients::{Stubs, reason};
-use crate::trio::{Trio, available};
+use crate::trio::Trio;
 use tonic::Status;
 use weir_client::{Client, consumer};
 use weir_harness::eventually;

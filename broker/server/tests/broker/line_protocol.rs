@@ -15,9 +15,8 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::fetch::{FetchLimits, Position};
 use weir_engine::memory::budget::Connection;
 use weir_engine::publish::Batch;
+use weir_harness::eventually;
 use weir_net::{Accepted, Callers, Lifetime, Limits, Listener, Port, Socket, Transport};
-use weir_proto::v1;
-use weir_proto::v1::admin_client::AdminClient;
 use weir_records::{Compression, Record, decode, encode};
 use weir_security::Session;
 use weir_security::settings::DEFAULT_LISTENER;
@@ -100,14 +99,10 @@ impl Listener for Lines {
 async fn a_line_protocol_needs_no_more_than_the_requests_of_a_broker() {
     let data = tempfile::tempdir().unwrap();
     let running = node::broker(data.path()).await;
-    let mut admin = AdminClient::new(node::connect(running.admin).await);
-    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
-    let topic = v1::ApplyTopicRequest { name: "notes".into(), spec, ..Default::default() };
-    admin.apply_topic(topic).await.unwrap();
+    node::make_topic(node::connect(running.admin).await, "notes", 1).await;
     let at = Position { topic: "default/notes".into(), topic_id: 0, partition: 0, offset: 0 };
-    while running.api().check_position(&Session::default(), &at).await.is_err() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let is_led = async || running.api().check_position(&Session::default(), &at).await;
+    eventually("the topic has a leader", is_led).await;
     let (socket, address) = Socket::tcp(([127, 0, 0, 1], 0).into()).unwrap();
     let limits = Limits::new(16, Default::default(), running.api().metrics().clone());
     let (_open, transport) = watch::channel(Arc::new(Transport::plain(Callers::Clients)));

@@ -7,7 +7,6 @@ use tokio::net::TcpListener;
 use tonic::transport::Channel;
 use weir_harness::eventually;
 use weir_proto::v1;
-use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::metadata_client::MetadataClient;
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_security::settings::{Push, Settings};
@@ -41,9 +40,7 @@ async fn endpoint(received: Received) -> u16 {
 /// Starts a broker with topic `shop/t`, which has one message.
 async fn start(push: Push) -> Secured {
     let broker = Secured::start(Settings { push, ..Settings::open() }).await;
-    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
-    let topic = v1::ApplyTopicRequest { name: "shop/t".into(), spec, ..Default::default() };
-    AdminClient::new(broker.operator().await).apply_topic(topic).await.unwrap();
+    crate::node::make_topic(broker.operator().await, "shop/t", 1).await;
     publish(&broker).await;
     broker
 }
@@ -59,15 +56,14 @@ async fn publish(broker: &Secured) {
 /// Declares a subscription that drops a message after its first failed delivery.
 async fn subscribe(broker: &Secured, name: &str, endpoint: String) {
     let headers = vec![v1::PushHeader { name: "Authorization".into(), value: "s3cret".into() }];
-    let spec = Some(v1::SubscriptionSpec {
+    let spec = v1::SubscriptionSpec {
         topic: "shop/t".into(),
         from_earliest: true,
         deliveries_max: Some(1),
         push: Some(v1::Push { endpoint, headers, ..Default::default() }),
         ..Default::default()
-    });
-    let request = v1::ApplySubscriptionRequest { name: name.into(), spec, ..Default::default() };
-    AdminClient::new(broker.operator().await).apply_subscription(request).await.unwrap();
+    };
+    crate::node::subscribe(broker.operator().await, name, spec).await;
 }
 
 async fn refused(broker: &Secured, name: &str, reason: &str) {

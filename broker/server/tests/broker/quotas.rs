@@ -9,7 +9,6 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1;
-use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::metadata_client::MetadataClient;
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_security::settings::{AuthorizationMode, Mechanism, Quota, Settings};
@@ -24,11 +23,8 @@ async fn start(quota: Quota) -> Secured {
 }
 
 async fn create_topic(admin: Channel, partitions: u32) {
-    let spec =
-        Some(v1::TopicSpec { partitions, replicas: 1, quorum_memory: true, ..Default::default() });
-    let topic = v1::ApplyTopicRequest { name: "default/t".into(), spec, ..Default::default() };
-    let mut admin = AdminClient::new(admin);
-    eventually("the topic exists", async || admin.apply_topic(topic.clone()).await.is_ok()).await;
+    let spec = v1::TopicSpec { partitions, replicas: 1, quorum_memory: true, ..Default::default() };
+    crate::node::apply_topic(admin, "default/t", spec).await;
 }
 
 /// Publishes 10,000 bytes to a partition that the broker leads.

@@ -1,7 +1,8 @@
 //! Generated stubs that know one address and repeat a call only after UNAVAILABLE.
 
+use crate::node::available;
 use crate::secured::{Secured, now_ms};
-use crate::trio::{Trio, available};
+use crate::trio::Trio;
 use futures::future::join_all;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};

@@ -8,15 +8,11 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use weir_broker::Running;
-use weir_harness::{PATIENCE, eventually, metric};
+use weir_harness::{PATIENCE, eventually, metric, requests};
 use weir_proto::v1;
 
 async fn make_topic(running: &Running) {
-    let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
-    let request =
-        v1::ApplyTopicRequest { name: "t".into(), spec: Some(spec), ..Default::default() };
-    let mut admin = v1::admin_client::AdminClient::new(connect(running.admin).await);
-    admin.apply_topic(request).await.unwrap();
+    crate::node::make_topic(connect(running.admin).await, "t", 1).await;
 }
 
 type Metadata = v1::metadata_client::MetadataClient<Channel>;
@@ -342,12 +338,7 @@ async fn invalid_messages_and_oversized_frames_are_refused_and_the_connection_st
     let after = status(&mut metadata).await;
     assert_eq!(after.high_watermark, before.high_watermark);
     let message = v1::Message { value: Some("x".into()), ..Default::default() };
-    let request = v1::PublishRequest {
-        topic: "t".into(),
-        partition: Some(0),
-        messages: vec![message],
-        ..Default::default()
-    };
+    let request = requests::publish("t", vec![message]);
     let mut publisher = v1::publisher_client::PublisherClient::new(channel);
     assert_eq!(
         publisher.publish(request).await.unwrap().into_inner().base_offset,
@@ -368,12 +359,7 @@ async fn count(running: &Running, name: &str) -> u64 {
 
 fn publish(value: impl Into<Bytes>) -> v1::PublishRequest {
     let message = v1::Message { value: Some(value.into()), ..Default::default() };
-    v1::PublishRequest {
-        topic: "t".into(),
-        partition: Some(0),
-        messages: vec![message],
-        ..Default::default()
-    }
+    requests::publish("t", vec![message])
 }
 
 async fn subscribe(running: &Running, ack_deadline_ms: Option<u64>) {
@@ -384,10 +370,7 @@ async fn subscribe(running: &Running, ack_deadline_ms: Option<u64>) {
         ack_deadline_ms,
         ..Default::default()
     };
-    let request =
-        v1::ApplySubscriptionRequest { name: "s".into(), spec: Some(spec), ..Default::default() };
-    let mut admin = v1::admin_client::AdminClient::new(connect(running.admin).await);
-    admin.apply_subscription(request).await.unwrap();
+    crate::node::subscribe(connect(running.admin).await, "s", spec).await;
 }
 
 #[tokio::test]
@@ -401,14 +384,7 @@ async fn a_consumer_that_never_reads_is_dropped_and_another_receives_all_message
     for _ in 0..60 {
         publisher.publish(publish(vec![7; 200_000])).await.unwrap();
     }
-    let open = v1::PullOpen {
-        subscription: "s".into(),
-        partition: Some(0),
-        consumer: "sleeper".into(),
-        messages: true,
-        ..Default::default()
-    };
-    let first = v1::PullRequest { open: Some(open), credit_messages: 10_000, ..Default::default() };
+    let first = requests::open("s", "sleeper", 10_000);
     let requests =
         futures::StreamExt::chain(futures::stream::iter([first]), futures::stream::pending());
     let mut sleeper = v1::subscriber_client::SubscriberClient::new(connect(running.client).await);
@@ -418,13 +394,8 @@ async fn a_consumer_that_never_reads_is_dropped_and_another_receives_all_message
     let (mut seen, begun) = (std::collections::BTreeSet::new(), Instant::now());
     while seen.len() < 60 {
         assert!(begun.elapsed() < PATIENCE, "{} of 60", seen.len());
-        let pull = v1::PullMessagesRequest {
-            subscription: "s".into(),
-            partition: Some(0),
-            consumer: "worker".into(),
-            wait_ms: 500,
-            ..Default::default()
-        };
+        let pull =
+            v1::PullMessagesRequest { consumer: "worker".into(), ..requests::pull("s", 500) };
         for message in other.pull(pull).await.unwrap().into_inner().messages {
             let offsets = vec![v1::OffsetRange { start: message.offset, end: message.offset + 1 }];
             let acknowledge = v1::AcknowledgeRequest {
@@ -452,10 +423,7 @@ async fn an_offset_removed_by_retention_and_a_decompression_bomb_are_refused() {
         retention_bytes: Some(1 << 20),
         ..Default::default()
     };
-    let request =
-        v1::ApplyTopicRequest { name: "t".into(), spec: Some(spec), ..Default::default() };
-    let mut admin = v1::admin_client::AdminClient::new(connect(running.admin).await);
-    admin.apply_topic(request).await.unwrap();
+    crate::node::apply_topic(connect(running.admin).await, "t", spec).await;
     let channel = connect(running.client).await;
     let mut metadata = Metadata::new(channel.clone());
     status(&mut metadata).await;
@@ -493,13 +461,7 @@ async fn an_offset_removed_by_retention_and_a_decompression_bomb_are_refused() {
     weir_records::seal(&mut lie);
     bombs.push(lie.into());
     assert!(bombs.iter().all(|bomb| bomb.len() < 1 << 20));
-    let batch = |(id, batch)| v1::PublishBatch {
-        id,
-        topic: "t".into(),
-        partition: Some(0),
-        batch,
-        ..Default::default()
-    };
+    let batch = |(id, batch)| requests::batch(id, "t", batch);
     let batches: Vec<_> = (1..).zip(bombs).map(batch).collect();
     let mut acks =
         publisher.publish_stream(futures::stream::iter(batches)).await.unwrap().into_inner();
@@ -519,12 +481,7 @@ async fn an_offset_removed_by_retention_and_a_decompression_bomb_are_refused() {
     let begun = Instant::now();
     loop {
         assert!(begun.elapsed() < PATIENCE, "the message after the bomb is not delivered");
-        let pull = v1::PullMessagesRequest {
-            subscription: "s".into(),
-            partition: Some(0),
-            wait_ms: 500,
-            ..Default::default()
-        };
+        let pull = requests::pull("s", 500);
         let messages = subscriber.pull(pull).await.unwrap().into_inner().messages;
         if messages.iter().any(|m| {
             m.message.as_ref().is_some_and(|m| m.value.as_deref() == Some(b"after the bomb"))

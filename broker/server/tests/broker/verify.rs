@@ -1,5 +1,6 @@
 //! `weir-broker verify`: its report on a data folder, and that it changes nothing there.
 
+use crate::node;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -44,15 +45,9 @@ async fn the_folder_of_a_stopped_broker_is_not_changed_and_damage_is_reported_by
     let data = folder.path();
     assert!(!verify(data, &[]).status.success(), "the folder of no broker was accepted");
     let mut running = Broker::start(program(), data).await;
-    let admin = format!("http://{}", running.at.admin);
-    let spec = v1::TopicSpec { partitions: 2, replicas: 1, ..Default::default() };
-    let request =
-        v1::ApplyTopicRequest { name: "orders".into(), spec: Some(spec), ..Default::default() };
-    let mut admin = v1::admin_client::AdminClient::connect(admin).await.unwrap();
-    admin.apply_topic(request).await.unwrap();
-    let endpoint =
-        tonic::transport::Endpoint::from_shared(format!("http://{}", running.at.client)).unwrap();
-    let mut publisher = v1::publisher_client::PublisherClient::connect(endpoint).await.unwrap();
+    node::make_topic(node::connect(running.at.admin).await, "orders", 2).await;
+    let channel = node::connect(running.at.client).await;
+    let mut publisher = v1::publisher_client::PublisherClient::new(channel);
     for partition in [0, 1] {
         for _ in 0..20 {
             let message = v1::Message { value: Some(vec![7; 5_000].into()), ..Default::default() };

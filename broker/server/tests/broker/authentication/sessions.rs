@@ -1,20 +1,16 @@
 //! Renewal, expiry and revocation of sessions with open streams.
 
 use super::*;
+use crate::node;
 use futures::channel::mpsc::{self, UnboundedSender};
 use std::time::{Duration, Instant};
 use v1::revocation::Of;
 
 /// Creates the topic `shop/t` with the exclusive subscription `shop/s`.
 async fn declare(broker: &Secured) {
-    let mut admin = v1::admin_client::AdminClient::new(broker.operator().await);
-    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
-    let topic = v1::ApplyTopicRequest { name: "shop/t".into(), spec, ..Default::default() };
-    admin.apply_topic(topic).await.unwrap();
-    let spec = Some(v1::SubscriptionSpec { topic: "shop/t".into(), ..Default::default() });
-    let request =
-        v1::ApplySubscriptionRequest { name: "shop/s".into(), spec, ..Default::default() };
-    admin.apply_subscription(request).await.unwrap();
+    node::make_topic(broker.operator().await, "shop/t", 1).await;
+    let spec = v1::SubscriptionSpec { topic: "shop/t".into(), ..Default::default() };
+    node::subscribe(broker.operator().await, "shop/s", spec).await;
 }
 
 async fn publish(caller: &Caller, bytes: usize) -> u64 {

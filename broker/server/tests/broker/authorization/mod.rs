@@ -29,7 +29,7 @@ use v1::metadata_client::MetadataClient;
 use v1::publisher_client::PublisherClient;
 use v1::security_client::SecurityClient;
 use v1::subscriber_client::SubscriberClient;
-use weir_harness::{PATIENCE, Process, eventually, setting};
+use weir_harness::{PATIENCE, Process, eventually, requests, setting};
 use weir_proto::v1;
 use weir_security::settings::{AuthorizationMode, CertificateMapping, Mechanism};
 
@@ -120,15 +120,7 @@ impl Caller {
         message: v1::Message,
         producer: Option<v1::ProducerStamp>,
     ) -> Result<u64, Status> {
-        let (topic, messages) = (topic.into(), vec![message]);
-        let request = v1::PublishRequest {
-            topic,
-            partition: Some(0),
-            messages,
-            producer,
-            topic_id: 0,
-            ..Default::default()
-        };
+        let request = v1::PublishRequest { producer, ..requests::publish(topic, vec![message]) };
         Ok(PublisherClient::new(self.0.clone()).publish(request).await?.into_inner().base_offset)
     }
 

@@ -6,8 +6,6 @@ use super::{Client, administration, topics, with_kafka};
 use crate::secured::tokens::Tokens;
 use crate::secured::{self, Secured};
 use weir_kafka::codec::*;
-use weir_proto::v1;
-use weir_proto::v1::admin_client::AdminClient;
 use weir_security::settings::Mechanism;
 
 /// Builds a message whose other fields have their defaults.
@@ -108,9 +106,7 @@ async fn no_api_serves_a_caller_without_a_session_or_without_a_grant() {
     settings.listeners[1].auto_create_topics = true;
     let broker = Secured::start(settings).await;
     let tokens = Tokens::kubernetes(&broker).await;
-    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
-    let topic = v1::ApplyTopicRequest { name: "shop/t".into(), spec, ..Default::default() };
-    AdminClient::new(broker.operator().await).apply_topic(topic).await.unwrap();
+    crate::node::make_topic(broker.operator().await, "shop/t", 1).await;
     let before = broker.running.view.metadata().topics.clone();
     let mut stranger = connect(&broker).await;
     let advertised = stranger.call(0, &ApiVersionsRequest::default()).await.api_keys;

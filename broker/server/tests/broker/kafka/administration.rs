@@ -9,8 +9,6 @@ use crate::secured::tokens::Tokens;
 use crate::secured::{self, Secured};
 use weir_harness::eventually;
 use weir_kafka::codec::*;
-use weir_proto::v1;
-use weir_proto::v1::admin_client::AdminClient;
 use weir_records::Compression;
 use weir_security::settings::Mechanism;
 use weir_security::{Action, Subject};
@@ -200,9 +198,7 @@ async fn only_administrators_see_quotas_users_and_the_volume_and_they_cannot_cha
     let tokens = Tokens::kubernetes(&broker).await;
     apply_user(&broker, &[("secret", None)]).await;
     for name in ["shop/t", "mail/other"] {
-        let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
-        let topic = v1::ApplyTopicRequest { name: name.into(), spec, ..Default::default() };
-        AdminClient::new(broker.operator().await).apply_topic(topic).await.unwrap();
+        crate::node::make_topic(broker.operator().await, name, 1).await;
     }
     for (account, described, changed) in [("a", 31, 31), ("admin", 0, 44)] {
         let mut client = connect(&broker).await;

@@ -3,8 +3,9 @@
 
 use super::groups::{commit, form};
 use super::trio;
+use crate::node::available;
 use crate::secured::metric;
-use crate::trio::{Trio, available};
+use crate::trio::Trio;
 use weir_harness::eventually;
 use weir_kafka::codec::Code;
 use weir_proto::v1;

@@ -2,7 +2,8 @@
 
 use super::logs::{batches_of, fetching, group};
 use super::{Client, with_kafka};
-use crate::trio::{Trio, available};
+use crate::node::available;
+use crate::trio::Trio;
 use crate::web::{Web, with_http};
 use bytes::Bytes;
 use std::time::Duration;
@@ -14,7 +15,6 @@ use weir_engine::facade::fetch::Position;
 use weir_engine::publish::Batch;
 use weir_gateway::{PullSpec, Settlement};
 use weir_harness::{PATIENCE, eventually};
-use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::log_client::LogClient;
 use weir_proto::v1::{self, SubscriptionMode};
 use weir_records::{Compression, Record};
@@ -44,10 +44,8 @@ async fn compact(trio: &Trio, replicas: u32) {
         delete_retention_ms: Some(0),
         ..Default::default()
     });
-    let spec = Some(v1::TopicSpec { partitions: 1, replicas, cleanup, ..Default::default() });
-    let request = v1::ApplyTopicRequest { name: "t".into(), spec, ..Default::default() };
-    let mut admin = AdminClient::new(trio.operator());
-    available(async || admin.apply_topic(request.clone()).await).await.unwrap();
+    let spec = v1::TopicSpec { partitions: 1, replicas, cleanup, ..Default::default() };
+    crate::node::apply_topic(trio.operator(), "t", spec).await;
 }
 
 /// Publishes one batch. A letter is a key, an upper-case one its tombstone, and a dot has no key.

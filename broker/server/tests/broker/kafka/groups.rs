@@ -8,7 +8,6 @@ mod hidden_topics;
 use super::{Client, address, single, trio, with_kafka};
 use crate::secured::Secured;
 use crate::trio::Trio;
-use crate::trio::available;
 use weir_broker::Running;
 use weir_harness::eventually;
 use weir_kafka::codec::*;
@@ -24,10 +23,7 @@ const ASSIGNMENT: &[u8] = b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0";
 const NOBODY: (&str, i32) = ("", -1);
 
 async fn create_topic(broker: &Secured, name: &str) {
-    let spec = Some(v1::TopicSpec { partitions: 2, replicas: 1, ..Default::default() });
-    let request = v1::ApplyTopicRequest { name: name.into(), spec, ..Default::default() };
-    let mut admin = v1::admin_client::AdminClient::new(broker.operator().await);
-    available(async || admin.apply_topic(request.clone()).await).await.unwrap();
+    crate::node::make_topic(broker.operator().await, name, 2).await;
 }
 
 /// Lets anonymous callers use the topic `t`, and allows them one action on groups.

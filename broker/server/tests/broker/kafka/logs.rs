@@ -2,7 +2,6 @@
 
 use super::{Client, single};
 use crate::secured::Secured;
-use crate::trio::available;
 use bytes::Bytes;
 use weir_broker::Running;
 use weir_engine::model::RaftGroupId;
@@ -14,10 +13,7 @@ use weir_records::{Compression, Record, Stamp};
 
 /// Creates topic `t` on a single broker, and connects once it is served.
 pub(super) async fn with_topic(broker: &Secured, partitions: u32) -> Client {
-    let spec = Some(v1::TopicSpec { partitions, replicas: 1, ..Default::default() });
-    let topic = v1::ApplyTopicRequest { name: "t".into(), spec, ..Default::default() };
-    let mut admin = AdminClient::new(broker.operator().await);
-    available(async || admin.apply_topic(topic.clone()).await).await.unwrap();
+    crate::node::make_topic(broker.operator().await, "t", partitions).await;
     let serves = |partition| broker.running.view.serves(group(&broker.running, partition));
     eventually("the partitions are served", async || (0..partitions).all(serves)).await;
     Client::of(&broker.running).await
@@ -153,17 +149,15 @@ async fn deleted_records_are_not_found_and_those_of_a_subscription_are_kept() {
     assert_eq!(client.append(0, batch(4)).await.log_start_offset, 2);
     assert_eq!(client.delete_before(-1).await, (Code::NONE, 4));
 
-    let spec = Some(v1::SubscriptionSpec { topic: "t".into(), ..Default::default() });
-    let request = v1::ApplySubscriptionRequest { name: "s".into(), spec, ..Default::default() };
-    AdminClient::new(broker.operator().await).apply_subscription(request).await.unwrap();
+    let spec = v1::SubscriptionSpec { topic: "t".into(), ..Default::default() };
+    crate::node::subscribe(broker.operator().await, "s", spec).await;
     client.append(0, batch(5)).await;
     assert_eq!(client.delete_before(5).await, (Code::POLICY_VIOLATION, -1));
 
     let policy = v1::CleanupPolicy::Compact.into();
     let cleanup = Some(v1::Cleanup { policy, ..Default::default() });
-    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, cleanup, ..Default::default() });
-    let topic = v1::ApplyTopicRequest { name: "t".into(), spec, ..Default::default() };
-    AdminClient::new(broker.operator().await).apply_topic(topic).await.unwrap();
+    let spec = v1::TopicSpec { partitions: 1, replicas: 1, cleanup, ..Default::default() };
+    crate::node::apply_topic(broker.operator().await, "t", spec).await;
     assert_eq!(client.delete_before(4).await, (Code::POLICY_VIOLATION, -1));
     broker.running.stop().await;
 }

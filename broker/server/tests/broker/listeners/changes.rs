@@ -128,8 +128,7 @@ async fn metadata_and_redirections_name_the_addresses_of_the_listener_that_was_c
         let batch =
             weir_records::encode(&[Default::default()], weir_records::Compression::None, None)
                 .unwrap();
-        let batch =
-            v1::PublishBatch { topic: "t".into(), partition: Some(0), batch, ..Default::default() };
+        let batch = requests::batch(0, "t", batch);
         let mut publisher = v1::publisher_client::PublisherClient::new(channel);
         let mut acks = publisher.publish_stream(tokio_stream::once(batch)).await.unwrap();
         let outcome = acks.get_mut().message().await.unwrap().unwrap().outcome;

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::Channel;
-use weir_harness::{Broker, PATIENCE, eventually, free_address};
+use weir_harness::{Broker, PATIENCE, eventually, free_address, requests};
 use weir_proto::v1;
 use weir_security::settings::{
     AuthorizationMode, InternalMode, Listener, Mechanism, Settings, TlsMode,
@@ -117,20 +117,13 @@ async fn metadata(channel: Channel) -> v1::GetMetadataResponse {
 
 /// Creates the topic `t`.
 async fn create_topic(admin: Channel) {
-    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
-    let topic = v1::ApplyTopicRequest { name: "t".into(), spec, ..Default::default() };
-    v1::admin_client::AdminClient::new(admin).apply_topic(topic).await.unwrap();
+    node::make_topic(admin, "t", 1).await;
 }
 
 async fn publish(channel: &Channel, bytes: usize) -> Result<u64, tonic::Status> {
     let record = weir_records::Record { value: Some(vec![7; bytes].into()), ..Default::default() };
     let messages = vec![record.into()];
-    let request = v1::PublishRequest {
-        topic: "t".into(),
-        partition: Some(0),
-        messages,
-        ..Default::default()
-    };
+    let request = requests::publish("t", messages);
     let mut client = v1::publisher_client::PublisherClient::new(channel.clone());
     Ok(client.publish(request).await?.into_inner().base_offset)
 }

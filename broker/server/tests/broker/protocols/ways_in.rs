@@ -11,6 +11,7 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
+use weir_harness::requests;
 use weir_kafka::codec::Code;
 use weir_proto::v1;
 use weir_pubsub::wire;
@@ -151,12 +152,11 @@ async fn grpc_message(to: &Fixture, Sent { topic, record, due_ms }: Sent) {
 }
 
 async fn grpc_batch(to: &Fixture, Sent { topic, record, .. }: Sent) {
-    let batch = v1::PublishBatch {
-        topic: topic.into(),
-        partition: Some(0),
-        batch: weir_records::encode(&[record], Compression::Zstd, None).unwrap(),
-        ..Default::default()
-    };
+    let batch = requests::batch(
+        0,
+        topic,
+        weir_records::encode(&[record], Compression::Zstd, None).unwrap(),
+    );
     let mut publisher = Stubs(to.channel.clone()).publisher();
     let acks = publisher.publish_stream(tokio_stream::iter([batch])).await;
     let ack = acks.unwrap().into_inner().message().await.unwrap().unwrap();

@@ -3,7 +3,7 @@
 
 use super::{Fixture, Header, PUBSUB_TRACE, header, texts};
 use crate::kafka::logs::{batches_of, fetching};
-use crate::trio::available;
+use crate::node::available;
 use crate::web::soon;
 use crate::{kafka, pubsub, rocketmq};
 use base64::prelude::*;

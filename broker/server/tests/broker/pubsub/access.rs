@@ -3,6 +3,7 @@
 use super::*;
 use std::collections::BTreeSet;
 use v1::Action::{self, Consume, Describe, Manage, Publish, Read, Seek};
+use weir_harness::requests;
 use weir_security::settings::Mechanism;
 
 /// Each method with the action that it needs, in an order in which all succeed.
@@ -136,9 +137,8 @@ async fn with_tokens() -> (Secured, secured::tokens::Tokens) {
     settings.authorization.same_namespace = vec![weir_security::Action::Consume];
     let broker = Secured::start(settings).await;
     let tokens = secured::tokens::Tokens::kubernetes(&broker).await;
-    let spec = Some(v1::SubscriptionSpec { topic: "p/#".into(), ..Default::default() });
-    let request =
-        v1::ApplySubscriptionRequest { name: "p/S_%25é".into(), spec, ..Default::default() };
+    let spec = v1::SubscriptionSpec { topic: "p/#".into(), ..Default::default() };
+    let request = requests::subscription("p/S_%25é", spec);
     Caller(broker.operator().await).ok("/weir.v1.Admin/ApplySubscription", request).await;
     (broker, tokens)
 }
@@ -164,8 +164,8 @@ async fn a_stream_ends_with_its_token_and_with_a_code_at_which_clients_reopen_it
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_that_reads_nothing_is_detached_when_its_token_expires() {
     let (broker, tokens) = with_tokens().await;
-    let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });
-    let request = v1::ApplyTopicRequest { name: "p/t".into(), spec, ..Default::default() };
+    let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+    let request = requests::topic("p/t", spec);
     Caller(broker.operator().await).ok("/weir.v1.Admin/ApplyTopic", request).await;
     let record =
         weir_records::Record { value: Some(vec![7; 500_000].into()), ..Default::default() };

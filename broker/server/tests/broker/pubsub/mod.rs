@@ -13,8 +13,8 @@ mod access;
 mod admin;
 mod delivery;
 
+use crate::node::available;
 use crate::secured::{self, Secured};
-use crate::trio::available;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use prost::Message;
 use tonic::transport::Channel;

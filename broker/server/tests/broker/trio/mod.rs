@@ -1,17 +1,15 @@
 //! A cluster of three brokers in the process of the test.
 
-use crate::node;
+use crate::node::{self, available};
 use crate::secured::{self, Audit, Files};
 use futures::future::join_all;
 use serde_json::Value;
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status};
 use weir_broker::Running;
 use weir_broker::config::Config;
 use weir_engine::model::RaftGroupId;
 use weir_harness::{eventually, free_address};
 use weir_proto::v1;
-use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::security_client::SecurityClient;
 use weir_security::settings::{Settings, TlsMode};
 use weir_tls::dial::Dialer;
@@ -24,17 +22,6 @@ pub(crate) struct Trio {
     pub(crate) files: Files,
     settings: Settings,
     audit: Audit,
-}
-
-/// Repeats a call while it fails with UNAVAILABLE.
-pub(crate) async fn available<T>(
-    mut call: impl AsyncFnMut() -> Result<Response<T>, Status>,
-) -> Result<T, Status> {
-    eventually("the call is available", async || match call().await {
-        Err(status) if status.code() == Code::Unavailable => Err(status),
-        result => Ok(result.map(Response::into_inner)),
-    })
-    .await
 }
 
 impl Trio {
@@ -98,21 +85,14 @@ impl Trio {
 
     /// Applies a topic, and waits for its leaders.
     pub(crate) async fn topic_of(&self, name: &str, spec: v1::TopicSpec) {
-        let (partitions, spec) = (spec.partitions, Some(spec));
-        let request = v1::ApplyTopicRequest { name: name.into(), spec, ..Default::default() };
-        let mut admin = AdminClient::new(self.operator());
-        available(async || admin.apply_topic(request.clone()).await).await.unwrap();
-        join_all((0..partitions).map(|partition| self.leader(name, partition))).await;
+        node::apply_topic(self.operator(), name, spec).await;
+        join_all((0..spec.partitions).map(|partition| self.leader(name, partition))).await;
     }
 
     /// Creates a subscription, and waits until all brokers know it.
     pub(crate) async fn subscribe(&self, name: &str, spec: v1::SubscriptionSpec) {
-        let (name, spec) = (name.into(), Some(spec));
-        let request = v1::ApplySubscriptionRequest { name, spec, ..Default::default() };
-        let mut admin = AdminClient::new(self.operator());
-        let applied =
-            available(async || admin.apply_subscription(request.clone()).await).await.unwrap();
-        let knows = |broker: &Running| broker.view.metadata().version >= applied.version;
+        let version = node::subscribe(self.operator(), name, spec).await;
+        let knows = |broker: &Running| broker.view.metadata().version >= version;
         eventually("all know the subscription", async || self.brokers.iter().all(knows)).await;
     }
 

@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 use weir_broker::Running;
-use weir_harness::{PATIENCE, eventually};
+use weir_harness::{PATIENCE, eventually, requests};
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_security::settings::{Cors, Listener, Mechanism, Protocol, Settings, TlsMode};
@@ -224,7 +224,7 @@ pub(crate) fn subscription(name: &str, topic: &str) -> v1::ApplySubscriptionRequ
         backoff_min_ms: 1,
         ..Default::default()
     };
-    v1::ApplySubscriptionRequest { name: name.into(), spec: Some(spec), ..Default::default() }
+    requests::subscription(name, spec)
 }
 
 /// Creates the topic `t` with one partition, and its subscription `s`.

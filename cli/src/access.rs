@@ -69,7 +69,7 @@ pub(crate) struct Permission {
     #[arg(value_parser = action)]
     action: Action,
     /// Name of the topic, or for Consume and Seek of the subscription. Default: the cluster.
-    #[arg(value_parser = args::topic)]
+    #[arg(value_parser = args::name)]
     object: Option<String>,
     /// With Describe and Manage: the object is a subscription.
     #[arg(long, requires = "object")]

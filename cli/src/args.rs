@@ -19,12 +19,7 @@ const TIME_MS_MIN: u64 = 1_000_000_000_000;
 /// Longest linger time of a benchmark.
 const LINGER_MAX: Duration = Duration::from_secs(60);
 
-/// Parses the name of a topic, with or without its namespace.
-pub(crate) fn topic(text: &str) -> Result<String, String> {
-    names::full_name(text).map(|_| text.to_owned())
-}
-
-/// Parses the name of a subscription, with or without its namespace.
+/// Parses the name of a topic or a subscription, with or without its namespace.
 pub(crate) fn name(text: &str) -> Result<String, String> {
     names::full_name(text).map(|_| text.to_owned())
 }

@@ -49,7 +49,7 @@ pub(crate) enum Bench {
 #[derive(Args, Clone)]
 pub(crate) struct Load {
     /// Name of the topic.
-    #[arg(long, value_parser = args::topic)]
+    #[arg(long, value_parser = args::name)]
     topic: String,
     /// Total number of records.
     #[arg(long, default_value_t = 1_000_000, value_parser = args::count)]
@@ -75,7 +75,7 @@ pub(crate) struct Load {
 #[derive(Args, Clone)]
 pub(crate) struct Reading {
     /// Name of the topic.
-    #[arg(long, value_parser = args::topic)]
+    #[arg(long, value_parser = args::name)]
     topic: String,
     /// Number of records to read.
     #[arg(long, default_value_t = 1_000_000, value_parser = args::count)]
@@ -85,7 +85,7 @@ pub(crate) struct Reading {
 #[derive(Args, Clone)]
 pub(crate) struct Single {
     /// Name of the topic.
-    #[arg(long, value_parser = args::topic)]
+    #[arg(long, value_parser = args::name)]
     topic: String,
     /// Total number of records.
     #[arg(long, default_value_t = 10_000, value_parser = args::count)]

@@ -42,7 +42,7 @@ pub(crate) struct Consume {
     #[arg(long, value_parser = args::name)]
     subscription: Option<String>,
     /// Read a topic without a subscription.
-    #[arg(long, value_parser = args::topic)]
+    #[arg(long, value_parser = args::name)]
     topic: Option<String>,
     /// Position at which reading starts, with --topic. Default: latest, or earliest with
     /// --until-end. To move the position of a subscription, use `weir subscription seek`.

@@ -42,7 +42,7 @@ An offset applies to every partition, and is clamped to the range of its log."
         #[arg(value_parser = args::name)]
         name: String,
         /// Topic whose offsets are set.
-        #[arg(long, value_parser = args::topic)]
+        #[arg(long, value_parser = args::name)]
         topic: String,
         /// New position: earliest, latest, an offset, or a time such as 2026-01-31T08:00:00Z.
         #[arg(long, value_parser = args::to, allow_hyphen_values = true)]

@@ -402,9 +402,7 @@ mod tests {
                     let line = with(base, words.len(), arg, at, value);
                     seen += 1;
                     let parsed = Cli::try_parse_from(&line);
-                    let is_topic = name == "topic" || words[0] == "topic";
-                    let parse = if is_topic { args::topic } else { args::name };
-                    let is_name = value.to_str().is_some_and(|v| parse(v).is_ok());
+                    let is_name = value.to_str().is_some_and(|v| args::name(v).is_ok());
                     let refused = MEASURED.contains(&name.as_str())
                         || NAMES.contains(&name.as_str()) && !is_name;
                     assert!(parsed.is_err() || !refused, "weir {path:?}: {name} takes {value:?}");

@@ -6,6 +6,7 @@ pub(crate) mod policy;
 pub(crate) mod user;
 
 use crate::Output;
+use crate::admin::deletion;
 use serde_json::{Value, json};
 use tonic::{Code, Response, Status};
 use weir_client::transport::Transport;
@@ -29,11 +30,7 @@ fn found<T>(answer: Result<Response<T>, Status>) -> Result<Option<T>, Error> {
 
 /// Returns what applying `new` does to the `stored` object, as a line and as JSON.
 fn applied<T: PartialEq>(kind: &str, name: &str, stored: Option<&T>, new: &T) -> (String, Value) {
-    let result = match stored {
-        None => "created",
-        Some(stored) if stored == new => "unchanged",
-        Some(_) => "changed",
-    };
+    let result = crate::admin::result(stored, new);
     (format!("{kind} {name} {result}"), json!({"name": name, "result": result}))
 }
 
@@ -42,10 +39,6 @@ fn note_owner(kind: &str, name: &str, owner_uid: &str, output: Output) {
     if !owner_uid.is_empty() {
         output.note(format_args!("a manifest declares {kind} {name}, and will undo this change"));
     }
-}
-
-fn deletion(name: &str) -> v1::DeleteRequest {
-    v1::DeleteRequest { name: name.to_owned(), ..Default::default() }
 }
 
 fn print_deleted(kind: &str, name: &str, output: Output) -> anyhow::Result<()> {

@@ -28,7 +28,7 @@ Each line of standard input is one message. It may have any bytes except a line 
 a carriage return at the end of the line is part of the message.")]
 pub(crate) struct Publish {
     /// Name of the topic.
-    #[arg(value_parser = args::topic)]
+    #[arg(value_parser = args::name)]
     topic: String,
     /// Key of all messages. Messages with the same key keep their order.
     #[arg(long, allow_hyphen_values = true)]

@@ -15,7 +15,7 @@ pub(crate) enum Scheduled {
 #[derive(clap::Args)]
 pub(crate) struct Cancel {
     /// Topic to which the message would be published.
-    #[arg(value_parser = args::topic)]
+    #[arg(value_parser = args::name)]
     topic: String,
     /// Partition, as `weir publish --delay -o json` printed it.
     #[arg(value_parser = args::partition)]

@@ -22,7 +22,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(200);
 #[derive(Args, Clone)]
 pub(crate) struct Verify {
     /// Name of the topic.
-    #[arg(long, value_parser = args::topic)]
+    #[arg(long, value_parser = args::name)]
     topic: String,
     /// Time to publish, in seconds. Ctrl-C or SIGTERM ends it early; the records are still
     /// verified.

@@ -51,6 +51,17 @@ impl ConditionUpdate {
         debug_assert!(KINDS.contains(&kind), "{kind} is missing in KINDS");
         Self { kind, holds, reason, message: message.into() }
     }
+
+    /// Creates the update of a resource that is ready and serves.
+    pub fn serving(message: impl Into<String>) -> Self {
+        Self::new("Ready", true, Reason::Serving, message)
+    }
+
+    /// Creates the update of a resource that is not ready because partitions have no leader.
+    pub fn leaderless(partitions: usize) -> Self {
+        let message = format!("{partitions} partitions have no leader");
+        Self::new("Ready", false, Reason::Leaderless, message)
+    }
 }
 
 /// Returns the updated conditions. A condition whose status has not changed keeps its transition

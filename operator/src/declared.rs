@@ -82,7 +82,9 @@ pub trait Declared:
     fn cluster_ref(&self) -> Option<&ClusterRef>;
 
     /// Returns what happens in the brokers when the resource is deleted.
-    fn deletion_policy(&self) -> DeletionPolicy;
+    fn deletion_policy(&self) -> DeletionPolicy {
+        DeletionPolicy::Delete
+    }
 
     /// Validates the resource and converts its spec, with the defaults of its cluster.
     fn validate_in(&self, cluster: &StreamCluster) -> Result<Named<Self::Spec>, Blocked>;
@@ -153,6 +155,41 @@ pub trait DeclaredStatus: Clone + Default + PartialEq + Serialize + Send + Sync 
     /// Sets the time at which these figures were measured.
     fn set_measured_at(&mut self, _at: Option<Time>) {}
 }
+
+/// Implements [`DeclaredStatus`], with the fields that change with the traffic.
+macro_rules! declared_status {
+    ($status:ty $(: $($figure:ident),+)?) => {
+        impl DeclaredStatus for $status {
+            fn observed(&self) -> (Option<i64>, &[Condition]) {
+                (self.observed_generation, &self.conditions)
+            }
+
+            fn set_observed(&mut self, generation: Option<i64>, conditions: Vec<Condition>) {
+                self.observed_generation = generation;
+                self.conditions = conditions;
+            }
+            $(
+            fn copy_figures(&mut self, from: &Self) {
+                $(self.$figure.clone_from(&from.$figure);)+
+            }
+
+            fn measured_at(&self) -> Option<&Time> {
+                self.measured_at.as_ref()
+            }
+
+            fn set_measured_at(&mut self, at: Option<Time>) {
+                self.measured_at = at;
+            }
+            )?
+        }
+    };
+}
+
+declared_status!(weir_crds::access::AccessPolicyStatus);
+declared_status!(weir_crds::access::StreamUserStatus);
+declared_status!(weir_crds::TopicStatus: size);
+declared_status!(weir_crds::SubscriptionStatus:
+    backlog, expired_messages, overflowed_messages, backlog_size, oldest_unacked_seconds);
 
 /// The full name of an object, `namespace/name`, and its spec.
 #[derive(Clone, Debug)]

@@ -2,12 +2,11 @@
 
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::conditions::ConditionUpdate;
-use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
+use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner};
 use crate::reason::{Blocked, Reason};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use tonic::transport::Channel;
 use weir_crds::access::{AccessPolicy, AccessPolicyStatus};
-use weir_crds::{ClusterRef, DeletionPolicy, StreamCluster};
+use weir_crds::{ClusterRef, StreamCluster};
 use weir_proto::v1;
 use weir_proto::v1::security_client::SecurityClient;
 use weir_security::pattern::matches;
@@ -23,10 +22,6 @@ impl Declared for AccessPolicy {
 
     fn cluster_ref(&self) -> Option<&ClusterRef> {
         self.spec.cluster_ref.as_ref()
-    }
-
-    fn deletion_policy(&self) -> DeletionPolicy {
-        DeletionPolicy::Delete
     }
 
     fn validate_in(&self, _: &StreamCluster) -> Result<Named<Self::Spec>, Blocked> {
@@ -82,16 +77,6 @@ impl Declared for AccessPolicy {
         };
         let text = format!("in force on {brokers} of {total} brokers");
         (status, vec![ConditionUpdate::new("Ready", holds, reason, text)])
-    }
-}
-
-impl DeclaredStatus for AccessPolicyStatus {
-    fn observed(&self) -> (Option<i64>, &[Condition]) {
-        (self.observed_generation, &self.conditions)
-    }
-
-    fn set_observed(&mut self, generation: Option<i64>, conditions: Vec<Condition>) {
-        (self.observed_generation, self.conditions) = (generation, conditions);
     }
 }
 

@@ -6,10 +6,9 @@ use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::cluster::status::human_bytes;
 use crate::conditions::ConditionUpdate;
 use crate::context::Context;
-use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
+use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner};
 use crate::locate::Blocked;
 use crate::reason::Reason;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use tonic::transport::Channel;
@@ -48,10 +47,7 @@ impl Declared for Subscription {
     }
 
     fn validate_in(&self, cluster: &StreamCluster) -> Result<Named<v1::SubscriptionSpec>, Blocked> {
-        let valid = self
-            .with_defaults(&cluster.spec)
-            .validate()
-            .map_err(|e| Blocked { reason: Reason::Invalid, message: e.to_string() })?;
+        let valid = self.with_defaults(&cluster.spec).validate()?;
         Ok(Named { name: valid.name, spec: valid.spec })
     }
 
@@ -73,10 +69,7 @@ impl Declared for Subscription {
             let value = String::from_utf8_lossy(value.0.trim_ascii()).into_owned();
             push.headers.push(v1::PushHeader { name: name.clone(), value });
         }
-        weir_proto::limits::check_subscription(wanted).map_err(|refused| Blocked {
-            reason: Reason::Invalid,
-            message: weir_crds::Invalid::from(refused).to_string(),
-        })
+        Ok(weir_proto::limits::check_subscription(wanted).map_err(weir_crds::Invalid::from)?)
     }
 
     async fn find(lookup: Lookup<'_>) -> Result<Option<Existing<Self::Spec>>, BrokerError> {
@@ -147,23 +140,16 @@ impl Declared for Subscription {
             return (SubscriptionStatus::default(), vec![ready]);
         }
         let ready = if groups.is_empty() && by_pattern && existing.is_some() {
-            ConditionUpdate::new(
-                "Ready",
-                true,
-                Reason::Serving,
-                format!("reads all topics that match {}; none exists yet", applied.spec.topic),
-            )
+            ConditionUpdate::serving(format!(
+                "reads all topics that match {}; none exists yet",
+                applied.spec.topic
+            ))
         } else if let Some(refused) = mine.iter().find(|s| !s.push_refusal.is_empty()) {
             ConditionUpdate::new("Ready", false, Reason::PushRefused, refused.push_refusal.clone())
         } else if mine.len() == groups.len() && !groups.is_empty() {
             let count =
                 if by_pattern { format!(" ({} topics)", topics.len()) } else { String::new() };
-            ConditionUpdate::new(
-                "Ready",
-                true,
-                Reason::Serving,
-                format!("reads {}{count}", applied.spec.topic),
-            )
+            ConditionUpdate::serving(format!("reads {}{count}", applied.spec.topic))
         } else {
             let text = format!("{} of {} partitions store its position", mine.len(), groups.len());
             ConditionUpdate::new("Ready", false, Reason::Creating, text)
@@ -175,32 +161,6 @@ impl Declared for Subscription {
             existing.and_then(|found| limits::expiring(found, now_ms)),
         ];
         (status, std::iter::once(ready).chain(others.into_iter().flatten()).collect())
-    }
-}
-
-impl DeclaredStatus for SubscriptionStatus {
-    fn observed(&self) -> (Option<i64>, &[Condition]) {
-        (self.observed_generation, &self.conditions)
-    }
-
-    fn set_observed(&mut self, generation: Option<i64>, conditions: Vec<Condition>) {
-        (self.observed_generation, self.conditions) = (generation, conditions);
-    }
-
-    fn copy_figures(&mut self, from: &Self) {
-        self.backlog = from.backlog;
-        self.expired_messages = from.expired_messages;
-        self.overflowed_messages = from.overflowed_messages;
-        self.backlog_size.clone_from(&from.backlog_size);
-        self.oldest_unacked_seconds = from.oldest_unacked_seconds;
-    }
-
-    fn measured_at(&self) -> Option<&Time> {
-        self.measured_at.as_ref()
-    }
-
-    fn set_measured_at(&mut self, at: Option<Time>) {
-        self.measured_at = at;
     }
 }
 

@@ -3,10 +3,9 @@
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::cluster::status::human_bytes;
 use crate::conditions::ConditionUpdate;
-use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
+use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner};
 use crate::locate::Blocked;
 use crate::reason::Reason;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use tonic::transport::Channel;
 use weir_crds::cluster::TopicDefaults;
 use weir_crds::{
@@ -48,7 +47,7 @@ impl Declared for Topic {
         let mut complete = self.clone();
         complete.spec.replicas = complete.spec.replicas.or(used.replicas);
         complete.spec.retention = complete.spec.retention.or(used.retention);
-        let valid = complete.validate().map_err(|e| invalid(e.to_string()))?;
+        let valid = complete.validate()?;
         Ok(Named { name: valid.name, spec: valid.spec })
     }
 
@@ -101,19 +100,9 @@ impl Declared for Topic {
         let ready = if partitions.len() < applied.spec.partitions as usize {
             ConditionUpdate::new("Ready", false, Reason::Creating, "partitions are being created")
         } else if leaderless > 0 {
-            ConditionUpdate::new(
-                "Ready",
-                false,
-                Reason::Leaderless,
-                format!("{leaderless} partitions have no leader"),
-            )
+            ConditionUpdate::leaderless(leaderless)
         } else {
-            ConditionUpdate::new(
-                "Ready",
-                true,
-                Reason::Serving,
-                format!("publish to {}", applied.name),
-            )
+            ConditionUpdate::serving(format!("publish to {}", applied.name))
         };
         let degraded = if behind > 0 {
             ConditionUpdate::new(
@@ -126,28 +115,6 @@ impl Declared for Topic {
             ConditionUpdate::new("Degraded", false, Reason::FullyReplicated, "")
         };
         (status, vec![ready, degraded])
-    }
-}
-
-impl DeclaredStatus for TopicStatus {
-    fn observed(&self) -> (Option<i64>, &[Condition]) {
-        (self.observed_generation, &self.conditions)
-    }
-
-    fn set_observed(&mut self, generation: Option<i64>, conditions: Vec<Condition>) {
-        (self.observed_generation, self.conditions) = (generation, conditions);
-    }
-
-    fn copy_figures(&mut self, from: &Self) {
-        self.size.clone_from(&from.size);
-    }
-
-    fn measured_at(&self) -> Option<&Time> {
-        self.measured_at.as_ref()
-    }
-
-    fn set_measured_at(&mut self, at: Option<Time>) {
-        self.measured_at = at;
     }
 }
 

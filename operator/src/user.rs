@@ -3,20 +3,20 @@
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::conditions::ConditionUpdate;
 use crate::context::{Context, MANAGER};
-use crate::declared::{Applied, Declared, DeclaredStatus, Existing, Lookup, Named, Owner};
+use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner};
 use crate::locate::check_current;
 use crate::reason::{Blocked, Reason};
 use crate::secrets::LABEL;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Resource as _, ResourceExt as _};
 use std::sync::Arc;
 use tonic::transport::Channel;
 use weir_crds::access::{SecretKeyRef, StreamUser, StreamUserStatus};
-use weir_crds::{ClusterRef, DeletionPolicy, StreamCluster};
+use weir_crds::{ClusterRef, StreamCluster};
 use weir_proto::v1;
 use weir_proto::v1::security_client::SecurityClient;
 
@@ -29,10 +29,6 @@ impl Declared for StreamUser {
 
     fn cluster_ref(&self) -> Option<&ClusterRef> {
         self.spec.cluster_ref.as_ref()
-    }
-
-    fn deletion_policy(&self) -> DeletionPolicy {
-        DeletionPolicy::Delete
     }
 
     fn validate_in(&self, _: &StreamCluster) -> Result<Named<Self::Spec>, Blocked> {
@@ -99,17 +95,7 @@ impl Declared for StreamUser {
             status.warnings.push("no listener of the cluster accepts scram or plain".to_owned());
         }
         let text = format!("sign in as {}", applied.name);
-        (status, vec![ConditionUpdate::new("Ready", true, Reason::Serving, text)])
-    }
-}
-
-impl DeclaredStatus for StreamUserStatus {
-    fn observed(&self) -> (Option<i64>, &[Condition]) {
-        (self.observed_generation, &self.conditions)
-    }
-
-    fn set_observed(&mut self, generation: Option<i64>, conditions: Vec<Condition>) {
-        (self.observed_generation, self.conditions) = (generation, conditions);
+        (status, vec![ConditionUpdate::serving(text)])
     }
 }
 

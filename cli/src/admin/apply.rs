@@ -1,6 +1,6 @@
 //! Applies files of manifests.
 
-use super::common::{DEAD_MISSING, is_missing};
+use super::common::{DEAD_MISSING, is_missing, result};
 use crate::Output;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -32,20 +32,12 @@ pub(crate) fn subscription_request(of: &ValidatedSubscription) -> v1::ApplySubsc
 }
 
 /// Applies a validated topic, and returns the version of the metadata that contains it.
-async fn apply_topic(client: &Client, topic: &ValidatedTopic) -> anyhow::Result<u64> {
-    let request = topic_request(topic);
-    let applied = client.admin().await?.apply_topic(request).await.map_err(Error::from)?;
-    Ok(applied.into_inner().version)
+async fn apply_topic(client: &Client, topic: &ValidatedTopic) -> Result<u64, Error> {
+    Ok(client.admin().await?.apply_topic(topic_request(topic)).await?.into_inner().version)
 }
 
-/// Applies a validated subscription.
-async fn apply_subscription(
-    client: &Client,
-    subscription: &ValidatedSubscription,
-) -> anyhow::Result<()> {
-    let request = subscription_request(subscription);
-    client.admin().await?.apply_subscription(request).await.map_err(Error::from)?;
-    Ok(())
+async fn apply_subscription(client: &Client, of: &ValidatedSubscription) -> Result<(), Error> {
+    Ok(client.admin().await?.apply_subscription(subscription_request(of)).await.map(drop)?)
 }
 
 /// Time within which a change reaches all brokers that follow the metadata.
@@ -81,15 +73,6 @@ pub(crate) fn replicas_on(brokers: usize, wanted: u32) -> u32 {
     }
 }
 
-/// Says what applying a spec does to the one that is stored.
-fn result<Spec: PartialEq>(stored: Option<&Spec>, wanted: &Spec) -> &'static str {
-    match stored {
-        None => "created",
-        Some(stored) if stored == wanted => "unchanged",
-        Some(_) => "changed",
-    }
-}
-
 /// Returns a warning if `start` and `startTime` do not set the position that they name.
 fn start_note(
     stored: Option<&v1::SubscriptionSpec>,
@@ -122,7 +105,7 @@ pub(super) async fn apply_files(
     }
     let mut applied = Vec::new();
     let mut version = 0;
-    let mut took = |kind: &str, name: &str, done: anyhow::Result<&'static str>| match done {
+    let mut took = |kind: &str, name: &str, done: Result<&'static str, Error>| match done {
         Ok(result) => {
             applied.push(json!({"kind": kind, "name": name, "result": result}));
             if output == Output::Json { Ok(()) } else { outln!("{kind} {name} {result}") }
@@ -132,7 +115,7 @@ pub(super) async fn apply_files(
             let at = origins
                 .get(&what)
                 .map_or(String::new(), |(file, line)| format!("{}:{line}: ", file.display()));
-            wrong.push(format!("{at}{what}: {error:#}"));
+            wrong.push(format!("{at}{what}: {:#}", anyhow::Error::from(error)));
             Ok(())
         }
     };

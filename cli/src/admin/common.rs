@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use weir_proto::limits::Number;
+use weir_proto::v1;
 
 /// Arguments of `list`.
 #[derive(clap::Args)]
@@ -26,6 +27,19 @@ pub(super) const DEAD_MISSING: &str =
 
 /// Returns true if a dead-letter topic is named, and the caller may see that it does not exist.
 pub(super) async fn is_missing(client: &weir_client::Client, topic: &str) -> bool {
-    let found = client.topic(topic, weir_proto::v1::Action::Describe);
+    let found = client.topic(topic, v1::Action::Describe);
     !topic.is_empty() && found.await.is_err_and(|error| !error.is_denied())
+}
+
+/// Says what applying a spec does to the one that is stored.
+pub(crate) fn result<Spec: PartialEq>(stored: Option<&Spec>, wanted: &Spec) -> &'static str {
+    match stored {
+        None => "created",
+        Some(stored) if stored == wanted => "unchanged",
+        Some(_) => "changed",
+    }
+}
+
+pub(crate) fn deletion(name: &str) -> v1::DeleteRequest {
+    v1::DeleteRequest { name: name.to_owned(), ..Default::default() }
 }

@@ -1,7 +1,7 @@
 //! `weir subscription`.
 
 use super::apply::{Apply, apply_files};
-use super::common::{DEAD_MISSING, Listed, is_missing, with_numbers};
+use super::common::{DEAD_MISSING, Listed, deletion, is_missing, with_numbers};
 use crate::{Output, args, counted, group};
 use clap::Subcommand;
 use serde_json::json;
@@ -88,7 +88,7 @@ pub(crate) async fn subscription(
         }
         Subscription::Apply(apply) => apply_files(client, &apply.file, output).await?,
         Subscription::Delete(SubscriptionName { name }) => {
-            let request = v1::DeleteRequest { name: name.clone(), ..Default::default() };
+            let request = deletion(&name);
             client.admin().await?.delete_subscription(request).await.map_err(Error::from)?;
             let json = json!({"name": client.full_name(&name), "deleted": true});
             output.done(format_args!("subscription {name} deleted"), json)?;

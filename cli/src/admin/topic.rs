@@ -1,7 +1,7 @@
 //! `weir topic`.
 
 use super::apply::{Apply, apply_files};
-use super::common::{Listed, with_numbers};
+use super::common::{Listed, deletion, with_numbers};
 use crate::{Output, args, consume, scheduled};
 use clap::Subcommand;
 use serde_json::json;
@@ -16,7 +16,7 @@ use weir_stderr::outln;
 #[derive(clap::Args)]
 pub(crate) struct TopicName {
     /// Name of the topic.
-    #[arg(value_parser = args::topic)]
+    #[arg(value_parser = args::name)]
     name: String,
 }
 
@@ -183,8 +183,7 @@ pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> an
         }
         Topic::Apply(apply) => apply_files(client, &apply.file, output).await?,
         Topic::Delete(TopicName { name }) => {
-            let request = v1::DeleteRequest { name: name.clone(), ..Default::default() };
-            client.admin().await?.delete_topic(request).await.map_err(Error::from)?;
+            client.admin().await?.delete_topic(deletion(&name)).await.map_err(Error::from)?;
             output.done(
                 format_args!("topic {name} deleted"),
                 json!({"name": client.full_name(&name), "deleted": true}),

@@ -195,13 +195,12 @@ impl Manifests {
             policies.into_iter().map(Change::Policy).chain(deletions).collect();
         for user in users {
             let name = user.name;
-            let mechanisms = user.mechanisms;
             if user.secret.is_some() {
                 let file = self.passwords.join(format!("{name}.password"));
                 let text = format!("spec.password has no effect here; edit {}", file.display());
                 refused(&format!("user {name}"), &text);
             }
-            match self.user(&name, mechanisms) {
+            match self.user(&name, user.mechanisms) {
                 Ok(change) => changes.push(change),
                 Err(error) => refused(&format!("user {name}"), &format!("{error:#}")),
             }

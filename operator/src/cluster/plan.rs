@@ -480,19 +480,9 @@ fn conditions(
         let text = format!("{} of {brokers} brokers are ready; {}", health.ready, seen.unreachable);
         ConditionUpdate::new("Ready", false, Reason::Unreachable, text)
     } else if health.leaderless > 0 {
-        ConditionUpdate::new(
-            "Ready",
-            false,
-            Reason::Leaderless,
-            format!("{} partitions have no leader", health.leaderless),
-        )
+        ConditionUpdate::leaderless(health.leaderless)
     } else {
-        ConditionUpdate::new(
-            "Ready",
-            true,
-            Reason::Serving,
-            format!("{} of {brokers} brokers are ready", health.ready),
-        )
+        ConditionUpdate::serving(format!("{} of {brokers} brokers are ready", health.ready))
     };
     let progressing = match roll {
         Roll::Stuck { pod } => {
@@ -786,7 +776,7 @@ mod tests {
         cannot_start(&mut s.pods[1]);
         let ready = |s: &Seen| decide(3, s).conditions.remove(0);
         let serves = "2 of 3 brokers are ready; no image";
-        assert_eq!(ready(&s), ConditionUpdate::new("Ready", true, Reason::Serving, serves));
+        assert_eq!(ready(&s), ConditionUpdate::serving(serves));
         s.snapshot = None;
         let fails = ConditionUpdate::new("Ready", false, Reason::ImagePullFailed, "no image");
         assert_eq!(ready(&s), fails);

@@ -208,7 +208,7 @@ mod tests {
 
     fn state(is_degraded: bool) -> Vec<ConditionUpdate> {
         vec![
-            ConditionUpdate::new("Ready", true, Reason::Serving, ""),
+            ConditionUpdate::serving(""),
             ConditionUpdate::new("Degraded", is_degraded, Reason::FullyReplicated, ""),
         ]
     }

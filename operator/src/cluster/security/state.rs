@@ -110,17 +110,6 @@ impl State {
         spec: &StreamClusterSpec,
         namespace: &str,
     ) -> Result<StreamClusterSpec, Invalid> {
-        let StreamClusterSpec {
-            listeners,
-            tls,
-            authorization,
-            quotas,
-            push,
-            audit,
-            per_address,
-            monitoring,
-            ..
-        } = spec.clone();
         let accepted = match spec.settings(namespace) {
             _ if spec.paused
                 && let Some(before) = &self.accepted =>
@@ -128,14 +117,14 @@ impl State {
                 before.clone()
             }
             Ok(_) => Accepted {
-                listeners,
-                tls,
-                authorization,
-                quotas,
-                push,
-                audit,
-                per_address,
-                monitoring,
+                listeners: spec.listeners.clone(),
+                tls: spec.tls.clone(),
+                authorization: spec.authorization.clone(),
+                quotas: spec.quotas.clone(),
+                push: spec.push.clone(),
+                audit: spec.audit.clone(),
+                per_address: spec.per_address,
+                monitoring: spec.monitoring.clone(),
             },
             Err(invalid) => self.accepted.clone().ok_or(invalid)?,
         };

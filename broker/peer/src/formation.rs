@@ -67,53 +67,6 @@ fn is_initial(state: &MetadataState) -> bool {
         && initial_state(&state.cluster_id, &brokers) == *state
 }
 
-/// Reasons to refuse a plan to form a cluster.
-#[derive(Debug, thiserror::Error)]
-pub enum PlanError {
-    /// The plan is for another cluster than that of this broker.
-    #[error("{name} {relation} cluster '{own}', not '{asked}'")]
-    OtherCluster {
-        /// Name of this broker.
-        name: String,
-        /// Relation of this broker to its cluster.
-        relation: &'static str,
-        /// Cluster of this broker.
-        own: String,
-        /// Cluster of the plan.
-        asked: String,
-    },
-    /// This broker has already activated the plan.
-    #[error("{name} is already a member of cluster '{own}'")]
-    Formed {
-        /// Name of this broker.
-        name: String,
-        /// Cluster of this broker.
-        own: String,
-    },
-    /// The plan to activate was not prepared here.
-    #[error("no plan of cluster '{0}' is prepared here; prepare it first")]
-    NotPrepared(String),
-    /// The plan is invalid for this broker.
-    #[error("{0}")]
-    Invalid(String),
-    /// The plan could not be stored.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-}
-
-impl From<PlanError> for Error {
-    fn from(error: PlanError) -> Self {
-        let kind = match error {
-            PlanError::OtherCluster { .. } => ErrorKind::NotAPeer,
-            PlanError::Formed { .. } => ErrorKind::ClusterFormed,
-            PlanError::NotPrepared(_) => ErrorKind::PlanNotPrepared,
-            PlanError::Invalid(_) => ErrorKind::InvalidPlan,
-            PlanError::Store(error) => return error.into(),
-        };
-        Self::new(kind, error.to_string())
-    }
-}
-
 impl Formation {
     /// Begins with a stored identity, or with the default one on an empty disk. `save` stores a new
     /// one.
@@ -149,41 +102,39 @@ impl Formation {
     }
 
     /// Stores the plan of a coordinator.
-    pub fn prepare(&self, cluster_id: &str, state: bytes::Bytes) -> Result<(), PlanError> {
+    pub fn prepare(&self, cluster_id: &str, state: bytes::Bytes) -> Result<(), Error> {
         self.check_cluster(cluster_id)?;
         let now = self.identity();
         if now.active {
-            return Err(PlanError::Formed { name: self.me.name.clone(), own: now.cluster_id });
+            let text =
+                format!("{} is already a member of cluster '{}'", self.me.name, now.cluster_id);
+            return Err(Error::new(ErrorKind::ClusterFormed, text));
         }
+        let invalid = |text: String| Error::new(ErrorKind::InvalidPlan, text);
         let meta = MetadataState::decode(state.clone())
-            .map_err(|e| PlanError::Invalid(format!("invalid state in the plan: {e}")))?;
+            .map_err(|e| invalid(format!("invalid state in the plan: {e}")))?;
         if cluster_id.is_empty() || cluster_id.len() > CLUSTER_ID_BYTES_MAX {
             let bytes = cluster_id.len();
             let text =
                 format!("a cluster id must have 1 to {CLUSTER_ID_BYTES_MAX} bytes, not {bytes}");
-            return Err(PlanError::Invalid(text));
+            return Err(invalid(text));
         }
         if meta.cluster_id != cluster_id {
             let text = format!(
                 "the plan of cluster '{cluster_id}' contains the state of cluster '{}'",
                 meta.cluster_id
             );
-            return Err(PlanError::Invalid(text));
+            return Err(invalid(text));
         }
         if !is_initial(&meta) {
             let text = format!("the plan of cluster '{cluster_id}' is not that of a new cluster");
-            return Err(PlanError::Invalid(text));
+            return Err(invalid(text));
         }
-        let mine = meta.broker_named(&self.me.name).map(|b| b.id);
-        let absent = || {
-            PlanError::Invalid(format!(
-                "{} is not in the plan of cluster '{cluster_id}'",
-                self.me.name
-            ))
-        };
-        let broker_id = mine.ok_or_else(absent)?;
+        let name = &self.me.name;
+        let absent = || invalid(format!("{name} is not in the plan of cluster '{cluster_id}'"));
+        let broker_id = meta.broker_named(name).ok_or_else(absent)?.id;
         Ok(self.keep(Identity {
-            cluster_id: cluster_id.to_owned(),
+            cluster_id: cluster_id.into(),
             broker_id,
             active: false,
             state,
@@ -192,7 +143,7 @@ impl Formation {
 
     /// Refuses a plan for another cluster than the one that this broker belongs to or is configured
     /// for.
-    fn check_cluster(&self, asked: &str) -> Result<(), PlanError> {
+    fn check_cluster(&self, asked: &str) -> Result<(), Error> {
         let now = self.identity();
         let (relation, own) = match now.active {
             true => ("belongs to", now.cluster_id),
@@ -201,20 +152,18 @@ impl Formation {
         if own.is_empty() || own == asked {
             return Ok(());
         }
-        Err(PlanError::OtherCluster {
-            name: self.me.name.clone(),
-            relation,
-            own,
-            asked: asked.to_owned(),
-        })
+        let text = format!("{} {relation} cluster '{own}', not '{asked}'", self.me.name);
+        Err(Error::new(ErrorKind::NotAPeer, text))
     }
 
     /// Activates a plan that all brokers have stored.
-    pub fn activate(&self, cluster_id: &str) -> Result<(), PlanError> {
+    pub fn activate(&self, cluster_id: &str) -> Result<(), Error> {
         self.check_cluster(cluster_id)?;
         let now = self.identity();
         if cluster_id.is_empty() || now.cluster_id != cluster_id {
-            return Err(PlanError::NotPrepared(cluster_id.to_owned()));
+            let text =
+                format!("no plan of cluster '{cluster_id}' is prepared here; prepare it first");
+            return Err(Error::new(ErrorKind::PlanNotPrepared, text));
         }
         if !now.active {
             self.keep(Identity { active: true, ..now })?;
@@ -225,8 +174,7 @@ impl Formation {
     /// Waits until this broker is a member of a cluster, and forms or joins one if necessary.
     /// Returns its identity and the addresses of the brokers that it found.
     pub async fn establish(&self) -> anyhow::Result<(Identity, HashMap<BrokerId, String>)> {
-        let others: Vec<&(String, String)> =
-            self.peers.iter().filter(|(name, _)| *name != self.me.name).collect();
+        let others = self.others();
         let mut known = HashMap::new();
         let mut is_logged = false;
         let mut refused = String::new();
@@ -354,18 +302,19 @@ mod tests {
     use super::*;
     use weir_core::ids::METADATA_GROUP;
 
+    fn broker(id: u64, name: &str) -> Broker {
+        Broker { id, name: name.into(), ..Default::default() }
+    }
+
+    /// The broker `b` with an empty disk, configured for the cluster `expected`.
+    fn formation(expected: &str, save: SaveIdentity) -> Formation {
+        let empty = Identity::default();
+        Formation::new(broker(0, "b"), Vec::new(), expected.into(), empty, save, Dialer::default())
+    }
+
     #[test]
     fn only_the_plan_of_a_new_cluster_is_stored() {
-        let broker = |id: u64, name: &str| Broker { id, name: name.into(), ..Default::default() };
-        let me = broker(0, "b");
-        let formation = Formation::new(
-            me,
-            Vec::new(),
-            String::new(),
-            Identity::default(),
-            Box::new(|_| Ok(())),
-            Dialer::default(),
-        );
+        let formation = formation("", Box::new(|_| Ok(())));
         let state = |brokers: &[Broker]| initial_state("c", brokers);
         let prepare = |state: &MetadataState| formation.prepare("c", state.encode_to_vec().into());
         let right = state(&[broker(1, "a"), broker(2, "b")]);
@@ -381,8 +330,7 @@ mod tests {
             changed(|s| s.last_id = u64::MAX),
             changed(|s| s.feature_level = u32::MAX),
         ] {
-            let refused = prepare(&forged);
-            assert!(matches!(refused, Err(PlanError::Invalid(_))), "{refused:?} {forged:?}");
+            assert_eq!(prepare(&forged).unwrap_err().kind, ErrorKind::InvalidPlan, "{forged:?}");
         }
         assert_eq!(formation.identity(), Identity::default());
         prepare(&right).unwrap();
@@ -391,10 +339,9 @@ mod tests {
 
     #[test]
     fn plans_of_other_clusters_are_refused_as_their_senders_are() {
-        let (name, own, asked) = ("b".to_owned(), "c".to_owned(), "d".to_owned());
-        let other = PlanError::OtherCluster { name, relation: "belongs to", own, asked };
-        assert_eq!(Error::from(other).kind, ErrorKind::NotAPeer);
-        let io = PlanError::Store(StoreError::Io("no disk".into()));
-        assert_eq!(Error::from(io).kind, ErrorKind::StoreFailed);
+        let formation = formation("c", Box::new(|_| Err(StoreError::Io("no disk".into()))));
+        let plan = |id| initial_state(id, &[broker(1, "b")]).encode_to_vec().into();
+        assert_eq!(formation.prepare("d", plan("d")).unwrap_err().kind, ErrorKind::NotAPeer);
+        assert_eq!(formation.prepare("c", plan("c")).unwrap_err().kind, ErrorKind::StoreFailed);
     }
 }

@@ -222,10 +222,6 @@ fn next_for_join(
     }
 }
 
-fn status_of(error: impl Into<Error>) -> Status {
-    status::of(error.into())
-}
-
 fn no_controller(why: impl ToString) -> Error {
     Error::new(ErrorKind::NoController, why.to_string())
 }
@@ -270,12 +266,12 @@ impl Peer for PeerService {
 
     async fn prepare(&self, request: Request<v1::FormRequest>) -> RpcResult<v1::FormResponse> {
         let request = request.into_inner();
-        self.formation.prepare(&request.cluster_id, request.state).map_err(status_of)?;
+        self.formation.prepare(&request.cluster_id, request.state).or_status()?;
         Ok(Response::new(v1::FormResponse {}))
     }
 
     async fn activate(&self, request: Request<v1::FormRequest>) -> RpcResult<v1::FormResponse> {
-        self.formation.activate(&request.into_inner().cluster_id).map_err(status_of)?;
+        self.formation.activate(&request.into_inner().cluster_id).or_status()?;
         Ok(Response::new(v1::FormResponse {}))
     }
 

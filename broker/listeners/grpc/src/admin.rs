@@ -10,7 +10,6 @@ use weir_rpc::api::RpcResult;
 use weir_rpc::declare;
 use weir_rpc::names::Names;
 use weir_rpc::status::OrStatus as _;
-use weir_security::Session;
 
 pub(crate) fn delete(
     request: v1::DeleteRequest,
@@ -20,8 +19,34 @@ pub(crate) fn delete(
     Ok(Delete { name: parse_name(&name)?, owner_uid: declare::owner_uid(owner_uid)?, release })
 }
 
-fn snapshot(session: &Session, request: v1::SnapshotRequest) -> Result<TakeSnapshot, Error> {
-    let subscription = Names(&session.namespace).full(&request.subscription)?;
+fn deletion(names: Names<'_>, request: v1::DeleteRequest) -> Result<Delete, Error> {
+    delete(request, |name| names.full(name))
+}
+
+fn topic(names: Names<'_>, request: v1::ApplyTopicRequest) -> Result<ApplyTopic, Error> {
+    Ok(ApplyTopic {
+        name: names.full(&request.name)?,
+        spec: declare::topic(request.spec)?,
+        owner_uid: declare::owner_uid(request.owner_uid)?,
+        generation: request.generation,
+        placements: Vec::new(),
+    })
+}
+
+fn subscription(
+    names: Names<'_>,
+    request: v1::ApplySubscriptionRequest,
+) -> Result<ApplySubscription, Error> {
+    Ok(ApplySubscription {
+        name: names.full(&request.name)?,
+        spec: declare::subscription(request.spec.map(|spec| names.qualify(spec)))?,
+        owner_uid: declare::owner_uid(request.owner_uid)?,
+        generation: request.generation,
+    })
+}
+
+fn snapshot(names: Names<'_>, request: v1::SnapshotRequest) -> Result<TakeSnapshot, Error> {
+    let subscription = names.full(&request.subscription)?;
     declare::snapshot_name(&request.name)?;
     Ok(TakeSnapshot { subscription, name: request.name })
 }
@@ -31,76 +56,35 @@ pub(crate) fn applied(version: Result<u64, Error>) -> RpcResult<v1::ApplyRespons
     Ok(Response::new(v1::ApplyResponse { version: version.or_status()? }))
 }
 
-#[tonic::async_trait]
-impl Admin for GrpcContext {
-    async fn apply_topic(
-        &self,
-        request: Request<v1::ApplyTopicRequest>,
-    ) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let request = request.into_inner();
-        let change = ApplyTopic {
-            name: Names(&session.namespace).full(&request.name).or_status()?,
-            spec: declare::topic(request.spec).or_status()?,
-            owner_uid: declare::owner_uid(request.owner_uid).or_status()?,
-            generation: request.generation,
-            placements: Vec::new(),
-        };
-        applied(self.broker.apply_topic(&session, change).await)
-    }
+/// Implements a service. Each of its `changes` has a function that reads the request, and is passed
+/// to the method of the facade with the same name.
+macro_rules! service {
+    ($service:ident, changes { $($name:ident($request:ident) = $read:expr,)* } $($others:tt)*) => {
+        #[tonic::async_trait]
+        impl $service for GrpcContext {
+            $(async fn $name(&self, call: Request<v1::$request>) -> RpcResult<v1::ApplyResponse> {
+                let session = self.session(&call);
+                let read: fn(weir_rpc::names::Names<'_>, v1::$request) -> Result<_, Error> = $read;
+                let names = weir_rpc::names::Names(&session.namespace);
+                let change = read(names, call.into_inner()).or_status()?;
+                applied(self.broker.$name(&session, change).await)
+            })*
 
-    async fn delete_topic(
-        &self,
-        request: Request<v1::DeleteRequest>,
-    ) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let change = delete(request.into_inner(), |name| Names(&session.namespace).full(name))
-            .or_status()?;
-        applied(self.broker.delete_topic(&session, change).await)
-    }
+            $($others)*
+        }
+    };
+}
+pub(crate) use service;
 
-    async fn apply_subscription(
-        &self,
-        request: Request<v1::ApplySubscriptionRequest>,
-    ) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let request = request.into_inner();
-        let change = ApplySubscription {
-            name: Names(&session.namespace).full(&request.name).or_status()?,
-            spec: declare::subscription(request.spec.map(|s| Names(&session.namespace).qualify(s)))
-                .or_status()?,
-            owner_uid: declare::owner_uid(request.owner_uid).or_status()?,
-            generation: request.generation,
-        };
-        applied(self.broker.apply_subscription(&session, change).await)
-    }
-
-    async fn delete_subscription(
-        &self,
-        request: Request<v1::DeleteRequest>,
-    ) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let change = delete(request.into_inner(), |name| Names(&session.namespace).full(name))
-            .or_status()?;
-        applied(self.broker.delete_subscription(&session, change).await)
-    }
-
-    async fn take_snapshot(
-        &self,
-        request: Request<v1::SnapshotRequest>,
-    ) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let change = snapshot(&session, request.into_inner()).or_status()?;
-        applied(self.broker.take_snapshot(&session, change).await)
-    }
-
-    async fn delete_snapshot(
-        &self,
-        request: Request<v1::SnapshotRequest>,
-    ) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let of = snapshot(&session, request.into_inner()).or_status()?;
-        applied(self.broker.delete_snapshot(&session, of).await)
+service! {
+    Admin,
+    changes {
+        apply_topic(ApplyTopicRequest) = topic,
+        delete_topic(DeleteRequest) = deletion,
+        apply_subscription(ApplySubscriptionRequest) = subscription,
+        delete_subscription(DeleteRequest) = deletion,
+        take_snapshot(SnapshotRequest) = snapshot,
+        delete_snapshot(SnapshotRequest) = snapshot,
     }
 
     async fn open_redrive(

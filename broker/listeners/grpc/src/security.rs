@@ -1,7 +1,7 @@
 //! Administration of policies, users, token issuers and revocations. Every call can be repeated.
 
 use crate::GrpcContext;
-use crate::admin::{applied, delete};
+use crate::admin::{applied, delete, service};
 use crate::pages;
 use std::ops::Bound::{Excluded, Unbounded};
 use tonic::{Request, Response};
@@ -50,48 +50,14 @@ fn page(
     Ok(page)
 }
 
-#[tonic::async_trait]
-impl Security for GrpcContext {
-    async fn apply_policy(
-        &self,
-        request: Request<v1::ApplyPolicyRequest>,
-    ) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let policy = declare::policy(request.into_inner()).or_status()?;
-        applied(self.broker.apply_policy(&session, policy).await)
-    }
-
-    async fn delete_policy(
-        &self,
-        request: Request<v1::DeleteRequest>,
-    ) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let change = delete(request.into_inner(), declare::owned_name).or_status()?;
-        applied(self.broker.delete_policy(&session, change).await)
-    }
-
-    async fn apply_user(
-        &self,
-        request: Request<v1::ApplyUserRequest>,
-    ) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let user = declare::user(request.into_inner()).or_status()?;
-        applied(self.broker.apply_user(&session, user).await)
-    }
-
-    async fn delete_user(
-        &self,
-        request: Request<v1::DeleteRequest>,
-    ) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let change = delete(request.into_inner(), declare::owned_name).or_status()?;
-        applied(self.broker.delete_user(&session, change).await)
-    }
-
-    async fn apply_issuer(&self, request: Request<v1::Issuer>) -> RpcResult<v1::ApplyResponse> {
-        let session = self.session(&request);
-        let issuer = declare::issuer(request.into_inner()).or_status()?;
-        applied(self.broker.apply_issuer(&session, issuer).await)
+service! {
+    Security,
+    changes {
+        apply_policy(ApplyPolicyRequest) = |_, request| declare::policy(request),
+        delete_policy(DeleteRequest) = |_, request| delete(request, declare::owned_name),
+        apply_user(ApplyUserRequest) = |_, request| declare::user(request),
+        delete_user(DeleteRequest) = |_, request| delete(request, declare::owned_name),
+        apply_issuer(Issuer) = |_, request| declare::issuer(request),
     }
 
     async fn delete_issuer(

@@ -1,50 +1,27 @@
 //! Metrics of the limits of backlogs.
 
-use super::series::{Series, counters, gauges};
+use super::series::table;
 use super::status::BrokerStatus;
 use prometheus::{IntCounterVec, IntGaugeVec};
 
-/// Metrics of the limits of backlogs.
-pub(crate) struct BacklogMetrics {
-    /// By subscription and reason.
-    pub(crate) dropped: IntCounterVec,
-    consumers: IntGaugeVec,
-    full: IntGaugeVec,
-    stalled: IntGaugeVec,
+table! {
+    /// Metrics of the limits of backlogs.
+    pub(crate) struct BacklogMetrics {
+        /// Messages that a subscription dropped without a dead letter: exhausted, rejected,
+        /// expired, maxlen (a full backlog) or unused (the subscription has expired)
+        pub(crate) dropped: IntCounterVec = "weir_subscription_dropped_messages_total"
+            ["subscription", "reason"],
+        /// Attached consumers, including those that have pulled recently
+        consumers: IntGaugeVec = "weir_subscription_consumers"
+            ["subscription", "topic", "partition"],
+        /// 1 while a backlog uses at least 90% of its quota
+        full: IntGaugeVec = "weir_subscription_backlog_full" ["subscription", "topic", "partition"],
+        /// 1 while too many waiting messages or unmoved dead letters stop later messages
+        stalled: IntGaugeVec = "weir_subscription_stalled" ["subscription", "topic", "partition"],
+    }
 }
 
 impl BacklogMetrics {
-    pub(super) fn new(r: &Series) -> Self {
-        let labels = ["subscription", "topic", "partition"];
-        Self {
-            dropped: counters(
-                r,
-                "weir_subscription_dropped_messages_total",
-                "Messages that a subscription dropped without a dead letter: exhausted, rejected, \
-                 expired, maxlen (a full backlog) or unused (the subscription has expired)",
-                &["subscription", "reason"],
-            ),
-            consumers: gauges(
-                r,
-                "weir_subscription_consumers",
-                "Attached consumers, including those that have pulled recently",
-                &labels,
-            ),
-            full: gauges(
-                r,
-                "weir_subscription_backlog_full",
-                "1 while a backlog uses at least 90% of its quota",
-                &labels,
-            ),
-            stalled: gauges(
-                r,
-                "weir_subscription_stalled",
-                "1 while too many waiting messages or unmoved dead letters stop later messages",
-                &labels,
-            ),
-        }
-    }
-
     pub(super) fn set(&self, status: &BrokerStatus) {
         self.consumers.reset();
         self.full.reset();

@@ -1,6 +1,6 @@
 //! Metrics of the compaction of topics.
 
-use super::series::{Series, counter, counters, create_series};
+use super::series::table;
 use prometheus::{IntCounter, IntCounterVec};
 use weir_core::compaction::Counts;
 
@@ -8,49 +8,22 @@ const DIRECTIONS: [&str; 2] = ["read", "written"];
 const REMOVED: [&str; 2] = ["superseded", "tombstone"];
 const SKIPPED: [&str; 2] = ["keyless", "unreadable"];
 
-/// Metrics of the compaction of topics.
-pub(crate) struct CompactionMetrics {
-    passes: IntCounter,
-    bytes: IntCounterVec,
-    removed: IntCounterVec,
-    skipped: IntCounterVec,
+table! {
+    /// Metrics of the compaction of topics.
+    pub(crate) struct CompactionMetrics {
+        /// Compaction passes completed on the replicas of this broker
+        passes: IntCounter = "weir_compaction_passes_total",
+        /// Bytes of entries that compaction has read or written
+        bytes: IntCounterVec = "weir_compaction_bytes_total" ["direction"] with DIRECTIONS,
+        /// Records that compaction has removed on this broker: superseded or tombstone
+        removed: IntCounterVec = "weir_compaction_removed_records_total" ["reason"] with REMOVED,
+        /// Records without a key (keyless) and batches (unreadable) that compaction has skipped;
+        /// each pass counts them again
+        skipped: IntCounterVec = "weir_compaction_skipped_total" ["reason"] with SKIPPED,
+    }
 }
 
 impl CompactionMetrics {
-    pub(super) fn new(r: &Series) -> Self {
-        let with_series = |name, help, label, values: [&str; 2]| {
-            let metric = counters(r, name, help, &[label]);
-            create_series(&metric, &values);
-            metric
-        };
-        Self {
-            passes: counter(
-                r,
-                "weir_compaction_passes_total",
-                "Compaction passes completed on the replicas of this broker",
-            ),
-            bytes: with_series(
-                "weir_compaction_bytes_total",
-                "Bytes of entries that compaction has read or written",
-                "direction",
-                DIRECTIONS,
-            ),
-            removed: with_series(
-                "weir_compaction_removed_records_total",
-                "Records that compaction has removed on this broker: superseded or tombstone",
-                "reason",
-                REMOVED,
-            ),
-            skipped: with_series(
-                "weir_compaction_skipped_total",
-                "Records without a key (keyless) and batches (unreadable) that compaction has \
-                 skipped; each pass counts them again",
-                "reason",
-                SKIPPED,
-            ),
-        }
-    }
-
     /// Counts one step of a pass.
     pub(crate) fn add(&self, counts: &Counts, is_last: bool) {
         for (metric, labels, values) in [

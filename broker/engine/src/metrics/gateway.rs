@@ -1,16 +1,23 @@
 //! Metrics of the requests that this broker forwards to leaders.
 
-use super::series::{Series, counters, create_series, gauge, latency};
+use super::series::table;
 use prometheus::{Histogram, IntCounterVec, IntGauge};
 use std::time::Duration;
 
-/// Forwarded requests and streams.
-pub struct GatewayMetrics {
-    requests: IntCounterVec,
-    bytes: IntCounterVec,
-    seconds: Histogram,
-    retries: IntCounterVec,
-    streams: IntGauge,
+table! {
+    /// Forwarded requests and streams.
+    pub struct GatewayMetrics {
+        /// Requests that this broker forwarded for its clients, one for each partition
+        requests: IntCounterVec = "weir_forwarded_requests_total" ["protocol"] with ["grpc"],
+        /// Bytes of the messages that this broker forwarded to leaders and from them
+        bytes: IntCounterVec = "weir_forwarded_bytes_total" ["protocol"] with ["grpc"],
+        /// Duration of forwarded requests that do not wait for messages
+        seconds: Histogram = "weir_forward_seconds",
+        /// Calls and streams that this broker retried in order to reach a leader
+        retries: IntCounterVec = "weir_forward_retries_total" ["reason"] with ["NOT_LEADER"],
+        /// Streams that this broker has open at leaders for its clients
+        streams: IntGauge = "weir_forwarded_streams",
+    }
 }
 
 struct OpenStream(IntGauge);
@@ -22,23 +29,6 @@ impl Drop for OpenStream {
 }
 
 impl GatewayMetrics {
-    pub(super) fn new(r: &Series) -> Self {
-        let help = "Requests that this broker forwarded for its clients, one for each partition";
-        let requests = counters(r, "weir_forwarded_requests_total", help, &["protocol"]);
-        let help = "Bytes of the messages that this broker forwarded to leaders and from them";
-        let bytes = counters(r, "weir_forwarded_bytes_total", help, &["protocol"]);
-        let help = "Duration of forwarded requests that do not wait for messages";
-        let seconds = latency(r, "weir_forward_seconds", help);
-        let help = "Calls and streams that this broker retried in order to reach a leader";
-        let retries = counters(r, "weir_forward_retries_total", help, &["reason"]);
-        let help = "Streams that this broker has open at leaders for its clients";
-        let streams = gauge(r, "weir_forwarded_streams", help);
-        create_series(&requests, &["grpc"]);
-        create_series(&bytes, &["grpc"]);
-        create_series(&retries, &["NOT_LEADER"]);
-        Self { requests, bytes, seconds, retries, streams }
-    }
-
     /// Counts a request to another broker.
     pub fn forwarded(&self, protocol: &str) {
         self.requests.with_label_values(&[protocol]).inc();

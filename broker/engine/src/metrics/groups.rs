@@ -1,58 +1,31 @@
 //! Metrics of the consumer groups that this broker coordinates, and of the lag of all groups in the
 //! partitions that it leads.
 
-use super::series::{Series, gauge, gauges, seconds};
+use super::series::table;
 use super::status::{BrokerStatus, GroupLag, measured_groups};
 use prometheus::{GaugeVec, IntGauge, IntGaugeVec};
 use weir_core::ids::TopicId;
 
-/// Metrics of consumer groups.
-pub(super) struct GroupMetrics {
-    count: IntGauge,
-    omitted: IntGauge,
-    members: IntGaugeVec,
-    offset: IntGaugeVec,
-    lag: IntGaugeVec,
-    age: GaugeVec,
+table! {
+    /// Metrics of consumer groups.
+    pub(super) struct GroupMetrics {
+        /// Consumer groups that this broker coordinates
+        count: IntGauge = "weir_groups",
+        /// Consumer groups without series of their own, because a broker has at most 10,000
+        omitted: IntGauge = "weir_groups_omitted",
+        /// Members of a consumer group
+        members: IntGaugeVec = "weir_group_members" ["group", "state"],
+        /// Committed offset of a consumer group
+        offset: IntGaugeVec = "weir_group_committed_offset" ["group", "topic", "partition"],
+        /// Offsets that a consumer group has not committed, in the partitions led here
+        lag: IntGaugeVec = "weir_group_lag_records" ["group", "topic"],
+        /// Age of the oldest record that a consumer group has not committed, in the partitions led
+        /// here
+        age: GaugeVec = "weir_group_lag_seconds" ["group", "topic"],
+    }
 }
 
 impl GroupMetrics {
-    pub(super) fn new(r: &Series) -> Self {
-        Self {
-            count: gauge(r, "weir_groups", "Consumer groups that this broker coordinates"),
-            omitted: gauge(
-                r,
-                "weir_groups_omitted",
-                "Consumer groups without series of their own, because a broker has at most 10,000",
-            ),
-            members: gauges(
-                r,
-                "weir_group_members",
-                "Members of a consumer group",
-                &["group", "state"],
-            ),
-            offset: gauges(
-                r,
-                "weir_group_committed_offset",
-                "Committed offset of a consumer group",
-                &["group", "topic", "partition"],
-            ),
-            lag: gauges(
-                r,
-                "weir_group_lag_records",
-                "Offsets that a consumer group has not committed, in the partitions led here",
-                &["group", "topic"],
-            ),
-            age: seconds(
-                r,
-                "weir_group_lag_seconds",
-                "Age of the oldest record that a consumer group has not committed, in the \
-                 partitions led here",
-                &["group", "topic"],
-            ),
-        }
-    }
-
     pub(super) fn set(&self, BrokerStatus { groups, group_lags, metadata, .. }: &BrokerStatus) {
         self.members.reset();
         self.offset.reset();

@@ -1,6 +1,6 @@
 //! Metrics of quotas and of refused push endpoints.
 
-use super::series::{Series, gauges, times};
+use super::series::table;
 use parking_lot::Mutex;
 use prometheus::{CounterVec, IntGaugeVec};
 use std::collections::HashMap;
@@ -14,34 +14,21 @@ pub struct PushRefusal {
     pub message: &'static str,
 }
 
-/// Metrics of quotas and of refused push endpoints.
-pub struct Limits {
-    /// By the kind of quota. `Quotas::new` creates the series.
-    pub(crate) throttled_seconds: CounterVec,
-    push_refused: IntGaugeVec,
-    /// by the full name of the subscription
-    push_refusals: Mutex<HashMap<String, PushRefusal>>,
+table! {
+    /// Metrics of quotas, whose series `Quotas::new` creates, and of refused push endpoints.
+    pub struct Limits {
+        /// Time during which callers waited for a quota, summed over all quotas of a kind
+        pub(crate) throttled_seconds: CounterVec = "weir_throttled_seconds_total" ["quota"],
+        /// 1 for a subscription whose push endpoint is not allowed
+        push_refused: IntGaugeVec = "weir_push_endpoint_refused" ["subscription", "reason"],
+    }
+    and {
+        /// by the full name of the subscription
+        push_refusals: Mutex<HashMap<String, PushRefusal>>,
+    }
 }
 
 impl Limits {
-    pub(super) fn new(r: &Series) -> Self {
-        Self {
-            throttled_seconds: times(
-                r,
-                "weir_throttled_seconds_total",
-                "Time during which callers waited for a quota, summed over all quotas of a kind",
-                &["quota"],
-            ),
-            push_refused: gauges(
-                r,
-                "weir_push_endpoint_refused",
-                "1 for a subscription whose push endpoint is not allowed",
-                &["subscription", "reason"],
-            ),
-            push_refusals: Mutex::default(),
-        }
-    }
-
     /// Replaces the refused push endpoints, by the full name of the subscription. Logs new ones.
     pub fn set_push_refusals(&self, refusals: HashMap<String, PushRefusal>) {
         let mut known = self.push_refusals.lock();

@@ -19,304 +19,127 @@ pub use series::Description;
 use crate::auth::audit::Audit;
 use crate::error::ErrorKind;
 use crate::runtime::log_limiter::LogLimiter;
-use partitions::PartitionGauges;
 use prometheus::{
     GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, TextEncoder,
 };
-use series::{Series, counter, counters, create_series, gauge, gauges, latency, seconds};
+use series::{Register as _, Series, create_series, table};
 use status::BrokerStatus;
 use weir_core::effects::{Alarm, Damage};
 use weir_core::machine::metadata::state::MetadataState;
 
-/// All metrics of a broker.
-pub struct Metrics {
-    series: Series,
-    traffic: Traffic,
-    /// Time from a batch's arrival to its commit.
-    pub publish_seconds: Histogram,
-    /// Writing and syncing one round.
-    pub sync_seconds: Histogram,
-    /// Requests refused, by reason.
-    pub rejected: IntCounterVec,
-    /// Limits the log lines of events that may occur with every message.
-    pub log_limiter: LogLimiter,
-    /// Handshakes and certificates.
-    pub tls: security::TlsMetrics,
-    /// Connections of each port.
-    pub listeners: security::ListenerMetrics,
-    /// The audit log.
-    pub audit: Audit,
-    pub(crate) authentication: security::AuthenticationMetrics,
-    /// Messages that failed too often, by topic and what became of them.
-    pub dead_letters: IntCounterVec,
-    /// Batches whose records cannot be decoded, by outcome.
-    pub undecodable: IntCounterVec,
-    /// Messages delivered without their subscription's filter, which could cost too much, by
-    /// subscription.
-    pub unfiltered: IntCounterVec,
-    /// Messages skipped because their subscription's filter failed, by subscription and partition.
-    pub(crate) filter_failures: IntCounterVec,
-    health: Health,
-    pub(crate) access: security::AccessMetrics,
-    /// Scheduled messages that are due and that their topic refuses.
-    pub scheduled_refused: IntCounter,
-    /// Quotas and refused push endpoints.
-    pub limits: limits::Limits,
-    /// Pools of memory.
-    pub memory: memory::MemoryMetrics,
-    /// Requests that are forwarded to leaders.
-    pub gateway: GatewayMetrics,
-    /// Pushes by subscription and outcome.
-    pub pushed: IntCounterVec,
-    damage: IntCounterVec,
-    /// Revocations, and fetches of keys.
-    pub credentials: security::Credentials,
-    /// Streams open now.
-    pub open_streams: IntGauge,
-    /// Connections open now.
-    pub connections: IntGauge,
-    partitions: PartitionGauges,
-    pub(crate) backlogs: backlogs::BacklogMetrics,
-    groups: groups::GroupMetrics,
-    pub(crate) compaction: compaction::CompactionMetrics,
-    /// Bytes of the write-ahead log's torn tail that were left out at start.
-    pub torn_bytes: IntGauge,
-    /// Replicas here that sleep.
-    pub asleep: IntGauge,
-    /// 1 while the disk is full.
-    pub disk_full: IntGauge,
-    /// Bytes of earlier stores of this broker.
-    pub renamed_bytes: IntGauge,
-}
-
-/// Records and bytes that were published and delivered, by topic.
-struct Traffic {
-    records_in: IntCounterVec,
-    bytes_in: IntCounterVec,
-    records_out: IntCounterVec,
-    bytes_out: IntCounterVec,
-}
-
-impl Traffic {
-    fn new(r: &Series) -> Self {
-        Self {
-            records_in: counters(r, "weir_records_in_total", "Records committed", &["topic"]),
-            bytes_in: counters(
-                r,
-                "weir_bytes_in_total",
-                "Bytes of record batches committed",
-                &["topic"],
-            ),
-            records_out: counters(
-                r,
-                "weir_records_out_total",
-                "Records delivered to readers",
-                &["topic"],
-            ),
-            bytes_out: counters(
-                r,
-                "weir_bytes_out_total",
-                "Bytes of record batches delivered to readers",
-                &["topic"],
-            ),
-        }
+table! {
+    /// All metrics of a broker.
+    pub struct Metrics {
+        /// Always 1
+        build_info: IntGaugeVec = "weir_build_info" ["version"],
+        /// Records committed
+        records_in: IntCounterVec = "weir_records_in_total" ["topic"],
+        /// Bytes of record batches committed
+        bytes_in: IntCounterVec = "weir_bytes_in_total" ["topic"],
+        /// Records delivered to readers
+        records_out: IntCounterVec = "weir_records_out_total" ["topic"],
+        /// Bytes of record batches delivered to readers
+        bytes_out: IntCounterVec = "weir_bytes_out_total" ["topic"],
+        /// Histogram of the time from a batch's arrival to its commit
+        pub publish_seconds: Histogram = "weir_publish_seconds",
+        /// Histogram of the time to write and sync one group commit
+        pub sync_seconds: Histogram = "weir_sync_seconds",
+        /// Requests refused
+        pub rejected: IntCounterVec = "weir_rejected_total" ["reason"]
+            with Vec::from_iter(ErrorKind::ALL.iter().map(|kind| kind.reason())),
+        /// Streams open
+        pub open_streams: IntGauge = "weir_open_streams",
+        /// Open connections of all listeners
+        pub connections: IntGauge = "weir_connections",
+        /// Dead letters of any cause: moved, dropped, or failed to be moved
+        pub dead_letters: IntCounterVec = "weir_dead_letters_total" ["topic", "outcome"],
+        /// 1 for a subscription whose dead-letter topic does not exist
+        dead_letter_topic_missing: IntGaugeVec = "weir_subscription_dead_letter_topic_missing"
+            ["subscription"],
+        /// Batches whose records cannot be decoded. They count as skipped, or first as found and
+        /// then as moved to the dead-letter topic or as failed
+        pub undecodable: IntCounterVec = "weir_undecodable_batches_total" ["outcome"]
+            with ["skipped", "found", "moved", "failed"],
+        /// Messages delivered without evaluating their subscription's filter, since that could cost
+        /// too much
+        pub unfiltered: IntCounterVec = "weir_unfiltered_messages_total" ["subscription"],
+        /// Messages skipped because the filter could not be evaluated, as for a header that is
+        /// missing or is not a number
+        pub(crate) filter_failures: IntCounterVec = "weir_subscription_filter_failures_total"
+            ["subscription", "topic", "partition"],
+        /// Scheduled messages that are due and that their topic refuses; they are retained
+        pub scheduled_refused: IntCounter = "weir_scheduled_refused_total",
+        /// Push deliveries by outcome: taken, refused, later
+        pub pushed: IntCounterVec = "weir_push_requests_total" ["subscription", "outcome"],
+        /// Damaged data and failed reads, by consequence for the replica, or for the whole store
+        damage: IntCounterVec = "weir_damaged_replicas_total" ["consequence"]
+            with ["quarantined", "not_opened", "kept_in_service", "read_failed", "store_rebuilt"],
+        /// Replicas found to have committed records that the leader of their partition lacks
+        committed_log_lost: IntCounter = "weir_committed_log_lost_total",
+        /// Brokers whose volumes are known to be rolled back
+        rolled_back: IntGauge = "weir_rolled_back_volumes",
+        /// Offset of another broker's clock; positive if it is ahead
+        clock_offset: GaugeVec = "weir_clock_offset_seconds" ["broker"],
+        /// 1 while the clock here is too far from the median of all: this broker does not lead
+        clock_wrong: IntGauge = "weir_clock_wrong",
+        /// 1 while syncs here are ten times slower than on other brokers: leadership is transferred
+        slow_disk: IntGauge = "weir_disk_slow",
+        /// Free space on the data volume
+        disk_free_bytes: IntGauge = "weir_disk_free_bytes",
+        /// Size of the data volume
+        disk_size_bytes: IntGauge = "weir_disk_size_bytes",
+        /// 1 while the disk is full and refuses messages
+        pub disk_full: IntGauge = "weir_disk_full",
+        /// Torn tail of the write-ahead log, discarded at start
+        pub torn_bytes: IntGauge = "weir_torn_tail_bytes",
+        /// Size of quarantined stores
+        pub renamed_bytes: IntGauge = "weir_earlier_stores_bytes",
+        /// Replicas here whose partition is quiescent and sends no heartbeats
+        pub asleep: IntGauge = "weir_replicas_asleep",
+        /// Handshakes and certificates.
+        pub tls: security::TlsMetrics,
+        /// Connections of each port.
+        pub listeners: security::ListenerMetrics,
+        /// Revocations, and fetches of keys.
+        pub credentials: security::Credentials,
+        pub(crate) access: security::AccessMetrics,
+        /// Quotas and refused push endpoints.
+        pub limits: limits::Limits,
+        /// Pools of memory.
+        pub memory: memory::MemoryMetrics,
+        /// Requests that are forwarded to leaders.
+        pub gateway: GatewayMetrics,
+        partitions: partitions::PartitionGauges,
+        pub(crate) backlogs: backlogs::BacklogMetrics,
+        groups: groups::GroupMetrics,
+        pub(crate) compaction: compaction::CompactionMetrics,
     }
-
-    /// Creates the series of each topic that this broker may lead. Prometheus sees an increase only
-    /// in an existing series, so it would miss the first records, also those after a failover.
-    fn create_series(&self, status: &BrokerStatus) {
-        let meta = &status.metadata;
-        let is_here = |group: &u64| {
-            meta.groups.get(group).and_then(|a| a.replica_on(status.broker)).is_some()
-        };
-        for topic in meta.topics.values().filter(|topic| topic.groups.iter().any(is_here)) {
-            for metric in [&self.records_in, &self.bytes_in, &self.records_out, &self.bytes_out] {
-                create_series(metric, &[&topic.name]);
-            }
-        }
+    and {
+        series: Series,
+        /// Limits the log lines of events that may occur with every message.
+        pub log_limiter: LogLimiter,
+        /// The audit log.
+        pub audit: Audit,
     }
-}
-
-/// Conditions of this broker and of its cluster that need an operator.
-struct Health {
-    /// By subscription.
-    dead_letter_topic_missing: IntGaugeVec,
-    /// Replicas that have committed what their leader lacks.
-    committed_log_lost: IntCounter,
-    /// Volumes that were found to be rolled back.
-    rolled_back: IntGauge,
-    clock_offset: GaugeVec,
-    slow_disk: IntGauge,
-    clock_wrong: IntGauge,
-    disk_free_bytes: IntGauge,
-    disk_size_bytes: IntGauge,
-}
-
-impl Health {
-    fn new(r: &Series) -> Self {
-        Self {
-            dead_letter_topic_missing: gauges(
-                r,
-                "weir_subscription_dead_letter_topic_missing",
-                "1 for a subscription whose dead-letter topic does not exist",
-                &["subscription"],
-            ),
-            committed_log_lost: counter(
-                r,
-                "weir_committed_log_lost_total",
-                "Replicas found to have committed records that the leader of their partition lacks",
-            ),
-            rolled_back: gauge(
-                r,
-                "weir_rolled_back_volumes",
-                "Brokers whose volumes are known to be rolled back",
-            ),
-            clock_offset: seconds(
-                r,
-                "weir_clock_offset_seconds",
-                "Offset of another broker's clock; positive if it is ahead",
-                &["broker"],
-            ),
-            slow_disk: gauge(
-                r,
-                "weir_disk_slow",
-                "1 while syncs here are ten times slower than on other brokers: leadership is \
-                 transferred",
-            ),
-            clock_wrong: gauge(
-                r,
-                "weir_clock_wrong",
-                "1 while the clock here is too far from the median of all: this broker does not \
-                 lead",
-            ),
-            disk_free_bytes: gauge(r, "weir_disk_free_bytes", "Free space on the data volume"),
-            disk_size_bytes: gauge(r, "weir_disk_size_bytes", "Size of the data volume"),
-        }
-    }
-}
-
-fn damage_counters(r: &Series) -> IntCounterVec {
-    let damage = counters(
-        r,
-        "weir_damaged_replicas_total",
-        "Damaged data and failed reads, by consequence for the replica, or for the whole store",
-        &["consequence"],
-    );
-    let consequences =
-        ["quarantined", "not_opened", "kept_in_service", "read_failed", "store_rebuilt"];
-    create_series(&damage, &consequences);
-    damage
-}
-
-fn rejection_counters(r: &Series) -> IntCounterVec {
-    let rejected = counters(r, "weir_rejected_total", "Requests refused", &["reason"]);
-    let reasons: Vec<&str> = ErrorKind::ALL.iter().map(|kind| kind.reason()).collect();
-    create_series(&rejected, &reasons);
-    rejected
-}
-
-fn push_counters(r: &Series) -> IntCounterVec {
-    let help = "Push deliveries by outcome: taken, refused, later";
-    counters(r, "weir_push_requests_total", help, &["subscription", "outcome"])
-}
-
-fn undecodable_counters(r: &Series) -> IntCounterVec {
-    let undecodable = counters(
-        r,
-        "weir_undecodable_batches_total",
-        "Batches whose records cannot be decoded. They count as skipped, or first as found and \
-             then as moved to the dead-letter topic or as failed",
-        &["outcome"],
-    );
-    create_series(&undecodable, &["skipped", "found", "moved", "failed"]);
-    undecodable
 }
 
 impl Default for Metrics {
     /// Creates all metrics in a registry of their own.
     fn default() -> Self {
-        let r = Series::default();
+        let series = Series::default();
         let process = prometheus::process_collector::ProcessCollector::for_self();
-        r.registry.register(Box::new(process)).expect("registered once");
-        let info = gauges(&r, "weir_build_info", "Always 1", &["version"]);
-        info.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
-        let torn_help = "Torn tail of the write-ahead log, discarded at start";
-        Self {
-            traffic: Traffic::new(&r),
-            tls: security::TlsMetrics::new(&r),
-            listeners: security::ListenerMetrics::new(&r),
-            publish_seconds: latency(
-                &r,
-                "weir_publish_seconds",
-                "Histogram of the time from a batch's arrival to its commit",
-            ),
-            sync_seconds: latency(
-                &r,
-                "weir_sync_seconds",
-                "Histogram of the time to write and sync one group commit",
-            ),
-            rejected: rejection_counters(&r),
-            dead_letters: counters(
-                &r,
-                "weir_dead_letters_total",
-                "Dead letters of any cause: moved, dropped, or failed to be moved",
-                &["topic", "outcome"],
-            ),
-            undecodable: undecodable_counters(&r),
-            health: Health::new(&r),
-            access: security::AccessMetrics::new(&r),
-            unfiltered: counters(
-                &r,
-                "weir_unfiltered_messages_total",
-                "Messages delivered without evaluating their subscription's filter, since that \
-                 could cost too much",
-                &["subscription"],
-            ),
-            filter_failures: counters(
-                &r,
-                "weir_subscription_filter_failures_total",
-                "Messages skipped because the filter could not be evaluated, as for a header that \
-                 is missing or is not a number",
-                &["subscription", "topic", "partition"],
-            ),
-            scheduled_refused: counter(
-                &r,
-                "weir_scheduled_refused_total",
-                "Scheduled messages that are due and that their topic refuses; they are retained",
-            ),
-            pushed: push_counters(&r),
-            memory: memory::MemoryMetrics::new(&r),
-            gateway: GatewayMetrics::new(&r),
-            limits: limits::Limits::new(&r),
-            damage: damage_counters(&r),
-            credentials: security::Credentials::new(&r),
-            open_streams: gauge(&r, "weir_open_streams", "Streams open"),
-            connections: gauge(&r, "weir_connections", "Open connections of all listeners"),
-            partitions: PartitionGauges::new(&r),
-            backlogs: backlogs::BacklogMetrics::new(&r),
-            groups: groups::GroupMetrics::new(&r),
-            compaction: compaction::CompactionMetrics::new(&r),
-            torn_bytes: gauge(&r, "weir_torn_tail_bytes", torn_help),
-            asleep: gauge(
-                &r,
-                "weir_replicas_asleep",
-                "Replicas here whose partition is quiescent and sends no heartbeats",
-            ),
-            disk_full: gauge(&r, "weir_disk_full", "1 while the disk is full and refuses messages"),
-            renamed_bytes: gauge(&r, "weir_earlier_stores_bytes", "Size of quarantined stores"),
-            audit: Audit::default(),
-            authentication: security::AuthenticationMetrics::new(&r),
-            log_limiter: Default::default(),
-            series: r,
-        }
+        series.registry.register(Box::new(process)).expect("registered once");
+        let metrics = Self::register(&series, "", "", &[]);
+        metrics.build_info.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
+        metrics.access.create_series();
+        Self { series, ..metrics }
     }
 }
 
 impl Metrics {
     /// Describes all metrics of a broker, by name.
     pub fn descriptions(&self) -> Vec<Description> {
-        let all = self.series.descriptions.lock();
-        let mut all = all.clone();
+        let mut all = self.series.descriptions.lock().clone();
         all.sort_unstable();
         all
     }
@@ -376,14 +199,14 @@ impl Metrics {
     /// Counts a batch that was committed, `since` its arrival.
     pub fn published(&self, topic: &str, records: u32, bytes: usize, since: std::time::Instant) {
         self.publish_seconds.observe(since.elapsed().as_secs_f64());
-        self.traffic.records_in.with_label_values(&[topic]).inc_by(u64::from(records));
-        self.traffic.bytes_in.with_label_values(&[topic]).inc_by(bytes as u64);
+        self.records_in.with_label_values(&[topic]).inc_by(u64::from(records));
+        self.bytes_in.with_label_values(&[topic]).inc_by(bytes as u64);
     }
 
     /// Counts records that were delivered to readers, and their bytes.
     pub fn delivered(&self, topic: &str, records: u64, bytes: u64) {
-        self.traffic.records_out.with_label_values(&[topic]).inc_by(records);
-        self.traffic.bytes_out.with_label_values(&[topic]).inc_by(bytes);
+        self.records_out.with_label_values(&[topic]).inc_by(records);
+        self.bytes_out.with_label_values(&[topic]).inc_by(bytes);
     }
 
     /// Creates the series of a subscription with a filter.
@@ -394,52 +217,63 @@ impl Metrics {
     /// Counts what operators must hear of.
     pub fn alarm(&self, alarm: &Alarm) {
         match alarm {
-            Alarm::CommittedLogLost { .. } => self.health.committed_log_lost.inc(),
+            Alarm::CommittedLogLost { .. } => self.committed_log_lost.inc(),
             Alarm::RolledBack { .. } => {} // a gauge, as long as it lasts
         }
     }
 
+    /// Creates the series of each topic that this broker may lead. Prometheus sees an increase only
+    /// in an existing series, so it would miss the first records, also those after a failover.
+    fn create_traffic_series(&self, status: &BrokerStatus) {
+        let meta = &status.metadata;
+        let is_here = |group: &u64| {
+            meta.groups.get(group).and_then(|a| a.replica_on(status.broker)).is_some()
+        };
+        for topic in meta.topics.values().filter(|topic| topic.groups.iter().any(is_here)) {
+            for metric in [&self.records_in, &self.bytes_in, &self.records_out, &self.bytes_out] {
+                create_series(metric, &[&topic.name]);
+            }
+        }
+    }
+
     fn set_clocks(&self, status: &BrokerStatus) {
-        self.health.clock_offset.reset();
+        self.clock_offset.reset();
         for (broker, offset_ms) in &status.clock_offsets {
             let seconds = *offset_ms as f64 / 1_000.0;
-            self.health.clock_offset.with_label_values(&[&broker.to_string()]).set(seconds);
+            self.clock_offset.with_label_values(&[&broker.to_string()]).set(seconds);
         }
-        self.health.slow_disk.set(status.has_slow_disk.into());
-        self.health.clock_wrong.set(status.has_wrong_clock.into());
-        self.health.rolled_back.set(status.rolled_back as i64);
+        self.slow_disk.set(status.has_slow_disk.into());
+        self.clock_wrong.set(status.has_wrong_clock.into());
+        self.rolled_back.set(status.rolled_back as i64);
         self.asleep.set(status.asleep as i64);
     }
 
     /// Names the subscriptions whose dead-letter topic does not exist.
     fn set_missing_topics(&self, meta: &MetadataState) {
-        self.health.dead_letter_topic_missing.reset();
+        self.dead_letter_topic_missing.reset();
         for subscription in meta.subscriptions.values() {
             let topic = &subscription.spec.dead_letter_topic;
             if !topic.is_empty() && !meta.topics.contains_key(topic) {
-                self.health
-                    .dead_letter_topic_missing
-                    .with_label_values(&[&subscription.name])
-                    .set(1);
+                self.dead_letter_topic_missing.with_label_values(&[&subscription.name]).set(1);
             }
         }
     }
 
     /// Returns the size of the disk and its free bytes, or zeros before they are measured.
     pub(crate) fn disk(&self) -> (u64, u64) {
-        (self.health.disk_size_bytes.get() as u64, self.health.disk_free_bytes.get() as u64)
+        (self.disk_size_bytes.get() as u64, self.disk_free_bytes.get() as u64)
     }
 
     /// Sets the free bytes and the size of the disk.
     pub fn set_disk(&self, free: u64, size: u64) {
-        self.health.disk_free_bytes.set(free as i64);
-        self.health.disk_size_bytes.set(size as i64);
+        self.disk_free_bytes.set(free as i64);
+        self.disk_size_bytes.set(size as i64);
     }
 
     /// Returns all metrics in Prometheus' text format.
     pub fn render(&self, status: &BrokerStatus) -> String {
         self.set_clocks(status);
-        self.traffic.create_series(status);
+        self.create_traffic_series(status);
         self.partitions.set(status);
         self.backlogs.set(status);
         self.groups.set(status);
@@ -552,7 +386,7 @@ mod tests {
             }
             metrics.pushed.with_label_values(&[name, "taken"]).inc();
             metrics.unfiltered.with_label_values(&[name]).inc();
-            metrics.health.dead_letter_topic_missing.with_label_values(&[name]).set(1);
+            metrics.dead_letter_topic_missing.with_label_values(&[name]).set(1);
             let g = &metrics.partitions;
             for vec in [&g.term, &g.replicas, &g.in_sync, &g.high_watermark, &g.log_bytes] {
                 vec.with_label_values(&[name, "0"]).set(1);

@@ -1,88 +1,52 @@
 //! Gauges of the partitions that this broker leads. Each scrape sets them again.
 
-use super::series::{Series, gauge, gauges};
+use super::series::table;
 use super::status::{BrokerStatus, PartitionStatus};
 use prometheus::{IntGauge, IntGaugeVec};
 use weir_core::machine::metadata::state::{Broker, Phase};
 
-pub(super) struct PartitionGauges {
-    brokers: IntGauge,
-    feature_level: IntGauge,
-    led: IntGauge,
-    leaderless: IntGauge,
-    under_replicated: IntGauge,
-    pub(super) slowed: IntGaugeVec,
-    pub(super) term: IntGaugeVec,
-    pub(super) replicas: IntGaugeVec,
-    pub(super) in_sync: IntGaugeVec,
-    pub(super) high_watermark: IntGaugeVec,
-    pub(super) log_bytes: IntGaugeVec,
-    pub(super) lag_bytes: IntGaugeVec,
-    pub(super) backlog: IntGaugeVec,
-    pub(super) backlog_bytes: IntGaugeVec,
-    pub(super) oldest_seconds: IntGaugeVec,
+table! {
+    /// Gauges of the cluster, and of each partition and backlog.
+    pub(super) struct PartitionGauges {
+        /// Brokers that have joined and are not lost
+        brokers: IntGauge = "weir_cluster_brokers",
+        /// Feature level of the cluster
+        feature_level: IntGauge = "weir_feature_level",
+        /// Partitions this broker leads
+        led: IntGauge = "weir_partitions_led",
+        /// Partitions with a replica here and no known leader, or a local leader that cannot commit
+        leaderless: IntGauge = "weir_partitions_leaderless",
+        /// Partitions led here with fewer replicas in sync than configured
+        under_replicated: IntGauge = "weir_partitions_under_replicated",
+        /// Percentage by which publishers are throttled, so that a lagging replica catches up
+        slowed: IntGaugeVec = "weir_partition_slowed_percent" ["topic", "partition"],
+        /// Raft term of the leader
+        pub(super) term: IntGaugeVec = "weir_raft_term" ["topic", "partition"],
+        /// Replicas assigned
+        pub(super) replicas: IntGaugeVec = "weir_partition_replicas" ["topic", "partition"],
+        /// Replicas that are in sync with the leader
+        pub(super) in_sync: IntGaugeVec = "weir_partition_in_sync_replicas" ["topic", "partition"],
+        /// Offset after the last committed record
+        pub(super) high_watermark: IntGaugeVec = "weir_partition_high_watermark"
+            ["topic", "partition"],
+        /// Bytes of log retained on each replica
+        pub(super) log_bytes: IntGaugeVec = "weir_partition_log_bytes" ["topic", "partition"],
+        /// Estimated lag of a replica in bytes
+        pub(super) lag_bytes: IntGaugeVec = "weir_replication_lag_bytes"
+            ["topic", "partition", "broker"],
+        /// Unacknowledged messages
+        pub(super) backlog: IntGaugeVec = "weir_subscription_backlog_messages"
+            ["subscription", "topic", "partition"],
+        /// Size of the backlog, estimated from the average size of a record
+        pub(super) backlog_bytes: IntGaugeVec = "weir_subscription_backlog_bytes"
+            ["subscription", "topic", "partition"],
+        /// Age of the oldest unacknowledged message
+        pub(super) oldest_seconds: IntGaugeVec = "weir_subscription_oldest_unacked_seconds"
+            ["subscription", "topic", "partition"],
+    }
 }
 
 impl PartitionGauges {
-    pub(super) fn new(r: &Series) -> Self {
-        let by_partition = |name, help| gauges(r, name, help, &["topic", "partition"]);
-        let by_subscription =
-            |name, help| gauges(r, name, help, &["subscription", "topic", "partition"]);
-        Self {
-            brokers: gauge(r, "weir_cluster_brokers", "Brokers that have joined and are not lost"),
-            feature_level: gauge(r, "weir_feature_level", "Feature level of the cluster"),
-            led: gauge(r, "weir_partitions_led", "Partitions this broker leads"),
-            leaderless: gauge(
-                r,
-                "weir_partitions_leaderless",
-                "Partitions with a replica here and no known leader, or a local leader that \
-                 cannot commit",
-            ),
-            under_replicated: gauge(
-                r,
-                "weir_partitions_under_replicated",
-                "Partitions led here with fewer replicas in sync than configured",
-            ),
-            slowed: by_partition(
-                "weir_partition_slowed_percent",
-                "Percentage by which publishers are throttled, so that a lagging replica \
-                 catches up",
-            ),
-            term: by_partition("weir_raft_term", "Raft term of the leader"),
-            replicas: by_partition("weir_partition_replicas", "Replicas assigned"),
-            in_sync: by_partition(
-                "weir_partition_in_sync_replicas",
-                "Replicas that are in sync with the leader",
-            ),
-            high_watermark: by_partition(
-                "weir_partition_high_watermark",
-                "Offset after the last committed record",
-            ),
-            log_bytes: by_partition(
-                "weir_partition_log_bytes",
-                "Bytes of log retained on each replica",
-            ),
-            lag_bytes: gauges(
-                r,
-                "weir_replication_lag_bytes",
-                "Estimated lag of a replica in bytes",
-                &["topic", "partition", "broker"],
-            ),
-            backlog: by_subscription(
-                "weir_subscription_backlog_messages",
-                "Unacknowledged messages",
-            ),
-            backlog_bytes: by_subscription(
-                "weir_subscription_backlog_bytes",
-                "Size of the backlog, estimated from the average size of a record",
-            ),
-            oldest_seconds: by_subscription(
-                "weir_subscription_oldest_unacked_seconds",
-                "Age of the oldest unacknowledged message",
-            ),
-        }
-    }
-
     pub(super) fn set(&self, status: &BrokerStatus) {
         for vec in [
             &self.slowed,

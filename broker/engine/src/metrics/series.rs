@@ -64,11 +64,6 @@ impl Series {
         metric
     }
 
-    fn add_labelled<C: Collector + Labelled + Clone + 'static>(&self, metric: C) -> C {
-        self.labelled.lock().push(Box::new(metric.clone()));
-        self.add(metric)
-    }
-
     /// Removes what is about topics and subscriptions that do not exist, or that brokers keep for
     /// themselves.
     pub(super) fn keep_existing(&self, meta: &MetadataState) {
@@ -83,18 +78,6 @@ impl Series {
     }
 }
 
-pub(super) fn counter(series: &Series, name: &str, help: &str) -> IntCounter {
-    series.add(IntCounter::new(name, help).expect("a valid name"))
-}
-
-pub(super) fn gauge(series: &Series, name: &str, help: &str) -> IntGauge {
-    series.add(IntGauge::new(name, help).expect("a valid name"))
-}
-
-pub(super) fn counters(series: &Series, name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
-    series.add_labelled(IntCounterVec::new(Opts::new(name, help), labels).expect("a valid name"))
-}
-
 /// Creates all series of a metric with one label: an increase is seen only in an existing series.
 pub(super) fn create_series(metric: &IntCounterVec, values: &[&str]) {
     for value in values {
@@ -102,22 +85,69 @@ pub(super) fn create_series(metric: &IntCounterVec, values: &[&str]) {
     }
 }
 
-pub(super) fn gauges(series: &Series, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
-    series.add_labelled(IntGaugeVec::new(Opts::new(name, help), labels).expect("a valid name"))
+/// A metric, or a [`table!`] of them.
+pub(super) trait Register {
+    fn register(series: &Series, name: &str, help: &str, labels: &[&str]) -> Self;
 }
 
-pub(super) fn seconds(series: &Series, name: &str, help: &str, labels: &[&str]) -> GaugeVec {
-    series.add_labelled(GaugeVec::new(Opts::new(name, help), labels).expect("a valid name"))
+macro_rules! register {
+    ($($kind:ty),*; $($labelled:ty),*) => {
+        $(impl Register for $kind {
+            fn register(series: &Series, name: &str, help: &str, _: &[&str]) -> Self {
+                series.add(Self::new(name, help).expect("a valid name"))
+            }
+        })*
+        $(impl Register for $labelled {
+            fn register(series: &Series, name: &str, help: &str, labels: &[&str]) -> Self {
+                let metric = Self::new(Opts::new(name, help), labels).expect("a valid name");
+                series.labelled.lock().push(Box::new(metric.clone()));
+                series.add(metric)
+            }
+        })*
+    };
+}
+register!(IntCounter, IntGauge; IntCounterVec, IntGaugeVec, CounterVec, GaugeVec);
+
+/// Every histogram measures a latency, from 0.1 ms to 13 s.
+impl Register for Histogram {
+    fn register(series: &Series, name: &str, help: &str, _: &[&str]) -> Self {
+        let buckets = prometheus::exponential_buckets(0.000_1, 2.0, 18).expect("right buckets");
+        let options = HistogramOpts::new(name, help).buckets(buckets);
+        series.add(Self::with_opts(options).expect("a valid name"))
+    }
 }
 
-pub(super) fn times(series: &Series, name: &str, help: &str, labels: &[&str]) -> CounterVec {
-    series.add_labelled(CounterVec::new(Opts::new(name, help), labels).expect("a valid name"))
-}
+/// Declares a struct of metrics. A row has the help text as its comment, the name, the labels, and
+/// after `with` the values whose series exist from the start. A row without a name is another
+/// table. The fields after `and` are not metrics.
+macro_rules! table {
+    (
+        $(#[doc = $doc:literal])*
+        $vis:vis struct $table:ident {$(
+            $(#[doc = $help:literal])*
+            $field_vis:vis $field:ident: $kind:ty
+            $(= $name:literal $([$($label:literal),*])? $(with $values:expr)?)?,
+        )*}
+        $(and {$($(#[doc = $other_doc:literal])* $other_vis:vis $other:ident: $ty:ty,)*})?
+    ) => {
+        $(#[doc = $doc])*
+        $vis struct $table {
+            $($(#[doc = $help])* $field_vis $field: $kind,)*
+            $($($(#[doc = $other_doc])* $other_vis $other: $ty,)*)?
+        }
 
-pub(super) fn latency(series: &Series, name: &str, help: &str) -> Histogram {
-    let buckets = prometheus::exponential_buckets(0.000_1, 2.0, 18).expect("right buckets");
-    series.add(
-        Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets))
-            .expect("a valid name"),
-    )
+        impl $crate::metrics::series::Register for $table {
+            fn register(r: &$crate::metrics::series::Series, _: &str, _: &str, _: &[&str]) -> Self {
+                $(let $field: $kind = $crate::metrics::series::Register::register(
+                    r,
+                    concat!($($name)?),
+                    concat!($($help),*).trim_start(),
+                    &[$($($($label),*)?)?],
+                );)*
+                $($($($crate::metrics::series::create_series(&$field, &$values);)?)?)*
+                Self { $($field,)* $($($other: Default::default(),)*)? }
+            }
+        }
+    };
 }
+pub(super) use table;

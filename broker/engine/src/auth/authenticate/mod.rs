@@ -321,7 +321,7 @@ impl Authenticator {
     /// Records a refusal, and returns its error, whose text depends only on the connection.
     fn refuse(&self, attempt: &Attempt<'_>, cause: Cause) -> Error {
         let Attempt { trust, origin, mechanism, principal, .. } = attempt;
-        self.engine.metrics.authentication.count(*mechanism, "failed");
+        self.engine.metrics.access.authenticated(*mechanism, "failed");
         self.engine.metrics.audit.record(Event {
             principal: principal.as_ref().map(Principal::to_string).unwrap_or_default(),
             method: mechanism.name(),

@@ -87,7 +87,7 @@ impl Authenticator {
         let login = self.logins.begin(session, identity);
         self.review(&login);
         if let Some(mechanism) = mechanism.filter(|_| !login.state.lock().is_in_grace) {
-            self.engine.metrics.authentication.count(mechanism, "ok");
+            self.engine.metrics.access.authenticated(mechanism, "ok");
             if self.engine.settings.borrow().audit_sessions {
                 self.record(&login.session, "authenticate", Outcome::Allow, "");
             }
@@ -107,7 +107,7 @@ impl Authenticator {
         };
         let was_in_grace = std::mem::replace(&mut login.state.lock().is_in_grace, is_in_grace);
         if let Some(mechanism) = identity.mechanism.filter(|_| is_in_grace && !was_in_grace) {
-            self.engine.metrics.authentication.count(mechanism, "grace");
+            self.engine.metrics.access.authenticated(mechanism, "grace");
             self.record(&login.session, "authenticate", Outcome::Allow, "grace");
         }
     }

@@ -18,12 +18,15 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use weir_core::delivery::Mode;
 use weir_core::effects::Effects;
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId, SubscriptionId};
 use weir_core::limits::Limits;
 use weir_core::machine::metadata::command::{ApplySubscription, ApplyTopic, Command, CommandKind};
 use weir_core::machine::metadata::security::{Policy, Rule, RuleAction};
-use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
+use weir_core::machine::metadata::state::{
+    Broker, MetadataState, Start, SubscriptionSpec, TopicSpec,
+};
 use weir_core::node::Node;
 use weir_core::storage::Store;
 use weir_records::{self as records, Compression, Record};
@@ -192,6 +195,13 @@ impl Engine {
         let change = ApplySubscription { name: name.clone(), spec, ..Default::default() };
         self.propose(CommandKind::ApplySubscription(change)).await.unwrap();
         SubscriptionPartition { subscription: name, ..Default::default() }
+    }
+
+    /// As [`Self::subscribe`], for a shared subscription that starts at the earliest message.
+    pub(crate) async fn subscribe_shared(&self, ack_deadline_ms: u64) -> SubscriptionPartition {
+        let (start, mode) = (Start::Earliest.into(), Mode::Shared.into());
+        let spec = SubscriptionSpec { start, mode, ack_deadline_ms, ..Default::default() };
+        self.subscribe(SubscriptionSpec { in_flight_max: 1_000, ..spec }).await
     }
 
     /// Publishes a message to the first partition of `default/t`.

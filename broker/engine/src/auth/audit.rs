@@ -4,7 +4,7 @@
 
 use crate::error::Error;
 use crate::runtime::clock;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Serialize;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -126,18 +126,14 @@ impl Default for Audit {
 }
 
 impl Audit {
-    fn log(&self) -> MutexGuard<'_, Log> {
-        self.0.lock()
-    }
-
     /// Sends all further lines to `sink`.
     pub fn redirect(&self, sink: Sink) {
-        self.log().sink = sink;
+        self.0.lock().sink = sink;
     }
 
     /// Records an event.
     pub fn record(&self, event: Event) {
-        self.log().record(event, now());
+        self.0.lock().record(event, now());
     }
 
     /// Begins an administrative act that the session is authorized for.
@@ -155,7 +151,7 @@ impl Audit {
     pub async fn write_counts(&self) {
         loop {
             clock::pause(Duration::from_secs(1)).await;
-            self.log().advance(now());
+            self.0.lock().advance(now());
         }
     }
 }
@@ -185,7 +181,7 @@ impl Act<'_> {
 
 impl Drop for Act<'_> {
     fn drop(&mut self) {
-        self.audit.log().record_as(self.event.clone(), self.is_combined, now());
+        self.audit.0.lock().record_as(self.event.clone(), self.is_combined, now());
     }
 }
 
@@ -294,9 +290,9 @@ mod tests {
     fn lines_by_second(events: impl Iterator<Item = Event>) -> Vec<Vec<Value>> {
         let (audit, (sender, lines)) = (Audit::default(), std::sync::mpsc::channel());
         audit.redirect(Box::new(move |l| sender.send(serde_json::from_str(l).unwrap()).unwrap()));
-        events.for_each(|event| audit.log().record(event, Duration::from_secs(1)));
+        events.for_each(|event| audit.0.lock().record(event, Duration::from_secs(1)));
         let second = |second| {
-            audit.log().advance(Duration::from_secs(second));
+            audit.0.lock().advance(Duration::from_secs(second));
             lines.try_iter().collect()
         };
         (1..120).map(second).collect()

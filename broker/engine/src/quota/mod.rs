@@ -21,7 +21,7 @@ use crate::memory::budget::Connection;
 use crate::metrics::Metrics;
 use crate::runtime::view::BrokerView;
 use division::{BURSTS_PER_SECOND, Division};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rules::{Claim, Claims};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -123,14 +123,14 @@ impl Quotas {
         let Some(claims) = claims else { return Ok(()) };
         let mut counted = on.counted.lock();
         let new = claims.map(|claim| claim.filter(|c| !counted.contains_key(&c.rate.id)));
-        counted.extend(self.ledger().count(&new)?.0.into_iter().flatten());
+        counted.extend(self.ledger.lock().count(&new)?.0.into_iter().flatten());
         Ok(())
     }
 
     /// Counts a new stream. Fails with [`ErrorKind::Throttled`] if it is one too many.
     pub fn count_stream(&self, session: &Session) -> Result<Counted, Error> {
         let claims = self.limits(session, rules::STREAMS, |quota| quota.streams);
-        claims.map_or(Ok(Counted::default()), |claims| self.ledger().count(&claims))
+        claims.map_or(Ok(Counted::default()), |claims| self.ledger.lock().count(&claims))
     }
 
     /// Counts a call that pulls messages, however many partitions it tries. Waits up to 5 s until
@@ -153,7 +153,7 @@ impl Quotas {
 
     /// Charges producer ids. Fails with [`ErrorKind::Throttled`] if they are allocated too fast.
     pub(crate) fn admit_producer_ids(&self, by: &Principal, count: u32) -> Result<(), Error> {
-        if by.is_internal() || self.ledger().producer_ids.try_take(by, count, self.now_ms()) {
+        if by.is_internal() || self.ledger.lock().producer_ids.try_take(by, count, self.now_ms()) {
             return Ok(());
         }
         let text = "producer ids are allocated too fast; retry later, and reuse producers";
@@ -162,12 +162,12 @@ impl Quotas {
 
     /// Replaces the demand of another broker.
     pub fn receive(&self, from: BrokerId, demands: &[Demand]) {
-        self.ledger().division.receive(from, demands, self.now_ms());
+        self.ledger.lock().division.receive(from, demands, self.now_ms());
     }
 
     /// Ends an interval, and forgets unused quotas. Returns the report for the `others` brokers.
     pub(crate) fn report(&self, others: usize) -> Vec<Demand> {
-        let mut ledger = self.ledger();
+        let mut ledger = self.ledger.lock();
         ledger.queues.retain(|_, queue| Arc::strong_count(queue) > 1);
         ledger.open.retain(|_, open| Arc::strong_count(open) > 1);
         ledger.producer_ids.forget_idle(self.now_ms());
@@ -176,14 +176,14 @@ impl Quotas {
 
     /// Records how many brokers received the last report.
     pub(crate) fn delivered(&self, receivers: usize) {
-        self.ledger().division.delivered(receivers);
+        self.ledger.lock().division.delivered(receivers);
     }
 
     /// Charges a request if it need not wait.
     pub(crate) fn try_admit(&self, charge: Charge<'_>) -> bool {
         let Some(claims) = self.claims(charge) else { return true };
         let now_ms = self.now_ms();
-        let mut ledger = self.ledger();
+        let mut ledger = self.ledger.lock();
         let is_free = claims.iter().flatten().all(|claim| ledger.is_free(claim, now_ms));
         if is_free {
             ledger.take(&claims, 0, now_ms);
@@ -201,7 +201,7 @@ impl Quotas {
     /// Charges bytes that were read, of which `prepaid` were admitted before.
     pub(crate) fn settle(&self, principal: &Principal, bytes: usize, prepaid: usize) {
         if let Some(claims) = self.claims(Charge::bytes(principal, Usage::Read(bytes))) {
-            self.ledger().take(&claims, prepaid, self.now_ms());
+            self.ledger.lock().take(&claims, prepaid, self.now_ms());
         }
     }
 
@@ -209,7 +209,7 @@ impl Quotas {
     pub(crate) fn pause_ms(&self, charge: Charge<'_>) -> u64 {
         let Some(claims) = self.claims(charge) else { return 0 };
         let now_ms = self.now_ms();
-        let mut ledger = self.ledger();
+        let mut ledger = self.ledger.lock();
         let waits = claims.iter().flatten().map(|c| ledger.division.wait_ms_min(c.rate, now_ms));
         waits.max().unwrap_or(0)
     }
@@ -219,10 +219,6 @@ impl Quotas {
         let claims = self.claims(Charge::bytes(principal, Usage::Read(0)));
         let lowest = claims.iter().flatten().flatten().map(|claim| claim.rate.limit).min();
         lowest.map_or(usize::MAX, |limit| limit.div_ceil(BURSTS_PER_SECOND) as usize)
-    }
-
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock()
     }
 
     fn now_ms(&self) -> u64 {
@@ -262,17 +258,19 @@ impl Quotas {
         // Turns are kept until the request is charged, unless it must wait for another quota.
         let mut turn = None;
         for (at, claim) in self.claims(charge).unwrap_or_default().iter().enumerate() {
-            let Some(claim) = claim.filter(|claim| !self.ledger().is_free(claim, self.now_ms()))
+            let Some(claim) =
+                claim.filter(|claim| !self.ledger.lock().is_free(claim, self.now_ms()))
             else {
                 continue;
             };
             drop(turn.take());
-            let wait_ms_min = || self.ledger().division.wait_ms_min(claim.rate, self.now_ms());
+            let wait_ms_min = || self.ledger.lock().division.wait_ms_min(claim.rate, self.now_ms());
             let is_hopeless = Instant::now() + Duration::from_millis(wait_ms_min()) > deadline;
-            if charge.is_call && (is_hopeless || self.ledger().waiting(&claim) >= WAITING_MAX) {
+            if charge.is_call && (is_hopeless || self.ledger.lock().waiting(&claim) >= WAITING_MAX)
+            {
                 return Err(exhausted(&claim, wait_ms_min()));
             }
-            let queue = self.ledger().queues.entry(claim.rate.id).or_default().clone();
+            let queue = self.ledger.lock().queues.entry(claim.rate.id).or_default().clone();
             let repaid = async {
                 let turn = queue.lock_owned().await;
                 self.until_repaid(charge, at).await;
@@ -287,7 +285,7 @@ impl Quotas {
             });
         }
         let claims = self.claims(charge).unwrap_or_default();
-        self.ledger().take(&claims, 0, self.now_ms());
+        self.ledger.lock().take(&claims, 0, self.now_ms());
         drop(turn);
         Ok(())
     }
@@ -295,7 +293,7 @@ impl Quotas {
     /// Waits until the quota at a position of the claims has no debt, or was removed.
     async fn until_repaid(&self, charge: Charge<'_>, at: usize) {
         while let Some(Claim { kind, holder, rate, .. }) = self.claims(charge).and_then(|c| c[at]) {
-            let wait_ms = self.ledger().division.wait_ms(rate, self.now_ms());
+            let wait_ms = self.ledger.lock().division.wait_ms(rate, self.now_ms());
             if wait_ms == 0 {
                 return;
             }

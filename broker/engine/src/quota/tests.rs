@@ -9,15 +9,15 @@ use crate::subscribe::response::Content;
 use crate::subscribe::{Receives, Settlement};
 use crate::testing::{Dice, simulate};
 use futures::future::{join, join_all};
-use weir_core::delivery::Mode;
 use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
-use weir_core::machine::metadata::state::{Start, SubscriptionSpec};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{Compression, Record};
 use weir_store::mem::MemStore;
 
 /// Bytes per second.
 const RATE: Option<u64> = Some(100_000);
+/// Shorter than the waits for quotas.
+const LEASE_MS: u64 = 200;
 
 /// Starts a broker with topic `default/t`, and with a quota for namespace `slow`.
 async fn start(quota: Quota) -> (Broker, watch::Sender<Arc<Settings>>) {
@@ -59,18 +59,6 @@ async fn stream(broker: &Broker, namespace: &str, count: u64) -> u64 {
 
 fn seconds(since: Instant) -> u64 {
     since.elapsed().as_secs_f64().round() as u64
-}
-
-/// A subscription whose leases are shorter than the waits for quotas.
-fn impatient() -> SubscriptionSpec {
-    let (mode, start) = (Mode::Shared.into(), Start::Earliest.into());
-    SubscriptionSpec {
-        mode,
-        start,
-        ack_deadline_ms: 200,
-        in_flight_max: 1_000,
-        ..Default::default()
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,7 +125,7 @@ async fn parallel_fetches_share_the_read_quota() {
 async fn a_throttled_consumer_loses_no_lease_and_does_not_hold_up_another() {
     let quota = Quota { read_bytes_per_second: Some(10_000), ..Default::default() };
     let (broker, _) = start(quota).await;
-    let place = broker.engine.subscribe(impatient()).await;
+    let place = broker.engine.subscribe_shared(LEASE_MS).await;
     stream(&broker, "other", 50).await;
     let consume = async |namespace: &str, count: usize| {
         let place = broker.subscriptions.permit(&of(namespace), place.clone()).unwrap();
@@ -151,12 +139,8 @@ async fn a_throttled_consumer_loses_no_lease_and_does_not_hold_up_another() {
             let Content::Messages(messages) = &response.content else { panic!("{response:?}") };
             assert!(messages.iter().all(|message| message.delivery_attempt == 1));
             received += messages.len();
-            consumer
-                .update(Update {
-                    settlements: Settlement::Ack.of(response.offsets()),
-                    ..Default::default()
-                })
-                .await;
+            let settlements = Settlement::Ack.of(response.offsets());
+            consumer.update(Update { settlements, ..Default::default() }).await;
         }
         (seconds(begun), consumer, inlet)
     };
@@ -170,7 +154,8 @@ async fn pulls_and_results_wait_with_their_leases_but_acknowledgements_do_not() 
     let quota = Quota { publish_bytes_per_second, read_bytes_per_second, ..Default::default() };
     let ((broker, _), session) = (start(quota).await, of("slow"));
     let (subscriptions, answers) = (&broker.subscriptions, broker.budget().answers(Arc::default()));
-    let place = subscriptions.permit(&session, broker.engine.subscribe(impatient()).await).unwrap();
+    let place =
+        subscriptions.permit(&session, broker.engine.subscribe_shared(LEASE_MS).await).unwrap();
     stream(&broker, "other", 1).await;
     broker.publish(&session, batch(300_000)).await.unwrap();
     let begun = Instant::now();

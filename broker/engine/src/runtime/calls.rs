@@ -1,7 +1,7 @@
 //! Open calls of a connection. At the limit of a listener, connections without calls are closed
 //! for new ones (`weir-net`).
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -23,19 +23,15 @@ impl Default for Calls {
 }
 
 impl Calls {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
-    }
-
     /// Begins a call, which ends when the returned value is dropped.
     pub fn begin(&self) -> OpenCall {
-        self.state().open += 1;
+        self.0.lock().open += 1;
         OpenCall(self.clone())
     }
 
     /// Returns the time since which no call is open; `None` while there is one.
     pub fn idle_since(&self) -> Option<Instant> {
-        let state = self.state();
+        let state = self.0.lock();
         (state.open == 0).then_some(state.idle_since)
     }
 }
@@ -46,7 +42,7 @@ pub struct OpenCall(Calls);
 
 impl Drop for OpenCall {
     fn drop(&mut self) {
-        let mut state = self.0.state();
+        let mut state = self.0.0.lock();
         state.open -= 1;
         state.idle_since = Instant::now();
     }

@@ -1,11 +1,12 @@
 //! Running tasks by key, each with the queue of its commands. An entry is removed when its task
 //! ends, also if the task panics.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 /// Running tasks with commands of type `C`.
 pub(crate) struct Tasks<K, C>(Arc<Mutex<HashMap<K, mpsc::Sender<C>>>>);
@@ -23,13 +24,9 @@ impl<K, C> Default for Tasks<K, C> {
 }
 
 impl<K: Eq + Hash, C> Tasks<K, C> {
-    fn all(&self) -> MutexGuard<'_, HashMap<K, mpsc::Sender<C>>> {
-        self.0.lock()
-    }
-
     /// Returns the queue of a task if the task is running.
     pub(crate) fn find(&self, key: K) -> Option<mpsc::Sender<C>> {
-        self.all().get(&key).filter(|commands| !commands.is_closed()).cloned()
+        self.0.lock().get(&key).filter(|commands| !commands.is_closed()).cloned()
     }
 
     /// Returns the queue of a task; starts the task if it is not running. A task that closed its
@@ -45,7 +42,7 @@ impl<K: Eq + Hash, C> Tasks<K, C> {
         C: Send + 'static,
         T: Future<Output = ()> + Send + 'static,
     {
-        let mut all = self.all();
+        let mut all = self.0.lock();
         if let Some(running) = all.get(&key).filter(|commands| !commands.is_closed()) {
             return running.clone();
         }
@@ -62,6 +59,17 @@ impl<K: Eq + Hash, C> Tasks<K, C> {
     }
 }
 
+/// Waits for the next task of a set that ends without a panic; pending while the set is empty.
+pub(crate) async fn next_ended<T: 'static>(tasks: &mut JoinSet<T>, work: &str) -> T {
+    loop {
+        match tasks.join_next().await {
+            Some(Ok(outcome)) => return outcome,
+            Some(Err(error)) => tracing::error!(%error, "{work} failed"),
+            None => std::future::pending().await,
+        }
+    }
+}
+
 /// Removes the entry of a task when it is dropped.
 struct Entry<K: Eq + Hash, C> {
     tasks: Tasks<K, C>,
@@ -70,7 +78,7 @@ struct Entry<K: Eq + Hash, C> {
 
 impl<K: Eq + Hash, C> Drop for Entry<K, C> {
     fn drop(&mut self) {
-        let mut all = self.tasks.all();
+        let mut all = self.tasks.0.lock();
         // the entry may belong to the next task with this key
         if all.get(&self.key).is_some_and(mpsc::Sender::is_closed) {
             all.remove(&self.key);
@@ -93,7 +101,7 @@ mod tests {
             assert!(tasks.find(7).is_some_and(|found| found.same_channel(&commands)));
             commands.send(last).await.unwrap();
             commands.closed().await;
-            assert!(tasks.all().is_empty(), "{last}");
+            assert!(tasks.0.lock().is_empty(), "{last}");
         }
     }
 

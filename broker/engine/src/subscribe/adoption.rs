@@ -3,6 +3,7 @@
 //! retention then work as for any subscription. A cursor stays while its group has no offset in the
 //! partition, and while the coordinator does not answer.
 
+use super::positions::partitions;
 use crate::engine::Engine;
 use crate::runtime::clock;
 use crate::runtime::driver::Leadership;
@@ -54,8 +55,7 @@ impl Engine {
         let mut all = Vec::new();
         for found in meta.subscriptions.values() {
             let Some(group) = &found.spec.group else { continue };
-            let partitions = meta.topics_of(&found.spec).flat_map(|topic| &topic.groups);
-            for partition in partitions.map(|id| RaftGroupId(*id)) {
+            for partition in partitions(&meta, found) {
                 if self.view.serves(partition) {
                     all.push(((partition, SubscriptionId(found.id)), group.name(&found.name)));
                 }

@@ -676,8 +676,6 @@ mod tests {
     use super::*;
     use crate::subscribe::{Permitted, Subscriptions};
     use crate::testing;
-    use weir_core::delivery::Mode;
-    use weir_core::machine::metadata::state::Start;
     use weir_records::{self as records, Compression, Record};
     use weir_security::Session;
 
@@ -699,15 +697,7 @@ mod tests {
     async fn subscribed(ack_deadline_ms: u64) -> (Subscriptions, Permitted) {
         let engine = testing::start().await;
         engine.create_topic(1).await;
-        let spec = SubscriptionSpec {
-            start: Start::Earliest.into(),
-            mode: Mode::Shared.into(),
-            ack_deadline_ms,
-            backoff_max_ms: 1_000,
-            in_flight_max: 1_000,
-            ..Default::default()
-        };
-        let partition = engine.subscribe(spec).await;
+        let partition = engine.subscribe_shared(ack_deadline_ms).await;
         let subscriptions = Subscriptions::new(engine);
         let permitted = subscriptions.permit(&Session::default(), partition);
         (subscriptions, permitted.unwrap())

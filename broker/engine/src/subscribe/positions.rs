@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::state::Subscription;
 use weir_core::machine::partition::cursor::Cursor;
 use weir_core::node::Node;
 
@@ -18,11 +19,9 @@ const DECIDED_WITHIN: Duration = Duration::from_secs(5);
 /// Interval between two questions to the leaders.
 const ASK_EVERY: Duration = Duration::from_millis(20);
 
-/// Partitions that a subscription reads; `None` if it was deleted.
-fn partitions(meta: &Metadata, subscription: &str) -> Option<(SubscriptionId, Vec<RaftGroupId>)> {
-    let found = meta.subscriptions.get(subscription)?;
-    let groups = meta.topics_of(&found.spec).flat_map(|topic| &topic.groups);
-    Some((SubscriptionId(found.id), groups.map(|group| RaftGroupId(*group)).collect()))
+/// Partitions that a subscription reads.
+pub(super) fn partitions(meta: &Metadata, of: &Subscription) -> Vec<RaftGroupId> {
+    meta.topics_of(&of.spec).flat_map(|topic| &topic.groups).map(|g| RaftGroupId(*g)).collect()
 }
 
 /// Reads the cursor of a subscription as applied here, with the term in which this broker leads the
@@ -66,14 +65,15 @@ impl Engine {
         let mut done = BTreeSet::new();
         loop {
             let meta = self.view.metadata();
-            let Some((id, mut open)) = partitions(&meta, subscription) else { return Ok(()) };
+            let Some(found) = meta.subscriptions.get(subscription) else { return Ok(()) };
+            let id = SubscriptionId(found.id);
+            let mut open = partitions(&meta, found);
             open.retain(|group| !done.contains(group));
             let Some(first) = open.first() else { return Ok(()) };
             if begun.elapsed() > DECIDED_WITHIN {
                 let topic = meta.topic_of(*first).map_or("a deleted topic", |t| &t.name);
                 let partition = meta.assignment(*first).map_or(0, |a| a.partition);
-                let is_adopting =
-                    meta.subscription_by_id(id).is_some_and(|s| s.spec.group.is_some());
+                let is_adopting = found.spec.group.is_some();
                 let also = if is_adopting { " and the group's coordinator answers" } else { "" };
                 let text = format!(
                     "subscription {subscription} is stored, but it starts in partition {partition} \

@@ -3,6 +3,7 @@
 
 use super::Subscriptions;
 use super::dispatcher::{Resolved, has_limits};
+use super::positions::partitions;
 use crate::auth::access::Needs;
 use crate::engine::Engine;
 use crate::runtime::clock;
@@ -29,10 +30,6 @@ const GRACE_MAX: Duration = Duration::from_secs(600);
 /// Limit of the subscriptions in one record of uses.
 const USES_MAX: usize = 1_000;
 
-fn groups(meta: &Metadata, of: &Subscription) -> Vec<RaftGroupId> {
-    meta.topics_of(&of.spec).flat_map(|topic| &topic.groups).map(|g| RaftGroupId(*g)).collect()
-}
-
 impl Subscriptions {
     /// Applies the limits of subscriptions, also while they have no consumers. Never returns.
     pub async fn supervise(self) {
@@ -57,7 +54,7 @@ impl Subscriptions {
             let Ok(meta) = view.recent_metadata() else { continue };
             let mut starts = Vec::new();
             for found in meta.subscriptions.values().filter(|s| has_limits(&s.spec)) {
-                for group in groups(&meta, found) {
+                for group in partitions(&meta, found) {
                     let subscription = SubscriptionId(found.id);
                     if view.serves(group)
                         && self.running.find((group, subscription)).is_none()
@@ -140,7 +137,7 @@ impl Expiry {
         let view = self.engine.view.clone();
         let is_due = |s: &&Subscription| s.due_ms().is_some_and(|due_ms| due_ms <= at_ms);
         for found in meta.subscriptions.values().filter(is_due) {
-            let groups = groups(meta, found);
+            let groups = partitions(meta, found);
             // nobody reports the consumers that wait for the first topic of a pattern
             let awaits_topics = groups.is_empty() && pattern::is_pattern(&found.spec.topic);
             let is_available = !awaits_topics

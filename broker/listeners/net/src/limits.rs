@@ -4,7 +4,7 @@
 //! all others have calls, the new connection is closed.
 
 use crate::handshakes::OpenHandshakes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -156,7 +156,9 @@ impl Limits {
     /// Adds the open connections to `counts`, by the fingerprint of the internal CA of their
     /// caller. The key of all others is empty.
     pub fn connections_by_authority(&self, counts: &mut BTreeMap<String, u32>) {
-        for authority in self.places().open.values().filter_map(|place| place.authority.clone()) {
+        for authority in
+            self.places.lock().open.values().filter_map(|place| place.authority.clone())
+        {
             *counts.entry(authority).or_default() += 1;
         }
     }
@@ -164,21 +166,18 @@ impl Limits {
     /// Admits no further connection, and stops the open ones a few at a time, so that their
     /// clients do not all reconnect at once. Returns when all are closed, after about 12 s at most.
     pub async fn drain(&self) {
-        self.places().is_draining = true;
-        let all: Vec<_> = self.places().open.values().map(|slot| slot.closing.clone()).collect();
+        self.places.lock().is_draining = true;
+        let all: Vec<_> =
+            self.places.lock().open.values().map(|slot| slot.closing.clone()).collect();
         for (step, some) in all.chunks((all.len() / DRAIN_STEPS).max(DRAIN_STEP_MIN)).enumerate() {
             if step > 0 {
                 tokio::time::sleep(DRAIN_STEP).await;
             }
             some.iter().for_each(|closing| closing.drained.cancel());
         }
-        while !self.places().open.is_empty() {
+        while !self.places.lock().open.is_empty() {
             tokio::time::sleep(DRAIN_STEP / 20).await;
         }
-    }
-
-    fn places(&self) -> MutexGuard<'_, Places> {
-        self.places.lock()
     }
 
     /// Runs cryptography in turns with other tasks, so that a burst of new clients does not delay
@@ -203,14 +202,14 @@ impl Limits {
         address: Option<IpAddr>,
         AddressLimits { connections_per_second: rate, share_percent }: AddressLimits,
     ) -> Option<ConnectionPermit> {
-        if address.is_some_and(|from| self.places().exceeds_rate(from, rate, Instant::now())) {
+        if address.is_some_and(|from| self.places.lock().exceeds_rate(from, rate, Instant::now())) {
             self.metrics.rejected.with_label_values(&["CONNECTION_RATE"]).inc();
             return None;
         }
         let share = (self.max.saturating_mul(share_percent as usize) / 100).max(1);
         loop {
             let closing = {
-                let mut places = self.places();
+                let mut places = self.places.lock();
                 if places.is_draining {
                     return None;
                 }
@@ -272,7 +271,7 @@ impl ConnectionPermit {
 
     /// Records the end of the handshake.
     pub(crate) fn establish(&self, authority: String) {
-        if let Some(place) = self.limits.places().open.get_mut(&self.number) {
+        if let Some(place) = self.limits.places.lock().open.get_mut(&self.number) {
             place.authority = Some(authority);
         }
     }
@@ -280,7 +279,7 @@ impl ConnectionPermit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut places = self.limits.places();
+        let mut places = self.limits.places.lock();
         places.open.remove(&self.number);
         if let Some(address) = self.address
             && let Some(count @ 2..) = places.each.remove(&address)
@@ -337,7 +336,7 @@ mod tests {
         silent.closes(2).await;
         assert!(silent.connect(3).await);
         silent.closes(0).await;
-        assert_eq!(silent.limits.places().open.len(), 4);
+        assert_eq!(silent.limits.places.lock().open.len(), 4);
     }
 
     #[tokio::test]
@@ -391,6 +390,6 @@ mod tests {
             open.push((permit.calls.begin(), permit));
         }
         drop(open);
-        assert!(limits.places().each.is_empty());
+        assert!(limits.places.lock().each.is_empty());
     }
 }

@@ -7,6 +7,7 @@ use super::read_ahead::ReadAhead;
 use super::results::Results;
 use super::scope::Scope;
 use crate::error::Error;
+use crate::runtime::tasks::next_ended;
 use crate::runtime::view::PartitionReader;
 use crate::subscribe::dead_letter::{self, DeadLetter, Source};
 use crate::subscribe::response::owned;
@@ -68,16 +69,9 @@ impl DeadLetters {
 
     /// Waits for the next finished move; pending if none is running.
     pub(super) async fn next(&mut self) -> Moved {
-        loop {
-            match self.moving.join_next().await {
-                Some(Ok(moved)) => {
-                    self.offsets.remove(&moved.0.offset);
-                    return moved;
-                }
-                Some(Err(error)) => tracing::error!(%error, "moving a dead letter failed"),
-                None => std::future::pending().await,
-            }
-        }
+        let moved = next_ended(&mut self.moving, "moving a dead letter").await;
+        self.offsets.remove(&moved.0.offset);
+        moved
     }
 
     /// Starts the backoff. Moves that fail during it do not prolong it.

@@ -8,10 +8,11 @@ use crate::error::{Error, ErrorKind};
 use crate::memory::Reservation;
 use crate::publish::forward::{self, Limit, Origin, Published, Reason};
 use crate::quota::{Charge, Usage};
+use crate::runtime::tasks::next_ended;
 use crate::subscribe::dead_letter;
 use std::collections::BTreeSet;
 use tokio::sync::oneshot;
-use tokio::task::{JoinError, JoinSet};
+use tokio::task::JoinSet;
 use weir_core::delivery::{Delivery, DeliveryStatus, WAIT_MS_MAX};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::Compression;
@@ -105,11 +106,8 @@ impl Results {
     }
 
     /// Waits for the next published or refused result; pending if there is none.
-    pub(super) async fn next(&mut self) -> Result<ResultPublished, JoinError> {
-        match self.publishing.join_next().await {
-            Some(done) => done,
-            None => std::future::pending().await,
-        }
+    pub(super) async fn next(&mut self) -> ResultPublished {
+        next_ended(&mut self.publishing, "publishing a result").await
     }
 
     /// Acknowledges a message whose result is published.
@@ -118,9 +116,9 @@ impl Results {
         scope: &Scope,
         delivery: &mut Delivery,
         acks: &mut AckWriter,
-        done: Result<ResultPublished, JoinError>,
+        done: ResultPublished,
     ) {
-        let Ok(ResultPublished { offset, published, reply }) = done else { return };
+        let ResultPublished { offset, published, reply } = done;
         self.offsets.remove(&offset);
         match published {
             Ok(at) => {

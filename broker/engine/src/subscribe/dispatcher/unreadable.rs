@@ -10,6 +10,7 @@ use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::memory::Reservation;
 use crate::memory::budget::Budget;
+use crate::runtime::tasks::next_ended;
 use crate::runtime::view::PartitionReader;
 use crate::subscribe::dead_letter::{self, Source};
 use crate::subscribe::response::PassedOver;
@@ -174,13 +175,7 @@ impl Unreadable {
 
     /// Waits for the next finished move; pending if none is running.
     pub(super) async fn next(&mut self) -> Moved {
-        loop {
-            match self.moving.join_next().await {
-                Some(Ok(moved)) => return moved,
-                Some(Err(error)) => tracing::error!(%error, "moving an undecodable batch failed"),
-                None => std::future::pending().await,
-            }
-        }
+        next_ended(&mut self.moving, "moving an undecodable batch").await
     }
 
     /// Acknowledges a batch that was moved; a failed move is retried later.

@@ -4,7 +4,7 @@
 use super::Filter;
 use crate::error::Error;
 use crate::runtime::blocking::run_blocking;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
@@ -21,34 +21,26 @@ pub struct Filters {
 }
 
 impl Filters {
-    fn in_use(&self) -> MutexGuard<'_, ByText> {
-        self.in_use.lock()
-    }
-
     fn find(&self, text: &str) -> Option<Arc<Filter>> {
-        self.in_use().get(text)?.upgrade()
-    }
-
-    fn reviewed(&self) -> MutexGuard<'_, HashMap<String, Option<String>>> {
-        self.reviewed.lock()
+        self.in_use.lock().get(text)?.upgrade()
     }
 
     /// Finds the mistakes of the stored filters, and forgets those of all others.
     pub(crate) async fn review(&self, stored: HashSet<&str>) {
-        self.reviewed().retain(|text, _| stored.contains(text.as_str()));
+        self.reviewed.lock().retain(|text, _| stored.contains(text.as_str()));
         for text in stored {
-            if self.reviewed().contains_key(text) {
+            if self.reviewed.lock().contains_key(text) {
                 continue;
             }
             let filter = self.get(text).await.ok().flatten();
             let mistake = filter.and_then(|filter| filter.mistake().map(str::to_owned));
-            self.reviewed().insert(text.to_owned(), mistake);
+            self.reviewed.lock().insert(text.to_owned(), mistake);
         }
     }
 
     /// Returns the [mistake](Filter::mistake) that [`Self::review`] has found in a stored filter.
     pub(crate) fn stored_mistake(&self, text: &str) -> Option<String> {
-        self.reviewed().get(text)?.clone()
+        self.reviewed.lock().get(text)?.clone()
     }
 
     /// Returns the filter with this text; compiles it unless it is in use. See [`Filter::compile`]
@@ -69,7 +61,7 @@ impl Filters {
         let compile = move || -> Result<_, Error> {
             let _turn = turn; // until the end, also if the caller has left
             let Some(filter) = Filter::compile(&text)?.map(Arc::new) else { return Ok(None) };
-            let mut in_use = filters.in_use();
+            let mut in_use = filters.in_use.lock();
             in_use.retain(|_, filter| filter.strong_count() > 0);
             in_use.insert(text, Arc::downgrade(&filter));
             Ok(Some(filter))
@@ -95,7 +87,11 @@ mod tests {
         drop(all);
         assert!(filters.find("key == 'a'").is_none());
         let other = filters.get("key == 'b'").await.unwrap();
-        assert_eq!((filters.in_use().len(), other.is_some()), (1, true), "unused ones are removed");
+        assert_eq!(
+            (filters.in_use.lock().len(), other.is_some()),
+            (1, true),
+            "unused ones are removed"
+        );
         assert!(filters.get(" ").await.unwrap().is_none());
         assert!(filters.get("key = 'a'").await.is_err());
     }

@@ -1,7 +1,6 @@
 //! Changes of a subscription while it is delivered, in simulated time.
 
 use super::leases::{attempts, received};
-use super::limits::{run, sleep};
 use super::*;
 use crate::subscribe::response::Content;
 use weir_core::machine::metadata::state::BacklogQuota;
@@ -52,10 +51,7 @@ fn a_new_filter_applies_to_a_stream_of_whole_batches_and_to_messages_that_were_r
     run(&Arc::default(), 1, async |rig| {
         rig.subscribe("s", |s| s.mode = Mode::Exclusive.into()).await;
         rig.publish(3, keyed).await.unwrap();
-        let answers = rig.engine.budget.answers(Default::default());
-        let place = rig.place("s");
-        let (consumer, mut inlet) =
-            rig.subscriptions.attach(&place, "c", Receives::Batches, &answers).await.unwrap();
+        let (consumer, mut inlet) = rig.open("c", Receives::Batches).await.unwrap();
         consumer.update(Update { credit: 3, ..Default::default() }).await;
         let first = inlet.recv().await.unwrap().unwrap().response.content;
         assert!(matches!(first, Content::Batches { .. }));

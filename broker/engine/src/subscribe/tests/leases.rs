@@ -1,6 +1,6 @@
 //! Exact leases, their durations and flow control, in simulated time.
 
-use super::limits::{Rig, header, run, sleep};
+use super::limits::{Rig, header};
 use super::*;
 use crate::subscribe::outlet::Inlet;
 use crate::subscribe::response::{Content, Message};
@@ -20,13 +20,18 @@ impl Rig {
         outcomes.into_iter().map(|outcome| outcome.map_err(|error| error.kind)).collect()
     }
 
-    pub(super) async fn attach(&self, messages: u64, lease: Option<Lease>) -> (Consumer, Inlet) {
+    pub(super) async fn open(
+        &self,
+        name: &str,
+        receives: Receives,
+    ) -> Result<(Consumer, Inlet), ErrorKind> {
         let answers = self.engine.budget.answers(Default::default());
-        let stream = self
-            .subscriptions
-            .attach(&self.place("s"), "c", Receives::Messages, &answers)
-            .await
-            .unwrap();
+        let attached = self.subscriptions.attach(&self.place("s"), name, receives, &answers).await;
+        attached.map_err(|error| error.kind)
+    }
+
+    pub(super) async fn attach(&self, messages: u64, lease: Option<Lease>) -> (Consumer, Inlet) {
+        let stream = self.open("c", Receives::Messages).await.unwrap();
         let outstanding = Some(Outstanding { messages, bytes: 0 });
         stream.0.update(Update { outstanding, lease, ..Default::default() }).await;
         stream

@@ -14,68 +14,52 @@ use super::{Receives, Settlement, Subscriptions};
 use crate::error::ErrorKind;
 use crate::publish::forward::{self, Limit};
 use crate::testing::{self, Dice};
+use limits::{run, sleep};
 use std::sync::Arc;
 use std::time::Duration;
 use weir_core::delivery::Mode;
 use weir_core::machine::metadata::security::RuleAction;
-use weir_core::machine::metadata::state::Start;
 use weir_core::machine::metadata::state::SubscriptionSpec;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{self as records, Compression, Record};
 use weir_security::Session;
 use weir_store::mem::MemStore;
 
-/// A consumer whose lease had expired once took the message from the next one.
-#[tokio::test(start_paused = true)]
-async fn a_stream_returns_only_messages_that_it_still_holds() {
-    let engine = testing::simulate(Arc::new(MemStore::default()), false, 1, Dice(1)).await;
-    engine.create_topic(1).await;
-    let (start, mode) = (Start::Earliest.into(), Mode::Shared.into());
-    let spec = SubscriptionSpec { start, mode, ack_deadline_ms: 1_000, ..Default::default() };
-    let partition = engine.subscribe(spec).await;
-    engine.publish_value("x").await;
-    let answers = engine.budget.answers(Default::default());
-    let subscriptions = Subscriptions::new(engine);
-    let place = subscriptions.permit(&Session::default(), partition).unwrap();
-    let attach = |name| subscriptions.attach(&place, name, Receives::Messages, &answers);
-    let credit = || Update { credit: 1, ..Default::default() };
-    let (late, mut to_late) = attach("late").await.unwrap();
-    late.update(credit()).await;
-    assert!(to_late.recv().await.is_some());
-    let (next, mut to_next) = attach("next").await.unwrap();
-    next.update(credit()).await;
-    assert!(to_next.recv().await.is_some(), "the lease has expired");
-    let settlements = Settlement::Nack { delay_ms: Some(0) }.of([OffsetRange::one(0)]);
-    late.update(Update { settlements, ..credit() }).await;
-    let again = tokio::time::timeout(Duration::from_millis(500), to_late.recv()).await;
-    assert!(again.is_err(), "the next consumer has the message");
+fn credit() -> Update {
+    Update { credit: 1, ..Default::default() }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_start_must_be_confirmed_however_long_a_lost_consumer_takes_to_return() {
-    let engine = testing::simulate(Arc::new(MemStore::default()), false, 1, Dice(1)).await;
-    engine.create_topic(1).await;
-    let (start, mode) = (Start::Earliest.into(), Mode::Shared.into());
-    let spec = SubscriptionSpec {
-        start,
-        mode,
-        ack_deadline_ms: 1_000,
-        deliveries_max: 1,
-        ..Default::default()
-    };
-    let partition = engine.subscribe(spec).await;
-    engine.publish_value("x").await;
-    let answers = engine.budget.answers(Default::default());
-    let subscriptions = Subscriptions::new(engine);
-    let place = subscriptions.permit(&Session::default(), partition).unwrap();
-    for expected in [false, true] {
-        let (consumer, mut inlet) =
-            subscriptions.attach(&place, "c", Receives::Messages, &answers).await.unwrap();
-        consumer.update(Update { credit: 1, reports_starts: true, ..Default::default() }).await;
-        assert_eq!(inlet.recv().await.unwrap().unwrap().response.confirm_starts, expected);
-        consumer.detach().await;
-        tokio::time::sleep(Duration::from_secs(60)).await;
-    }
+#[test]
+fn a_stream_returns_only_messages_that_it_still_holds() {
+    run(&Arc::default(), 1, async |rig| {
+        rig.subscribe("s", |spec| spec.ack_deadline_ms = 1_000).await;
+        rig.engine.publish_value("x").await;
+        let (late, mut to_late) = rig.open("late", Receives::Messages).await.unwrap();
+        late.update(credit()).await;
+        assert!(to_late.recv().await.is_some());
+        let (next, mut to_next) = rig.open("next", Receives::Messages).await.unwrap();
+        next.update(credit()).await;
+        assert!(to_next.recv().await.is_some(), "the lease has expired");
+        let settlements = Settlement::Nack { delay_ms: Some(0) }.of([OffsetRange::one(0)]);
+        late.update(Update { settlements, ..credit() }).await;
+        let again = tokio::time::timeout(Duration::from_millis(500), to_late.recv()).await;
+        assert!(again.is_err(), "the next consumer has the message");
+    });
+}
+
+#[test]
+fn a_start_must_be_confirmed_however_long_a_lost_consumer_takes_to_return() {
+    run(&Arc::default(), 1, async |rig| {
+        rig.subscribe("s", |s| (s.ack_deadline_ms, s.deliveries_max) = (1_000, 1)).await;
+        rig.engine.publish_value("x").await;
+        for expected in [false, true] {
+            let (consumer, mut inlet) = rig.open("c", Receives::Messages).await.unwrap();
+            consumer.update(Update { reports_starts: true, ..credit() }).await;
+            assert_eq!(inlet.recv().await.unwrap().unwrap().response.confirm_starts, expected);
+            consumer.detach().await;
+            sleep(60_000).await;
+        }
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,9 +67,7 @@ async fn the_permission_to_consume_permits_neither_to_seek_nor_to_publish() {
     let engine = testing::start_enforcing().await;
     engine.grant(&[(RuleAction::Consume, "#")]).await;
     engine.create_topic(1).await;
-    let (start, mode) = (Start::Earliest.into(), Mode::Shared.into());
-    let spec = SubscriptionSpec { start, mode, ack_deadline_ms: 600_000, ..Default::default() };
-    let partition = engine.subscribe(spec).await;
+    let partition = engine.subscribe_shared(600_000).await;
     let header = |name| (format!("{PREFIX}{name}"), Some("default/other".into()));
     let headers = vec![header("topic"), header("subscription")];
     let dead_letters = vec![Record { headers, ..Default::default() }];
@@ -96,7 +78,7 @@ async fn the_permission_to_consume_permits_neither_to_seek_nor_to_publish() {
     let place = subscriptions.permit(session, partition.clone()).unwrap();
     let (consumer, mut inlet) =
         subscriptions.attach(&place, "c", Receives::Messages, &answers).await.unwrap();
-    consumer.update(Update { credit: 1, ..Default::default() }).await;
+    consumer.update(credit()).await;
     let _delivered = inlet.recv().await.unwrap();
     let result = ToPublish::Result { to: "default/t".into(), records: dead_letters };
     for what in [result, ToPublish::GiveBack] {
@@ -108,29 +90,23 @@ async fn the_permission_to_consume_permits_neither_to_seek_nor_to_publish() {
 }
 
 /// A former filter would acknowledge messages that the current one selects.
-#[tokio::test(start_paused = true)]
-async fn no_consumer_attaches_while_the_metadata_is_outdated() {
-    let engine = testing::simulate(Arc::new(MemStore::default()), false, 1, Dice(1)).await;
-    engine.create_topic(1).await;
-    let partition = engine.subscribe(SubscriptionSpec::default()).await;
-    let subscriptions = Subscriptions::new(engine.clone());
-    let place = subscriptions.permit(&Session::default(), partition).unwrap();
-    let answers = engine.budget.answers(Default::default());
-    for (is_outdated, refusal) in [(true, Some(ErrorKind::NotReady)), (false, None)] {
-        engine.view.set_metadata(engine.view.metadata(), is_outdated, !is_outdated);
-        let attached = subscriptions.attach(&place, "c", Receives::Messages, &answers).await;
-        assert_eq!(attached.err().map(|error| error.kind), refusal);
-    }
+#[test]
+fn no_consumer_attaches_while_the_metadata_is_outdated() {
+    run(&Arc::default(), 1, async |rig| {
+        rig.subscribe("s", |_| ()).await;
+        for (is_outdated, refusal) in [(true, Some(ErrorKind::NotReady)), (false, None)] {
+            rig.engine.view.set_metadata(rig.engine.view.metadata(), is_outdated, !is_outdated);
+            assert_eq!(rig.open("c", Receives::Messages).await.err(), refusal);
+        }
+    });
 }
 
-/// The stream once ended first, so a failover could undo what `Subscriber::close` had waited for.
+/// Otherwise a failover could undo what `Subscriber::close` has waited for.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_closed_stream_ends_only_when_its_acknowledgements_are_in_the_log() {
     let engine = testing::start().await;
     engine.create_topic(1).await;
-    let (start, mode) = (Start::Earliest.into(), Mode::Shared.into());
-    let spec = SubscriptionSpec { start, mode, ack_deadline_ms: 600_000, ..Default::default() };
-    let partition = engine.subscribe(spec).await;
+    let partition = engine.subscribe_shared(600_000).await;
     let answers = engine.budget.answers(Default::default());
     let subscriptions = Subscriptions::new(engine.clone());
     let place = subscriptions.permit(&Session::default(), partition).unwrap();
@@ -139,7 +115,7 @@ async fn a_closed_stream_ends_only_when_its_acknowledgements_are_in_the_log() {
             subscriptions.attach(&place, "c", Receives::Messages, &answers).await.unwrap();
         for _ in 0..2 {
             engine.publish_value("x").await;
-            consumer.update(Update { credit: 1, ..Default::default() }).await;
+            consumer.update(credit()).await;
             inlet.recv().await.unwrap().unwrap();
         }
         // the second acknowledgement may have to wait for the write of the first

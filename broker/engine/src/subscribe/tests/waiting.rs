@@ -1,7 +1,6 @@
 //! Messages that wait for their redelivery, in simulated time.
 
 use super::leases::attempts;
-use super::limits::{run, sleep};
 use super::*;
 
 const IN_A_MINUTE: Settlement = Settlement::Nack { delay_ms: Some(60_000) };

@@ -2,6 +2,7 @@
 //! changed. Keys and certificates are written with a precondition instead.
 
 use crate::context::MANAGER;
+use crate::watched::Namespaced;
 use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::Serialize;
@@ -10,27 +11,19 @@ use serde_json::{Value, json};
 use std::fmt::Debug;
 
 /// Applies an object in its namespace.
-pub async fn apply<K>(client: &Client, object: &K) -> Result<K, kube::Error>
-where
-    K: Resource<DynamicType = (), Scope = kube::core::NamespaceResourceScope>,
-    K: Clone + Debug + Serialize + DeserializeOwned,
-{
-    let api: Api<K> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
+pub async fn apply<K: Namespaced>(client: &Client, object: &K) -> Result<K, kube::Error> {
+    let api = object.api(client);
     api.patch(&object.name_any(), &PatchParams::apply(MANAGER).force(), &Patch::Apply(object)).await
 }
 
 /// Creates a Secret or a ConfigMap, or replaces the data of the one that was `found`. It fails with
 /// a conflict if that read is outdated, and makes no request if nothing differs.
-pub async fn replace_data<K>(
+pub async fn replace_data<K: Namespaced>(
     client: &Client,
     found: Option<&K>,
     wanted: &K,
-) -> Result<(), kube::Error>
-where
-    K: Resource<DynamicType = (), Scope = kube::core::NamespaceResourceScope>,
-    K: Clone + Debug + Serialize + DeserializeOwned,
-{
-    let api: Api<K> = Api::namespaced(client.clone(), &wanted.namespace().unwrap_or_default());
+) -> Result<(), kube::Error> {
+    let api = wanted.api(client);
     let field_manager = Some(MANAGER.to_owned());
     let Some(found) = found else {
         return api.create(&PostParams { field_manager, dry_run: false }, wanted).await.map(drop);
@@ -68,21 +61,16 @@ pub async fn delete_owned<K: Resource + Clone + Debug + DeserializeOwned>(
 }
 
 /// Applies a status if it differs from the current one.
-pub async fn status<K, S>(
+pub async fn status<K: Namespaced, S: Serialize + PartialEq>(
     client: &Client,
     object: &K,
     before: Option<&S>,
     after: &S,
-) -> Result<(), kube::Error>
-where
-    K: Resource<DynamicType = (), Scope = kube::core::NamespaceResourceScope>,
-    K: Clone + Debug + DeserializeOwned,
-    S: Serialize + PartialEq,
-{
+) -> Result<(), kube::Error> {
     if before == Some(after) {
         return Ok(());
     }
-    let api: Api<K> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
+    let api = object.api(client);
     let patch = json!({"apiVersion": K::api_version(&()), "kind": K::kind(&()),
         "status": after});
     api.patch_status(

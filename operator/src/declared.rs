@@ -13,16 +13,14 @@ use crate::locate::{
     locate, locate_to_delete,
 };
 use crate::reason::Reason;
+use crate::watched::Namespaced;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
-use kube::core::NamespaceResourceScope;
+use kube::ResourceExt as _;
 use kube::core::object::HasStatus;
 use kube::runtime::controller::Action;
 use kube::runtime::finalizer::{self, Event, finalizer};
-use kube::{Api, Resource, ResourceExt as _};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
@@ -43,17 +41,7 @@ const BUSY: Duration = Duration::from_secs(2);
 pub type Applied = Result<tonic::Response<v1::ApplyResponse>, tonic::Status>;
 
 /// A kind of resource whose objects exist in the brokers. `Self::Status` is the type of its status.
-pub trait Declared:
-    Resource<DynamicType = (), Scope = NamespaceResourceScope>
-    + HasStatus<Status: DeclaredStatus>
-    + Clone
-    + Debug
-    + Serialize
-    + DeserializeOwned
-    + Send
-    + Sync
-    + 'static
-{
+pub trait Declared: Namespaced + HasStatus<Status: DeclaredStatus> {
     /// Spec in the form of the brokers' API, with all defaults, so that it can be compared.
     type Spec: Clone + PartialEq + Send + Sync;
 
@@ -274,8 +262,7 @@ async fn reconcile_once<K: Declared>(
     context: Arc<Context>,
 ) -> Result<Action, ReconcileError> {
     context.wait_for_clusters().await;
-    let api: Api<K> =
-        Api::namespaced(context.client.clone(), &object.namespace().unwrap_or_default());
+    let api = object.api(&context.client);
     let retains = object.deletion_policy() == DeletionPolicy::Retain;
     let has_finalizer = object.finalizers().iter().any(|f| f == K::FINALIZER);
     if retains && object.meta().deletion_timestamp.is_none() && !has_finalizer {

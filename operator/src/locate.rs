@@ -4,9 +4,8 @@ use crate::cluster::names::Names;
 use crate::context::Context;
 pub use crate::reason::Blocked;
 use crate::reason::Reason;
-use kube::{Api, Resource, ResourceExt as _};
-use serde::de::DeserializeOwned;
-use std::fmt::Debug;
+use crate::watched::Namespaced;
+use kube::ResourceExt as _;
 use std::sync::Arc;
 use weir_crds::{ClusterRef, StreamCluster};
 
@@ -50,20 +49,13 @@ pub fn deletion_blocked(why: &str) -> String {
 
 /// Checks that the resource with `uid`, which has declared the object `name`, no longer exists.
 /// Two resources of a namespace can name the same object, and the first one keeps it.
-pub async fn check_owner_is_deleted<K>(
+pub async fn check_owner_is_deleted<K: Namespaced>(
     context: &Context,
     object: &K,
     uid: &str,
     name: &str,
-) -> Result<(), Blocked>
-where
-    K: Resource<DynamicType = (), Scope = kube::core::NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned,
-{
-    let api: Api<K> =
-        Api::namespaced(context.client.clone(), &object.namespace().unwrap_or_default());
+) -> Result<(), Blocked> {
+    let api = object.api(&context.client);
     let all = api.list_metadata(&Default::default()).await;
     let all = all.map_err(|e| Blocked { reason: Reason::Outdated, message: e.to_string() })?;
     let mut others = all.iter().filter(|other| other.metadata.name != object.meta().name);
@@ -79,16 +71,9 @@ where
 /// Checks that a resource has not changed since it was read from the cache, which may be stale.
 /// Otherwise the operator could create a topic again that was deleted in the meantime, and nothing
 /// would ever delete it, or it could replace a newer spec by an older one.
-pub async fn check_current<K>(context: &Context, object: &K) -> Result<(), Blocked>
-where
-    K: Resource<DynamicType = (), Scope = kube::core::NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned,
-{
+pub async fn check_current<K: Namespaced>(context: &Context, object: &K) -> Result<(), Blocked> {
     let outdated = |message: String| Blocked { reason: Reason::Outdated, message };
-    let api: Api<K> =
-        Api::namespaced(context.client.clone(), &object.namespace().unwrap_or_default());
+    let api = object.api(&context.client);
     let now =
         api.get_metadata_opt(&object.name_any()).await.map_err(|e| outdated(e.to_string()))?;
     let is = |m: &kube::core::ObjectMeta| {

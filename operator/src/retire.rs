@@ -60,7 +60,7 @@ async fn remove_finalizer<K: Declared>(
             object.finalizers().iter().filter(|f| *f != K::FINALIZER).collect();
         let version = object.resource_version();
         let patch = json!({"metadata": {"finalizers": rest, "resourceVersion": version}});
-        let api: Api<K> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
+        let api = object.api(client);
         api.patch(&object.name_any(), &PatchParams::default(), &Patch::Merge(patch)).await?;
         count += 1;
     }

@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::declared::{Declared, DeclaredStatus as _};
 use crate::health::{Counted, Health, by_ready};
 use crate::waiting::Begun;
-use crate::watched::Watchable;
+use crate::watched::Namespaced;
 use crate::{cluster, declared, upkeep};
 use axum::Router;
 use axum::http::StatusCode;
@@ -105,7 +105,7 @@ async fn drive<K, E, R>(
     triggers: Vec<Trigger<K>>,
     config: Config,
 ) where
-    K: Watchable,
+    K: Namespaced,
     E: std::error::Error + Send + 'static,
     R: Future<Output = Result<Action, E>> + Send + 'static,
 {
@@ -129,7 +129,7 @@ async fn drive<K, E, R>(
 }
 
 /// Returns the StreamClusters whose objects of a kind change.
-fn owners_of<K: Watchable>(context: &Context, ours: &watcher::Config) -> Trigger<StreamCluster> {
+fn owners_of<K: Namespaced>(context: &Context, ours: &watcher::Config) -> Trigger<StreamCluster> {
     let owners = |child: PartialObjectMeta<K>| {
         let namespace = child.metadata.namespace.as_deref();
         let owners = child.owner_references().iter();
@@ -140,7 +140,7 @@ fn owners_of<K: Watchable>(context: &Context, ours: &watcher::Config) -> Trigger
 }
 
 /// Returns all resources of a store after each of these changes.
-fn all_on<K: Watchable>(
+fn all_on<K: Namespaced>(
     store: &Store<K>,
     changes: impl Stream<Item = ()> + Send + 'static,
 ) -> Trigger<K> {

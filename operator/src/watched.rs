@@ -9,26 +9,33 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::watcher::{self, Config, Error, Event};
 use kube::runtime::{WatchStreamExt as _, reflector};
 use kube::{Api, Client, Resource};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Debug;
 
 /// A kind whose objects are in namespaces.
-pub trait Watchable:
+pub trait Namespaced:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone
     + Debug
+    + Serialize
     + DeserializeOwned
     + Send
     + Sync
     + 'static
 {
+    /// Returns the API of this kind in the object's namespace.
+    fn api(&self, client: &Client) -> Api<Self> {
+        Api::namespaced(client.clone(), self.meta().namespace.as_deref().unwrap_or_default())
+    }
 }
 
-impl<K> Watchable for K where
+impl<K> Namespaced for K where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
         + Clone
         + Debug
+        + Serialize
         + DeserializeOwned
         + Send
         + Sync
@@ -64,7 +71,7 @@ impl Namespaces {
     }
 
     /// Lists the objects of a kind.
-    pub async fn list<K: Watchable>(&self, client: &Client) -> Result<Vec<K>, kube::Error> {
+    pub async fn list<K: Namespaced>(&self, client: &Client) -> Result<Vec<K>, kube::Error> {
         let mut all = Vec::new();
         for scope in self.scopes() {
             match api::<K>(client, &scope).list(&Default::default()).await {
@@ -79,7 +86,7 @@ impl Namespaces {
     }
 
     /// Watches a kind. Each watch is repeated after a failure, without delaying the others.
-    pub fn events<K: Watchable>(
+    pub fn events<K: Namespaced>(
         &self,
         client: &Client,
         config: &Config,
@@ -94,7 +101,11 @@ impl Namespaces {
     }
 
     /// Returns the objects that are listed, changed or deleted.
-    pub fn touched<K: Watchable>(&self, client: &Client, config: &Config) -> BoxStream<'static, K> {
+    pub fn touched<K: Namespaced>(
+        &self,
+        client: &Client,
+        config: &Config,
+    ) -> BoxStream<'static, K> {
         let object = |(_, event): (Scope, Event<K>)| match event {
             Event::Apply(object) | Event::InitApply(object) | Event::Delete(object) => Some(object),
             Event::Init | Event::InitDone => None,
@@ -104,7 +115,7 @@ impl Namespaces {
 
     /// Returns a cache of all objects of a kind, and those that are listed or changed. The cache
     /// follows while that stream is polled, and is ready once every namespace was listed.
-    pub fn cached<K: Watchable>(
+    pub fn cached<K: Namespaced>(
         &self,
         client: &Client,
     ) -> (Store<K>, BoxStream<'static, ObjectRef<K>>) {
@@ -124,7 +135,7 @@ impl Namespaces {
     }
 }
 
-fn api<K: Watchable>(client: &Client, scope: &Scope) -> Api<K> {
+fn api<K: Namespaced>(client: &Client, scope: &Scope) -> Api<K> {
     match scope {
         Some(namespace) => Api::namespaced(client.clone(), namespace),
         None => Api::all(client.clone()),
@@ -138,7 +149,7 @@ fn is_withdrawn(scope: &Scope, error: &kube::Error) -> bool {
 }
 
 /// Logs a failure. A namespace without rights counts as empty.
-fn event_of<K: Watchable>(scope: &Scope, result: watcher::Result<Event<K>>) -> Option<Event<K>> {
+fn event_of<K: Namespaced>(scope: &Scope, result: watcher::Result<Event<K>>) -> Option<Event<K>> {
     let error = match result {
         Ok(event) => return Some(event),
         Err(error) => error,
@@ -150,7 +161,7 @@ fn event_of<K: Watchable>(scope: &Scope, result: watcher::Result<Event<K>>) -> O
 }
 
 /// One store for several watches. kube's own would replace everything by the list of one.
-struct Cache<K: Watchable> {
+struct Cache<K: Namespaced> {
     store: Store<K>,
     writer: Writer<K>,
     /// Watches that have never completed a list.
@@ -159,7 +170,7 @@ struct Cache<K: Watchable> {
     listed: HashMap<Scope, HashSet<ObjectRef<K>>>,
 }
 
-impl<K: Watchable> Cache<K> {
+impl<K: Namespaced> Cache<K> {
     fn new(scopes: Vec<Scope>) -> Self {
         let (store, writer) = reflector::store();
         Self { store, writer, unlisted: scopes, listed: HashMap::new() }

@@ -79,6 +79,11 @@ impl Client {
         }
     }
 
+    /// As [`Self::channel`], within a call that is retried.
+    pub(crate) fn call_channel(&self, address: &str) -> Result<Transport, tonic::Status> {
+        self.channel(address).map_err(|error| tonic::Status::internal(error.to_string()))
+    }
+
     /// Returns the id of the broker with an address, and a transport that works.
     fn detour_to(&self, address: &str) -> Option<(u64, Transport)> {
         let broker = self.cluster().broker_at(address)?;

@@ -172,8 +172,7 @@ pub(crate) async fn offsets_of(
 ) -> Result<v1::ListOffsetsResponse, Error> {
     client
         .at_leader(topic, partition, Duration::from_secs(10), |address| async move {
-            let channel =
-                client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
+            let channel = client.call_channel(&address)?;
             let request = v1::ListOffsetsRequest {
                 topic: topic.to_owned(),
                 partition: Some(partition),
@@ -200,8 +199,7 @@ pub async fn latest(
     let request =
         &v1::GetLatestRequest { topic: topic.to_owned(), key: key.into(), partition, topic_id: 0 };
     let call = |address: String| async move {
-        let channel =
-            client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
+        let channel = client.call_channel(&address)?;
         let mut log = v1::log_client::LogClient::new(channel)
             .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
         response_of(log.get_latest(request.clone()), LATEST_WITHIN).await
@@ -271,8 +269,7 @@ async fn fetch_stream(
         .at_leader(&request.topic, partition, Duration::from_secs(30), |address| {
             let request = request.clone();
             async move {
-                let channel =
-                    client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
+                let channel = client.call_channel(&address)?;
                 let log = v1::log_client::LogClient::new(channel);
                 let mut log = log.max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
                 Ok(log.fetch_stream(request).await?.into_inner())

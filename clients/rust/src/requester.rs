@@ -171,8 +171,7 @@ pub async fn reply(client: &Client, request: &Record, mut reply: Record) -> Resu
         .anywhere(|address| {
             let request = request.clone();
             async move {
-                let channel =
-                    client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
+                let channel = client.call_channel(&address)?;
                 let requester = v1::requester_client::RequesterClient::new(channel);
                 let mut requester =
                     requester.max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);

@@ -33,7 +33,7 @@ fn message(record: Record, at: SystemTime) -> v1::Message {
 }
 
 fn publisher(client: &Client, address: &str) -> Result<PublisherClient<Transport>, tonic::Status> {
-    let channel = client.channel(address).map_err(|e| tonic::Status::internal(e.to_string()))?;
+    let channel = client.call_channel(address)?;
     Ok(PublisherClient::new(channel).max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX))
 }
 

@@ -6,8 +6,9 @@ use super::seen::Seen;
 use crate::apply;
 use crate::brokers::BrokerError;
 use crate::context::Context;
+use crate::watched::Namespaced as _;
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::{Api, ResourceExt as _};
+use kube::ResourceExt as _;
 use weir_proto::v1;
 
 /// Applies the ConfigMap. Running brokers receive a new log level first. If one of them refuses it,
@@ -19,8 +20,7 @@ pub(super) async fn apply_config(
     seen: &Seen,
     config: &ConfigMap,
 ) -> Result<Option<String>, ClusterError> {
-    let configs: Api<ConfigMap> =
-        Api::namespaced(context.client.clone(), &config.namespace().unwrap_or_default());
+    let configs = config.api(&context.client);
     let before =
         configs.get_opt(&config.name_any()).await.map_err(super::kube("reading the ConfigMap"))?;
     let level = |c: &ConfigMap| c.data.as_ref().and_then(|d| d.get("log").cloned());

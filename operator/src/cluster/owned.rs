@@ -7,34 +7,13 @@ use super::seen::Seen;
 use super::{ClusterError, kube};
 use crate::apply;
 use crate::context::Context;
+use crate::watched::Namespaced;
 use kube::api::ObjectMeta;
-use kube::core::NamespaceResourceScope;
-use kube::{Api, Resource, ResourceExt as _};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use std::fmt::Debug;
+use kube::{Api, ResourceExt as _};
 
-/// A kind of the objects that a cluster owns.
-pub(super) trait Child:
-    Resource<DynamicType = (), Scope = NamespaceResourceScope>
-    + Clone
-    + Debug
-    + Serialize
-    + DeserializeOwned
-{
-    /// Returns kind and name.
-    fn title(&self) -> String {
-        format!("{} {}", Self::kind(&()), self.name_any())
-    }
-}
-
-impl<K> Child for K where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + Debug
-        + Serialize
-        + DeserializeOwned
-{
+/// Returns kind and name.
+fn title<K: Namespaced>(child: &K) -> String {
+    format!("{} {}", K::kind(&()), child.name_any())
 }
 
 /// Returns true if an object may be written for a cluster. Uids are not compared: an object may be
@@ -76,7 +55,7 @@ impl Foreign {
         Ok(foreign)
     }
 
-    async fn read<K: Child>(
+    async fn read<K: Namespaced>(
         &mut self,
         context: &Context,
         names: &Names,
@@ -89,14 +68,14 @@ impl Foreign {
         Ok(())
     }
 
-    fn check(&mut self, names: &Names, child: &impl Child, found: Option<&ObjectMeta>) {
+    fn check(&mut self, names: &Names, child: &impl Namespaced, found: Option<&ObjectMeta>) {
         if found.is_some_and(|found| !is_ours(found, names)) {
-            self.0.push(child.title());
+            self.0.push(title(child));
         }
     }
 
-    pub(super) fn contains(&self, child: &impl Child) -> bool {
-        self.0.contains(&child.title())
+    pub(super) fn contains(&self, child: &impl Namespaced) -> bool {
+        self.0.contains(&title(child))
     }
 
     /// Returns the message of the first conflict.
@@ -112,7 +91,7 @@ impl Foreign {
     pub(super) async fn apply_unless(
         &self,
         context: &Context,
-        child: &impl Child,
+        child: &impl Namespaced,
         doing: &'static str,
     ) -> Result<(), ClusterError> {
         if !self.contains(child) {

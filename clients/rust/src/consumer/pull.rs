@@ -123,8 +123,7 @@ impl Pull {
             let topic_id = open.topic_id;
             let subscription_id = open.subscription_id;
             async move {
-                let channel =
-                    client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
+                let channel = client.call_channel(&address)?;
                 let (requests, receiver) = mpsc::channel(16);
                 let _ = requests.try_send(v1::PullRequest { open: Some(open), ..first.clone() });
                 let calls = v1::subscriber_client::SubscriberClient::new(channel);

@@ -128,8 +128,7 @@ impl Delivered {
         let call = |address: String| {
             let request = request.clone();
             async move {
-                let channel =
-                    client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
+                let channel = client.call_channel(&address)?;
                 let mut subscriber = v1::subscriber_client::SubscriberClient::new(channel)
                     .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
                 Ok(subscriber.acknowledge_with_publish(request).await?.into_inner())

@@ -83,9 +83,7 @@ async fn seek_all(client: &Client, subscription: &str, to: To, topic_id: u64) ->
             let call = |address: String| {
                 let request = request.clone();
                 async move {
-                    let channel = client
-                        .channel(&address)
-                        .map_err(|e| tonic::Status::internal(e.to_string()))?;
+                    let channel = client.call_channel(&address)?;
                     Ok(v1::subscriber_client::SubscriberClient::new(channel)
                         .seek(request)
                         .await?

@@ -885,8 +885,8 @@ spec:
               resources:
                 description: |-
                   CPU and memory of each broker. Default: requests of 250m and 512Mi, and a memory limit of
-                  2Gi. Under full load the fixed budgets of a broker need 1,376 MiB; a broker with a lower
-                  memory limit logs a warning.
+                  2Gi. A broker divides its memory limit among its pools; with less than 512Mi it logs a
+                  warning.
                 nullable: true
                 properties:
                   claims:

@@ -126,7 +126,7 @@ fn descriptions_name_the_defaults_of_the_table() {
         // the default size of batches is no round number, and is described as a sum
         for limit in numbers.iter().filter(|l| l.default > 0 && **l != limits::BATCH_BYTES) {
             let field = limit.path.split('.').fold(&schema, |at, name| &at["properties"][name]);
-            let mut words = field["description"].as_str().unwrap().split([' ', '`', '.', ',']);
+            let mut words = field["description"].as_str().unwrap().split([' ', '\n', '`', '.']);
             let is_named = words.any(|word| word == limit.text(limit.default));
             assert!(is_named || field["default"] == limit.default, "{}", limit.path);
         }

@@ -1,7 +1,7 @@
 //! Publishers that are faster than their partition.
 
 use super::Batch;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::publish::forward::{self, Limit};
 use crate::{Broker, Engine, testing};
 use futures::FutureExt as _;
@@ -120,6 +120,21 @@ async fn a_publisher_that_is_slowed_holds_no_memory() {
     let mut slowed = Box::pin(unconstrained(broker.publish(&session, batch(1))));
     assert!((&mut slowed).now_or_never().is_none());
     assert!(engine.budget.publishes.try_take(usize::MAX).is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_that_is_slowed_is_refused_if_its_grant_ends_meanwhile() {
+    let (engine, broker) = start().await;
+    let group = engine.find_partition("default/t", 0).unwrap().group;
+    engine.view.set_pace(group, Some(1), engine.view.now().mono_ms);
+    engine.view.keep_pace(group, 1 << 20).await;
+    let session = testing::client();
+    let mut slowed = Box::pin(unconstrained(broker.publish(&session, batch(1))));
+    assert!((&mut slowed).now_or_never().is_none());
+    engine.access.set_settings(&Default::default()); // enforces grants, and there are none
+    engine.policies_in_force().await;
+    engine.view.set_pace(group, None, engine.view.now().mono_ms);
+    assert_eq!(slowed.await.unwrap_err().kind, ErrorKind::Denied);
 }
 
 #[tokio::test(flavor = "multi_thread")]

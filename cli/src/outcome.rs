@@ -10,7 +10,7 @@ use weir_stderr::output::{self, Unwritten};
 pub(crate) enum Output {
     /// Text for users.
     Text,
-    /// JSON for programs: one value, or one per line; also for errors and notes (docs/cli.md).
+    /// JSON for programs: one value, or one per line; also for errors and notes (docs/reference/command-line.md).
     Json,
     /// Values only.
     Raw,

@@ -717,15 +717,16 @@ fn a_port_that_is_not_for_clients_is_reported_with_its_service_and_the_right_por
     assert_eq!(good(&served, &read, ""), "one\n");
 }
 
-/// Returns the row of docs/cli.md for the output of a command, and the limits if it links to them.
+/// Returns the row of command-line.md for the output of a command, and the limits if it links to them.
 fn documented(command: &str) -> String {
-    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
+    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference");
     let read = |page| std::fs::read_to_string(format!("{docs}/{page}")).unwrap();
-    let (page, limits) = (read("cli.md"), "reference/limits.md");
+    let (page, limits) = (read("command-line.md"), "limits.md");
     let row = page
         .lines()
+        .skip_while(|l| !l.ends_with("# Output for programs"))
         .find(|l| l.split('|').nth(1).is_some_and(|c| c.contains(&format!("`{command}`"))));
-    let row = row.unwrap_or_else(|| panic!("docs/cli.md has no row of {command}"));
+    let row = row.unwrap_or_else(|| panic!("command-line.md has no row of {command}"));
     row.replace(limits, &read(limits))
 }
 
@@ -881,7 +882,7 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
         };
         fields(&printed, &mut found);
         let unknown = found.iter().find(|field| !documented.contains(&format!("`{field}`")));
-        assert_eq!(unknown, None, "weir {command}, docs/cli.md");
+        assert_eq!(unknown, None, "weir {command}, command-line.md");
     }
     for (args, code, reason, says) in [
         (&["topic", "describe", "nowhere"][..], 1, "NO_TOPIC", "topic nowhere does not exist"),

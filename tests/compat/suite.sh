@@ -26,10 +26,6 @@ judge() {
   if reason=$(reason_for skip "$1"); then echo "skip $1: $reason" && return; fi
   message=$(run_one "$@") || status=$?
   reason=$(reason_for fail "$1")
-  # Many tests measure time, or expect that no leader changes. A busy machine can break both.
-  if [[ -z $reason && $status != [03] ]] && (run_one "$@" >/dev/null); then
-    echo "pass $1: only at the second attempt, after: ${message:0:200}" && return
-  fi
   case $status,${reason:+listed} in
   0,) echo "pass $1" ;;
   0,listed) echo "UNEXPECTED $1: it passes; remove it from exceptions.txt" ;;

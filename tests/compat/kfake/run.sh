@@ -4,6 +4,7 @@
 set -euo pipefail
 module=github.com/twmb/franz-go/pkg/kfake@v0.0.0-20260918054303-01f206a7e32c
 here=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=tests/compat/suite.sh
 . "$here/../suite.sh"
 
 cd "$work"

@@ -5,8 +5,9 @@ set -euo pipefail
 # This crate contains librdkafka 2.16.0 with its tests.
 crate=4.11.1
 here=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=tests/compat/suite.sh
 . "$here/../suite.sh"
-export cache=$HOME/.cache/weir/clients/librdkafka-$crate
+export cache=$HOME/.cache/weir/compat/librdkafka-$crate
 
 build() {
   cargo new -q --vcs none "$work/download"
@@ -17,11 +18,6 @@ build() {
   cp -r "$(dirname "$manifest")/librdkafka" source
   # Several tests share a number, so the variable TESTS is compared with whole names.
   sed -i 's/!strstr(tests_to_run, testnum)/strcmp(tests_to_run, test->name)/' source/tests/test.c
-  # This wait is meant to exceed the session timeout, but equals it.
-  sed -i 's/rd_sleep(6);/rd_sleep(7);/' source/tests/0081-admin.c
-  # This consumer would create the topics again while they are deleted, so it ends before.
-  sed -i '/^static int do_test(/,/^}/{/rd_kafka_destroy(rk)/d; s/test_consumer_close(rk);/& rd_kafka_destroy(rk); rk = NULL;/}' \
-    source/tests/0033-*.c
   # Some tests name a topic after their file, so __FILE__ must have no folder.
   export CFLAGS=-fmacro-prefix-map=$cache/source/tests/=
   CXXFLAGS=$CFLAGS cmake -S source -B . -DWITH_CURL=OFF -DWITH_SASL=OFF -DRDKAFKA_BUILD_EXAMPLES=OFF
@@ -42,7 +38,7 @@ if [ -z "${KAFKA_SERVERS:-}" ]; then
   KAFKA_SERVERS=$(jq -r '[.brokers[].kafka] | join(",")' <<<"$printed")
 fi
 export BROKERS=$KAFKA_SERVERS KAFKA_PATH=$work TEST_KAFKA_VERSION=4.3.1
-printf '%s\n' "bootstrap.servers=$BROKERS" test.timeout.multiplier=3 >"$work/default.conf"
+echo "bootstrap.servers=$BROKERS" >"$work/default.conf"
 echo allow.auto.create.topics=false | cat "$work/default.conf" - >"$work/noautocreate.conf"
 
 # Prints `TEST[/PART][@consumer] SCENARIO` for each test that needs a broker. Some are divided, so that a
@@ -70,7 +66,6 @@ run_one() {
   local name=${1%@*} protocol=classic part='' log=$cache/logs/${1//\//.}.log
   [[ $1 != *@* ]] || protocol=${1#*@}
   [[ $name != */* ]] || part=${name#*/}:
-  [ ! -e "$log" ] || mv "$log" "$log.first"
   cd "$work" || return
   # The regular expressions of a test would match the topics of its run with the other protocol.
   exec 9>"${name//\//.}.lock" && flock 9

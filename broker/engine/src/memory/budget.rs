@@ -98,12 +98,13 @@ pools! {
     client_streams: 24, 96, Streams;
     /// Requests at the admin port, so that clients cannot keep the operator from revoking them.
     admin_calls: 6, 12, Calls;
-    /// Requests that another broker forwards, and has admitted from a pool of the same size.
+    /// Clients' requests that another broker forwards. Its own clients may wait for this broker.
     forwarded_requests: 24, 96, Streams;
     /// Calls of other brokers.
     peer_calls: 8, 32, Calls;
     /// Messages of Raft, which must wait neither for clients nor for the calls that they commit.
-    peer_streams: 12, 32, Streams;
+    /// By default, the largest one fits beside that of a leader which has failed while sending.
+    peer_streams: 12, 80, Streams;
     /// Messages that are published here and not yet committed.
     publishes: 32, 128, InOrder;
     /// Messages of clients on their way to another broker, which needs memory for publishes.
@@ -134,7 +135,7 @@ pools! {
          or use another broker"
     ), 2_048;
     /// Partitions in Kafka's fetch sessions; 600 bytes each. Further clients have no session.
-    fetch_sessions: 4, 115, Shared("the broker has no memory for a fetch session"), 600;
+    fetch_sessions: 4, 67, Shared("the broker has no memory for a fetch session"), 600;
     /// Leases that the broker renews for RocketMQ clients; 200 bytes each.
     renewed_leases: 4, 50, Shared("push consumers hold too many messages; acknowledge some and retry"), 200;
     /// Keys in the indexes of latest values; 30 bytes each. Further keys are searched in the log.

@@ -130,11 +130,16 @@ async fn move_leader(trio: &Trio, partition: u32) {
         RaftGroupId(trio.brokers[0].view.metadata().topics[TOPIC].groups[partition as usize]);
     let from = &trio.brokers[trio.leader(TOPIC, partition).await];
     let others = trio.brokers.iter().filter(|broker| broker.broker != from.broker);
-    // a broker with slow syncs passes leadership on at once, so both followers are tried
+    let term = || from.view.leader_with_epoch(group).map(|(_, term)| term);
+    let before = eventually("a leader", async || term()).await;
+    // a broker with slow syncs passes leadership on at once, so only the term shows a change
     let mut targets = others.clone().cycle();
     eventually("the leadership has moved", async || {
-        from.transfer_leadership(group, targets.next().unwrap().broker);
-        others.clone().any(|broker| broker.view.serves(group))
+        let has_changed = term() > Some(before);
+        if !has_changed {
+            from.transfer_leadership(group, targets.next().unwrap().broker);
+        }
+        has_changed && trio.brokers.iter().any(|broker| broker.view.serves(group))
     })
     .await;
 }

@@ -38,10 +38,12 @@ pub(super) struct Run<'a> {
 #[derive(Default)]
 struct State {
     spec: v1::SubscriptionSpec,
-    history: History<String>,
+    events: Vec<Event<String>>,
     last_number: u64,
     /// The scenario causes elections.
     has_fault: bool,
+    /// Terms of the partitions' leaders when the subscription was declared.
+    terms: Vec<u64>,
     /// Number of publishes of each key with an unknown outcome.
     unknown: [usize; KEYS],
     /// The key and the whole value of each message, by its name.
@@ -84,6 +86,8 @@ impl<'a> Run<'a> {
         }
         spec.topic.clone_from(&self.name);
         cluster::subscribe(&self.client, &self.name, spec.clone()).await.unwrap();
+        let terms = self.terms().await;
+        self.state.borrow_mut().terms = terms;
         self.state.borrow_mut().spec = spec;
         self.entry.set((self.leader().await + 1) % 3);
     }
@@ -94,6 +98,12 @@ impl<'a> Run<'a> {
             v1::TopicSpec { partitions, replicas: 3, message_bytes_max, ..Default::default() };
         cluster::make_topic_of(&self.client, &self.name, spec).await;
         cluster::preferred_replicas_lead(&self.client, Some(&self.name)).await;
+    }
+
+    async fn terms(&self) -> Vec<u64> {
+        let cluster = cluster::refreshed(&self.client).await;
+        let partitions = cluster.topic(&self.name).into_iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|partition| partition.leader_epoch).collect()
     }
 
     /// Declares that the scenario causes all further elections.
@@ -121,7 +131,7 @@ impl<'a> Run<'a> {
     }
 
     fn record(&self, event: Event<String>) {
-        self.state.borrow_mut().history.push(event);
+        self.state.borrow_mut().events.push(event);
     }
 
     fn next_number(&self) -> u64 {
@@ -236,7 +246,7 @@ impl<'a> Run<'a> {
             let has_key = message["key"].as_str().is_none_or(|got| got.is_empty() || got == key);
             assert!(has_key && message["value"] == *value, "{name} was changed");
         }
-        state.history.push(Event::Delivered { value: name });
+        state.events.push(Event::Delivered { value: name });
         Some(message)
     }
 
@@ -310,7 +320,15 @@ impl<'a> Run<'a> {
                 logs[message.partition as usize].records.push((message.offset, name));
             }
         }
-        self.state.borrow().history.check_deliveries(&logs, self.is_ordered()).assert_clean();
+        let terms = self.terms().await;
+        let state = self.state.borrow();
+        // Any election, also one that a busy machine causes, may repeat unconfirmed deliveries.
+        let mut history = History::default();
+        if state.terms.iter().zip(&terms).any(|(before, now)| before != now) {
+            history.push(Event::BrokerFailed);
+        }
+        state.events.iter().for_each(|event| history.push(event.clone()));
+        history.check_deliveries(&logs, self.is_ordered()).assert_clean();
     }
 
     /// Describes how far a run has come that does not end.
@@ -318,8 +336,11 @@ impl<'a> Run<'a> {
         let statuses = self.client.describe(std::slice::from_ref(&self.name)).await;
         let statuses = statuses.iter().flatten().flat_map(|partition| &partition.subscriptions);
         let backlogs: Vec<u64> = statuses.map(|status| status.backlog).collect();
-        let State { offered, history, arrived, acks, .. } = &mut *self.state.borrow_mut();
-        let (offered, stored, arrived) = (offered.len(), history.acknowledged(), arrived.len());
+        let State { offered, events, arrived, acks, .. } = &mut *self.state.borrow_mut();
+        let is_stored =
+            |event: &&Event<_>| matches!(event, Event::Acked { .. } | Event::Stored { .. });
+        let stored = events.iter().filter(is_stored).count();
+        let (offered, arrived) = (offered.len(), arrived.len());
         let answers: Vec<_> =
             acks.drain(..).map(|ack| tokio::task::unconstrained(ack).now_or_never()).collect();
         let (sent, open) = (answers.len(), answers.iter().filter(|a| a.is_none()).count());

@@ -15,6 +15,9 @@ pub fn parse(text: &str) -> Result<u64, String> {
             "{text} is too little for the largest requests; use {least}Mi or more"
         ));
     }
+    if bytes == u64::MAX {
+        return Err("no machine has that much memory; use a size such as 4Gi".to_owned());
+    }
     Ok(bytes)
 }
 

@@ -81,7 +81,7 @@ pub(crate) fn of_busy_partitions(load: &Load) -> anyhow::Result<Table> {
     in_turns(load.rounds, &["1,000 partitions", "6 partitions"], |at| {
         let mut out = Figures::default();
         let done = weir.produce(["many", "few"][at], 100, load.scaled(5_000_000), "")?;
-        out.put("three brokers take 100 B, records/s", rate(done)?);
+        out.put("publish 100 B to three brokers, records/s", rate(done)?);
         Ok(out)
     })
 }

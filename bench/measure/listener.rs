@@ -42,7 +42,10 @@ pub(crate) fn compare_ports(load: &Load) -> anyhow::Result<Table> {
                 _ => block_on(async { publish(&weir.client()?, "load", &batch).await })?,
             };
             let rate = (batches * records) as f64 / begun.elapsed().as_secs_f64();
-            out.put(format!("three brokers take 100 B in batches of {kib} KiB, records/s"), rate);
+            out.put(
+                format!("publish 100 B to three brokers in batches of {kib} KiB, records/s"),
+                rate,
+            );
         }
         anyhow::Ok(out)
     };

@@ -36,7 +36,7 @@ fn three_brokers(load: &Load, out: &mut Figures) -> anyhow::Result<()> {
     for (size, bytes, records) in load.sizes() {
         let topic = format!("load-{bytes}");
         let taken = rate(weir.produce(&topic, bytes, records, "")?)?;
-        out.put(format!("three brokers take {size}, records/s"), taken);
+        out.put(format!("publish {size} to three brokers, records/s"), taken);
         weir.consume(&topic, records)?;
     }
     out.put(ACKNOWLEDGED, weir.latency("latency", load.singles(), "acked")?);
@@ -70,9 +70,9 @@ fn one_broker(load: &Load, out: &mut Figures) -> anyhow::Result<()> {
     for (size, bytes, records) in load.sizes() {
         let topic = format!("load-{bytes}");
         let taken = rate(weir.produce(&topic, bytes, records, "")?)?;
-        out.put(format!("one broker takes {size}, records/s"), taken);
+        out.put(format!("publish {size} to one broker, records/s"), taken);
         let served = rate(weir.consume(&topic, records)?)?;
-        out.put(format!("one broker serves {size}, records/s"), served);
+        out.put(format!("read {size} from one broker, records/s"), served);
     }
     let (_, bytes, records) = load.sizes()[1];
     let publish = || rate(weir.produce("beside", bytes, records, "")?);

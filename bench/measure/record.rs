@@ -89,10 +89,10 @@ mod tests {
 
     /// The rows that the README repeats, with their measurements.
     const HEADLINES: [(&str, &str); 6] = [
-        ("weir", "three brokers take 100 B, records/s"),
-        ("weir", "three brokers take 1 KiB, records/s"),
+        ("weir", "publish 100 B to three brokers, records/s"),
+        ("weir", "publish 1 KiB to three brokers, records/s"),
         ("weir", "three brokers acknowledge one record, p50 µs"),
-        ("weir", "one broker serves 100 B, records/s"),
+        ("weir", "read 100 B from one broker, records/s"),
         ("kills", "longest pause after a kill, median"),
         ("kills", "longest pause after a kill, worst"),
     ];

@@ -37,7 +37,7 @@ fn turn(load: &Load, is_secured: bool) -> anyhow::Result<Figures> {
     let weir = start(1, topic("load", 6, 1, "") + &topic("stream", 1, 1, ""))?;
     let (size, bytes, records) = load.sizes()[0];
     let taken = rate(weir.produce("load", bytes, records, "")?)?;
-    out.put(format!("one broker takes {size}, records/s"), taken);
+    out.put(format!("publish {size} to one broker, records/s"), taken);
     let records = load.scaled(16_384);
     weir.produce("stream", 64 << 10, records, "")?;
     weir.consume("stream", records)?; // into the page cache
@@ -48,7 +48,7 @@ fn turn(load: &Load, is_secured: bool) -> anyhow::Result<Figures> {
     out.put(ACKNOWLEDGED, weir.latency("latency", load.singles(), "acked")?);
     for (size, bytes, records) in load.sizes() {
         let taken = rate(weir.produce("load", bytes, records, "")?)?;
-        out.put(format!("three brokers take {size}, records/s"), taken);
+        out.put(format!("publish {size} to three brokers, records/s"), taken);
     }
     drop(weir);
 

@@ -26,7 +26,7 @@ pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
         tools.topic(&topic, 6, 3)?;
         tools.produce(&topic, bytes, records / 10)?; // warms up the JVM's compiler
         let taken = tools.produce(&topic, bytes, records)?;
-        out.put(format!("three brokers take {size}, records/s"), taken);
+        out.put(format!("publish {size} to three brokers, records/s"), taken);
         out.put(format!("three brokers serve {size}, records/s"), tools.consume(&topic, records)?);
     }
     tools.topic("latency", 1, 3)?;
@@ -35,7 +35,7 @@ pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
         let topic = format!("one-{bytes}");
         tools.topic(&topic, 1, 1)?;
         let taken = tools.produce(&topic, bytes, records)?;
-        out.put(format!("one broker takes {size}, records/s"), taken);
+        out.put(format!("publish {size} to one broker, records/s"), taken);
     }
     out.put(PEAK_MEMORY, largest(kafka.servers.processes(), Process::peak_mib));
     out.put(FAILOVER, tools.failover("latency", &kafka)?);

@@ -49,7 +49,7 @@ pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
     let mut out = Figures::default();
     for (size, bytes, records) in load.sizes() {
         let rate = publish("async --batch 500", &format!("three{bytes}"), bytes, records / 5)?;
-        out.put(format!("three brokers take {size}, records/s"), rate);
+        out.put(format!("publish {size} to three brokers, records/s"), rate);
     }
     let rate = publish("sync", "latency", 100, load.singles())?;
     out.put("three brokers acknowledge one record, mean µs", 1e6 / rate);

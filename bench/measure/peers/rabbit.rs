@@ -57,7 +57,7 @@ pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
     let mut out = Figures::default();
     for (size, bytes, records) in load.sizes() {
         let rate = rabbit.fill(&format!("load-{bytes}"), bytes, records / 5)?;
-        out.put(format!("one broker takes {size}, records/s"), rate);
+        out.put(format!("publish {size} to one broker, records/s"), rate);
     }
     let text = run(rabbit.perf_test("-x 1 -y 1 -a -r 1000 -s 100 -z 8 -u transient -f").arg(""));
     // min/median/75th/95th/99th, first as names and then as values

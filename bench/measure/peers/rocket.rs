@@ -54,7 +54,7 @@ pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
             out.put(format!("one broker {verb} {size}, records/s"), rate);
         }
         let rate = client("singles", bytes, 20 * load.singles(), "singles")?;
-        out.put(format!("one broker takes {size} one by one, records/s"), rate);
+        out.put(format!("publish {size} singly to one broker, records/s"), rate);
     }
     let latency = client("latency", 100, load.singles(), "latency")?;
     out.put("one broker acknowledges one record without a sync, p50 µs", latency);

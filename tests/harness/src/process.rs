@@ -1,6 +1,6 @@
 //! Processes: what the kernel reports about them, and children that end with their test.
 
-use crate::wait::{PATIENCE, try_eventually_blocking};
+use crate::wait::{PATIENCE, eventually_blocking, try_eventually_blocking};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::Read;
 use std::ops::{Deref, DerefMut};
@@ -49,15 +49,16 @@ impl Process {
         value.map_or(0, |value| value.trim().trim_end_matches(" kB").parse().unwrap())
     }
 
-    /// Returns the fields of `stat` from the state on. The name before it may have any characters.
-    fn stat(self) -> Vec<String> {
-        let stat = self.read("stat");
+    /// Returns the fields of a file `stat` from the state on. The name before it may have any
+    /// characters.
+    fn stat(self, file: &str) -> Vec<String> {
+        let stat = self.read(file);
         stat.rsplit(')').next().unwrap_or_default().split_whitespace().map(String::from).collect()
     }
 
     /// Adds the first times of `stat`: in user mode, in the kernel, and both for ended children.
     fn times(self, count: usize) -> Duration {
-        let ticks = self.stat().into_iter().skip(11).take(count);
+        let ticks = self.stat("stat").into_iter().skip(11).take(count);
         Duration::from_millis(10 * ticks.map(|ticks| ticks.parse::<u64>().unwrap()).sum::<u64>())
     }
 
@@ -110,12 +111,20 @@ impl Process {
     /// A process has ended once all its threads have released their files, even if its parent has
     /// not waited for it.
     pub fn runs(self) -> bool {
-        self.stat().first().is_some_and(|state| state != "Z") || self.list("task").count() > 1
+        self.stat("stat").first().is_some_and(|state| state != "Z") || self.list("task").count() > 1
     }
 
+    /// With `STOP`, this waits until no thread runs: they go on until one has handled the signal.
     #[track_caller]
     pub fn signal(self, signal: Signal) {
         self.try_signal(signal).expect("the process runs");
+        let is_stopped = |id: String| {
+            let stat = self.stat(&format!("task/{id}/stat"));
+            stat.first().is_none_or(|state| matches!(state.as_str(), "T" | "Z" | "X"))
+        };
+        if signal == Signal::STOP {
+            eventually_blocking("the process stops", || self.list("task").all(is_stopped));
+        }
     }
 
     fn try_signal(self, signal: Signal) -> rustix::io::Result<()> {

@@ -38,7 +38,7 @@ pub(crate) struct Publish {
     #[arg(allow_hyphen_values = true)]
     header: Vec<args::Header>,
     /// Publish this file as one message, instead of the lines of standard input. A topic accepts
-    /// messages of up to 1 MiB, unless its `spec.maxMessageBytes` says otherwise.
+    /// messages of almost 1 MiB, unless its `spec.maxMessageBytes` says otherwise.
     #[arg(long)]
     file: Option<PathBuf>,
     /// Publish the messages after this delay, such as 90s or 7d, at most 3650d. With `-o json`, the

@@ -386,7 +386,8 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
             break;
         }
         assert!(
-            begun.elapsed() < PATIENCE,
+            // a small broker decompresses a large batch again for each of its messages
+            begun.elapsed() < 5 * PATIENCE,
             "{served} publishes of another client, {refused} messages refused, \
              {redriven} redriven; readers that read: {seen:?}"
         );

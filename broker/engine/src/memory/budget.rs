@@ -93,13 +93,13 @@ macro_rules! pools {
 // name: MiB at the smallest total, MiB at the default total, rule[, bytes of an item]
 pools! {
     /// Requests of clients' calls, from their first bytes until they are handled.
-    client_calls: 24, 96, Calls;
+    client_calls: 20, 96, Calls;
     /// Requests of clients' streams, and Kafka's requests.
     client_streams: 24, 96, Streams;
     /// Requests at the admin port, so that clients cannot keep the operator from revoking them.
     admin_calls: 6, 12, Calls;
     /// Clients' requests that another broker forwards. Its own clients may wait for this broker.
-    forwarded_requests: 24, 96, Streams;
+    forwarded_requests: 20, 96, Streams;
     /// Calls of other brokers.
     peer_calls: 8, 32, Calls;
     /// Messages of Raft, which must wait neither for clients nor for the calls that they commit.
@@ -121,8 +121,8 @@ pools! {
     decoded: 64, 256, InOrder;
     /// Batches for HTTP and RocketMQ readers that are fetched and not yet decoded.
     undecoded: 12, 96, Shared("too many batches are queued for decoding; retry");
-    /// Messages in responses, until they are written.
-    responses: 60, 128, Responses(RESPONSE_BYTES_MAX);
+    /// Messages in responses, until they are written, and batches that subscriptions read ahead.
+    responses: 68, 128, Responses(RESPONSE_BYTES_MAX);
     /// Outcomes of publishes and settlements, until they are written.
     outcomes: 12, 32, Responses(ANSWER_BYTES_MAX);
     /// Responses with metadata, which clients need to find the leaders of partitions.
@@ -142,7 +142,7 @@ pools! {
     indexed_keys: 4, 60, InOrder, 30;
     /// Recent entries of all logs.
     tails: 16, 96, External;
-    /// The store's memtables, which have at most 192 MiB.
+    /// The store's memtables. They use at most 192 MiB of it.
     memtables: 32, 192, External;
     /// The store's cache of blocks.
     block_cache: 6, 64, External;
@@ -235,6 +235,14 @@ mod tests {
             assert!((total - ROWS.len()..=total).contains(&sum(total)), "{total}");
         }
         assert_eq!([0, usize::MAX].map(sum), [TOTAL_MIN, TOTAL_MAX]);
+    }
+
+    #[test]
+    fn the_largest_response_fits_beside_the_batch_that_it_is_made_from() {
+        let budget = Budget::new(TOTAL_MIN);
+        let take = || budget.answers(Arc::default()).try_take(RESPONSE_BYTES_MAX);
+        let (read_ahead, response) = (take(), take());
+        assert!(read_ahead.is_some() && response.is_some());
     }
 
     #[test]

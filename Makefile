@@ -180,7 +180,7 @@ soak: build ## run load, faults and checks for MINUTES (2); draw memory, open fi
 	OUT=$(abspath $(or $(OUT),soak)) $(LONG_TEST) soak::
 
 memory: build ## run a broker in a cgroup of 512 MiB with slow readers and large batches; fail if it is killed (needs root)
-	MEMORY_LIMIT_MIB=512 LOAD_SECONDS=10 $(OPTIMIZED_TEST) --test system -- --nocapture --test-threads 1 memory::
+	MEMORY_LIMIT_MIB=512 LOAD_SECONDS=10 $(TEST) --test system -- --nocapture --test-threads 1 memory::
 
 security: build ## run the tests of renewals, key floods and policies at full size (6 minutes); WEIR_E2E_… enlarge those of `make e2e`
 	WEIR_TOKEN_SECONDS=20 WEIR_RENEWAL_SECONDS=180 $(OPTIMIZED_TEST) --test system -- --nocapture renewed_tokens

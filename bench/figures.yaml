@@ -16,21 +16,21 @@ idle:
   - memory of a broker, MiB | 114
   - processor time of a broker, % of a core | 2
 kafka-tools:
-  commit: 27b01fcc
-  machine: 2 cores, 24 GiB, a disk with 511 µs and 232 MB/s, beside light other work
+  commit: 86c5534e
+  machine: 2 cores, 24 GiB, a disk with 295 µs and 257 MB/s
   command: make bench WHAT=kafka-tools ROUNDS=3 SCALE=0.3
   table:
   - measurement | Weir | Kafka 4.3.1 | median of ratios
-  - produce 100 B, records/s | 148,898 | 137,337 | 1.42 (1.01 to 2.85)
-  - produce 1 KiB, records/s | 15,740 | 22,361 | 0.67 (0.40 to 1.41)
-  - consume 100 B, records/s | 974,660 | 1,034,774 | 0.94 (0.47 to 1.03)
-  - consume 1 KiB, records/s | 111,507 | 213,902 | 0.66 (0.39 to 0.72)
-  - raw produce 100 B, records/s | 533,259 | 189,381 | 2.82 (2.51 to 3.16)
-  - raw produce 1 KiB, records/s | 42,571 | 32,608 | 1.36 (1.23 to 1.85)
-  - raw consume 100 B, records/s | 4,189,157 | 4,070,746 | 1.10 (0.93 to 1.11)
-  - raw consume 1 KiB, records/s | 462,236 | 331,247 | 1.06 (0.97 to 2.51)
-  - pause after a leader's kill, median ms | 193 | 10,135 |
-  - pause after a leader's kill, worst ms | 373 | 10,135 |
+  - produce 100 B, records/s | 220,264 | 154,575 | 1.87 (1.00 to 2.17)
+  - produce 1 KiB, records/s | 35,469 | 44,392 | 0.86 (0.80 to 1.02)
+  - consume 100 B, records/s | 989,184 | 1,433,204 | 0.69 (0.64 to 0.78)
+  - consume 1 KiB, records/s | 150,521 | 240,388 | 0.65 (0.45 to 0.79)
+  - raw produce 100 B, records/s | 645,094 | 270,518 | 2.43 (2.34 to 2.52)
+  - raw produce 1 KiB, records/s | 62,872 | 65,602 | 0.89 (0.85 to 2.10)
+  - raw consume 100 B, records/s | 4,601,427 | 4,390,105 | 1.05 (0.74 to 1.21)
+  - raw consume 1 KiB, records/s | 591,487 | 408,644 | 1.27 (0.77 to 1.45)
+  - pause after a leader's kill, median ms | 130 | 8,459 |
+  - pause after a leader's kill, worst ms | 176 | 8,459 |
 kills:
   commit: 27b01fcc
   machine: 2 cores, 24 GiB, beside light other work
@@ -47,24 +47,24 @@ rocketmq-client:
   - measurement | Weir | RocketMQ
   - messages/s | 3,588 | 8,721
 weir:
-  commit: 27b01fcc
-  machine: 2 cores, 24 GiB, a disk with 399 µs and 214 MB/s, beside light other work
+  commit: 86c5534e
+  machine: 2 cores, 24 GiB, a disk with 289 µs and 327 MB/s
   command: make bench WHAT=weir ROUNDS=3 SCALE=0.25
   table:
   - measurement | Weir
-  - publish 100 B to three brokers, records/s | 419,456 (417,089 to 488,410)
-  - publish 1 KiB to three brokers, records/s | 23,918 (23,888 to 45,152)
-  - three brokers acknowledge one record, p50 µs | 1,583 (1,457 to 1,987)
-  - the same without a sync, p50 µs | 454 (445 to 466)
-  - 10,000 records of 1 KiB a second, p99 µs | 121,407 (71,551 to 134,527)
-  - the same while a lost disk is rebuilt, p99 µs | 525,311 (283,903 to 604,159)
-  - peak memory of a server, MiB | 525 (491 to 584)
-  - memory of an idle broker, MiB | 37 (35 to 37)
-  - publish 100 B to one broker, records/s | 903,324 (603,051 to 1,247,910)
-  - publish 1 KiB to one broker, records/s | 104,806 (62,999 to 140,478)
-  - read 100 B from one broker, records/s | 3,856,878 (2,860,118 to 5,106,754)
-  - read 1 KiB from one broker, records/s | 527,088 (452,112 to 629,897)
-  - publishing beside a reader of a backlog, % of alone | 87 (62 to 110)
-  - one broker delivers one record without a sync, p50 µs | 218 (201 to 239)
-  - the same over a Unix socket, p50 µs | 164 (141 to 182)
-  - the same within a process, p50 µs | 58 (55 to 70)
+  - publish 100 B to three brokers, records/s | 557,115 (532,465 to 621,010)
+  - publish 1 KiB to three brokers, records/s | 39,360 (30,000 to 71,378)
+  - three brokers acknowledge one record, p50 µs | 888 (834 to 937)
+  - the same without a sync, p50 µs | 348 (341 to 420)
+  - 10,000 records of 1 KiB a second, p99 µs | 55,871 (14,391 to 66,751)
+  - the same while a lost disk is rebuilt, p99 µs | 123,135 (113,151 to 187,391)
+  - peak memory of a server, MiB | 527 (507 to 529)
+  - memory of an idle broker, MiB | 38.0 (38.0 to 38.0)
+  - publish 100 B to one broker, records/s | 1,183,311 (1,120,343 to 1,314,414)
+  - publish 1 KiB to one broker, records/s | 131,283 (126,616 to 133,269)
+  - read 100 B from one broker, records/s | 4,321,246 (4,303,046 to 4,378,646)
+  - read 1 KiB from one broker, records/s | 700,198 (665,283 to 733,663)
+  - publishing beside a reader of a backlog, % of alone | 79.3 (56.0 to 108)
+  - one broker delivers one record without a sync, p50 µs | 187 (171 to 194)
+  - the same over a Unix socket, p50 µs | 148 (144 to 170)
+  - the same within a process, p50 µs | 34.3 (25.2 to 41.5)

@@ -32,13 +32,13 @@ kafka-tools:
   - pause after a leader's kill, median ms | 130 | 8,459 |
   - pause after a leader's kill, worst ms | 176 | 8,459 |
 kills:
-  commit: 27b01fcc
-  machine: 2 cores, 24 GiB, beside light other work
+  commit: 86c7aa73
+  machine: 2 cores, 24 GiB, a disk with 535 µs and 273 MB/s
   command: make bench WHAT=kills
   table:
   - measurement | result
-  - longest pause after a kill, median | 246 ms
-  - longest pause after a kill, worst | 1281 ms
+  - longest pause after a kill, median | 226 ms
+  - longest pause after a kill, worst | 408 ms
 rocketmq-client:
   commit: 19fe2be7
   machine: 2 cores

@@ -386,8 +386,7 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
             break;
         }
         assert!(
-            // a small broker decompresses a large batch again for each of its messages
-            begun.elapsed() < 5 * PATIENCE,
+            begun.elapsed() < PATIENCE,
             "{served} publishes of another client, {refused} messages refused, \
              {redriven} redriven; readers that read: {seen:?}"
         );

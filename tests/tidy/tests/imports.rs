@@ -46,7 +46,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("operator", "crds proto security stderr tls"),
     ("client", "proto records security tls"),
     ("stories", "client"),
-    ("cli", "broker checker client crds proto records security stderr tls"),
+    ("backup", "client proto"),
+    ("console", "client proto"),
+    ("cli", "backup broker checker client console crds proto records security stderr tls"),
     ("e2e", "crds harness proto tls"),
     ("sim", "checker core records store"),
     (

@@ -1,0 +1,1 @@
+//! The backups of `weir backup` and `weir restore`.

@@ -47,8 +47,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("client", "proto records security tls"),
     ("stories", "client"),
     ("backup", "client proto"),
-    ("console", "client proto"),
-    ("cli", "backup broker checker client console crds proto records security stderr tls"),
+    ("admin", "client proto"),
+    ("console", "admin client proto"),
+    ("cli", "admin backup broker checker client console crds proto records security stderr tls"),
     ("e2e", "crds harness proto tls"),
     ("sim", "checker core records store"),
     (

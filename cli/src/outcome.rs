@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 use serde_json::json;
 use std::fmt::Display;
+pub(crate) use weir_admin::words::counted;
 use weir_stderr::output::{self, Unwritten};
 
 /// Output format of results.
@@ -29,11 +30,6 @@ impl Output {
             Self::Text | Self::Raw => output::note(format_args!("weir: {text}")),
         }
     }
-}
-
-/// Returns a number with its noun, such as `1 message` or `2 messages`.
-pub(crate) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Ends the program with this code and without a message, because the output has the result.

@@ -1,1 +1,6 @@
 //! What the command line and the console share.
+
+pub mod findings;
+pub mod rates;
+pub mod survey;
+pub mod words;

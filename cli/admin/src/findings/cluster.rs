@@ -1,0 +1,175 @@
+//! Findings about brokers and partitions.
+
+use super::finding::{Finding, Severity, Subject};
+use crate::survey::Survey;
+use crate::words::{counted, listed};
+use std::collections::BTreeSet;
+use weir_proto::v1;
+
+/// Returns the findings about brokers and partitions, the most severe first. One finding covers
+/// all partitions with the same fault, because a broker may hold thousands.
+pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
+    let Some(metadata_group) = &survey.metadata.metadata_group else {
+        return vec![Finding {
+            severity: Severity::Warning,
+            reason: "NoGrant",
+            subject: Subject::Cluster,
+            cause: "its state is hidden, because you have no grant".to_owned(),
+            remedy: "ask for an AccessPolicy; `weir whoami` prints your name".to_owned(),
+        }];
+    };
+    let has_stopped = survey.assignments().chain([metadata_group]).any(|p| survey.is_leaderless(p));
+    let brokers = survey.metadata.brokers.iter();
+    let mut all: Vec<_> = brokers.filter_map(|b| of_broker(survey, b, has_stopped)).collect();
+    all.extend(of_metadata(survey, metadata_group));
+    all.extend(of_partitions(survey));
+    all.extend(of_versions(&survey.metadata));
+    all.sort_by_key(|finding| finding.severity);
+    all
+}
+
+/// `has_stopped` is true if some partition has no leader, of which a missing broker is the cause.
+fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<Finding> {
+    let v1::Broker { id, client_address: address, .. } = broker;
+    let missing = if has_stopped { Severity::Critical } else { Severity::Warning };
+    let found = |severity, reason, cause: &str, remedy: &str| Finding {
+        severity,
+        reason,
+        subject: Subject::Broker(broker.name.clone()),
+        cause: cause.to_owned(),
+        remedy: remedy.to_owned(),
+    };
+    Some(match (broker.phase.as_str(), survey.silent.get(id)) {
+        _ if survey.metadata.rolled_back_brokers.contains(id) => found(
+            missing,
+            "VolumeRolledBack",
+            "its volume is an older copy, so it neither votes nor appends",
+            "one such broker is rebuilt by itself; for more, attach their newest volumes again",
+        ),
+        ("lost", _) => found(
+            Severity::Warning,
+            "BrokerLost",
+            &format!("the data that it had under the id {id} is lost"),
+            "keep the other brokers running until its replicas are rebuilt",
+        ),
+        ("expected", _) => found(
+            Severity::Note,
+            "BrokerExpected",
+            "it is registered, and has not joined",
+            &format!("start it, or remove it with `weir cluster drain {id}`"),
+        ),
+        (_, Some(error)) if *id == survey.metadata.answered_by => found(
+            missing,
+            "AddressUnreachable",
+            &format!("it runs, but does not answer at {address}, which it advertises: {error}"),
+            "`weir doctor` checks that address; outside Kubernetes, use `kubectl weir port-forward`",
+        ),
+        (_, Some(error)) => found(
+            missing,
+            "BrokerDown",
+            &format!("it does not answer at {address}: {error}"),
+            "start it, and delete no volume; `kubectl weir status` says why a pod does not run",
+        ),
+        ("draining", None) => found(
+            Severity::Note,
+            "BrokerDraining",
+            "its replicas are moving to other brokers",
+            &format!("wait, or keep it with `weir cluster drain {id} --cancel`"),
+        ),
+        _ => return None,
+    })
+}
+
+fn of_metadata(survey: &Survey, group: &v1::Partition) -> Option<Finding> {
+    let (severity, reason, cause) = if survey.is_leaderless(group) {
+        (
+            Severity::Critical,
+            "NoController",
+            "the metadata has no leader, so nothing can be changed",
+        )
+    } else if survey.is_under_replicated(group) {
+        (Severity::Warning, "MetadataUnderReplicated", "the metadata lacks a replica")
+    } else {
+        return None;
+    };
+    let remedy = "bring the missing brokers back, and stop no other".to_owned();
+    Some(Finding { severity, reason, subject: Subject::Cluster, cause: cause.to_owned(), remedy })
+}
+
+/// Returns the subject of the partitions with a fault, and words such as `2 partitions of a, b`.
+fn affected(survey: &Survey, has: impl Fn(&v1::Partition) -> bool) -> Option<(Subject, String)> {
+    let mut topics = Vec::new();
+    let mut total = 0;
+    for topic in &survey.metadata.topics {
+        let count = topic.partitions.iter().filter(|p| has(p)).count() as u64;
+        total += count;
+        topics.extend((count > 0).then_some(topic.name.as_str()));
+    }
+    let partitions = counted(total, "partition");
+    match topics[..] {
+        [] => None,
+        [only] => Some((Subject::Topic(only.to_owned()), partitions)),
+        _ => Some((Subject::Cluster, format!("{partitions} of {}", listed(&topics)))),
+    }
+}
+
+fn of_partitions(survey: &Survey) -> Vec<Finding> {
+    let mut all = Vec::new();
+    let mut check = |severity: Severity,
+                     reason: &'static str,
+                     has: &dyn Fn(&v1::Partition) -> bool,
+                     fault: &str,
+                     remedy: &str| {
+        all.extend(affected(survey, has).map(|(subject, partitions)| Finding {
+            severity,
+            reason,
+            subject,
+            cause: format!("{fault} in {partitions}"),
+            remedy: remedy.to_owned(),
+        }));
+    };
+    check(
+        Severity::Critical,
+        "Leaderless",
+        &|p| survey.is_leaderless(p),
+        "no leader accepts or delivers messages",
+        "bring back the brokers that `weir topic describe` lists, and delete no volume",
+    );
+    check(
+        Severity::Warning,
+        "UnderReplicated",
+        &|p| survey.is_under_replicated(p) && !survey.is_leaderless(p),
+        "a replica is missing or behind",
+        "bring the missing brokers back or let them catch up, and stop no other meanwhile",
+    );
+    check(
+        Severity::Warning,
+        "PublishersSlowed",
+        &|p| survey.status(p).is_some_and(|status| status.slowed_percent > 0),
+        "publishers are slowed for a replica that is far behind",
+        "if it lasts, give that broker a faster disk or network",
+    );
+    check(Severity::Note, "Moving", &|p| !p.settled, "replicas are being moved", "wait");
+    all
+}
+
+fn of_versions(metadata: &v1::GetMetadataResponse) -> Option<Finding> {
+    let versions = weir_proto::running(metadata).map(|broker| broker.version.as_str());
+    let versions: BTreeSet<_> = versions.filter(|version| !version.is_empty()).collect();
+    let level = metadata.feature_level;
+    let supported = weir_proto::common_feature_level(metadata);
+    let (reason, cause, remedy) = if versions.len() > 1 {
+        let versions = listed(&Vec::from_iter(versions));
+        ("MixedVersions", format!("its brokers have the versions {versions}"), "finish the upgrade")
+    } else if supported > level {
+        (
+            "UpgradeNotFinalized",
+            format!("its feature level is {level}, and its brokers support {supported}"),
+            "run `weir cluster finalize-upgrade` once you need no way back",
+        )
+    } else {
+        return None;
+    };
+    let remedy = remedy.to_owned();
+    Some(Finding { severity: Severity::Note, reason, subject: Subject::Cluster, cause, remedy })
+}

@@ -1,0 +1,37 @@
+//! Numbers and lists in sentences.
+
+/// Number of names that a sentence lists.
+const LISTED_MAX: usize = 3;
+
+/// Returns a number with its noun, such as `1 message` or `2 messages`.
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Returns a duration in one unit, rounded down, such as `90s` or `5m`.
+pub fn age(ms: u64) -> String {
+    match ms / 1_000 {
+        seconds @ ..120 => format!("{seconds}s"),
+        seconds @ ..7_200 => format!("{}m", seconds / 60),
+        seconds @ ..172_800 => format!("{}h", seconds / 3_600),
+        seconds => format!("{}d", seconds / 86_400),
+    }
+}
+
+/// Returns a rate, with a decimal only if it is small.
+pub fn rate(per_second: f64) -> String {
+    match per_second.abs() {
+        ..0.05 => "0".to_owned(),
+        ..10.0 => format!("{per_second:.1}"),
+        _ => format!("{per_second:.0}"),
+    }
+}
+
+/// Returns the first names of a list, and the number of the others.
+pub fn listed(names: &[impl AsRef<str>]) -> String {
+    let first = Vec::from_iter(names.iter().take(LISTED_MAX).map(AsRef::as_ref)).join(", ");
+    match names.len().saturating_sub(LISTED_MAX) {
+        0 => first,
+        others => format!("{first} and {others} more"),
+    }
+}

@@ -1,26 +1,17 @@
 //! `weir group`: the consumer groups of Kafka's clients.
 
+pub(crate) use weir_admin::groups::reset;
+
 use crate::{Output, args, counted, position};
 use clap::Subcommand;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
-use weir_client::consumer::{self, From};
-use weir_client::transport::Transport;
-use weir_client::{Client, Error, is_transient};
+use weir_admin::groups::{self, Lag, Row, find, rows};
+use weir_admin::seek;
+use weir_client::consumer::From;
+use weir_client::{Client, Error};
 use weir_proto::v1;
-use weir_proto::v1::groups_client::GroupsClient;
 use weir_stderr::outln;
-
-/// Time within which a leader must be found, and time for the answer of one broker.
-const WITHIN: Duration = Duration::from_secs(10);
-const ANSWER_WITHIN: Duration = Duration::from_secs(4);
-/// Pause after no broker was the coordinator.
-const PAUSE: Duration = Duration::from_millis(100);
-/// Limit of the partitions that are asked at one time.
-const CONCURRENT_MAX: usize = 16;
 
 #[derive(Subcommand)]
 pub(crate) enum Group {
@@ -95,55 +86,6 @@ fn reset_text(name: &str, before: Option<&v1::Group>, new: &v1::GroupTopic, dry:
     format!("{}group {name} {result}", new.offsets.iter().map(line).collect::<String>())
 }
 
-/// Returns the description of a group, or `None` if it does not exist.
-async fn find(client: &Client, name: &str) -> Result<Option<v1::DescribeGroupResponse>, Error> {
-    let request = &v1::DescribeGroupRequest { name: name.to_owned() };
-    let found =
-        at_coordinator(client, |mut at| async move { at.describe_group(request.clone()).await });
-    match found.await {
-        Err(Error::Refused { code: tonic::Code::NotFound, .. }) => Ok(None),
-        found => found.map(Some),
-    }
-}
-
-/// Sets offsets of a group without members, all or none.
-pub(crate) async fn reset(
-    client: &Client,
-    name: &str,
-    topics: Vec<v1::GroupTopic>,
-) -> Result<(), Error> {
-    let request = &v1::ResetGroupRequest { name: name.to_owned(), topics };
-    at_coordinator(client, |mut at| async move { at.reset_group(request.clone()).await }).await?;
-    Ok(())
-}
-
-/// Calls one broker after the other until the coordinator answers.
-async fn at_coordinator<T, R>(
-    client: &Client,
-    call: impl Fn(GroupsClient<Transport>) -> R,
-) -> Result<T, Error>
-where
-    R: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-{
-    let end = Instant::now() + WITHIN;
-    let cluster = client.cluster();
-    let mut last = "no broker has answered".to_owned();
-    while Instant::now() < end {
-        for address in
-            cluster.metadata.brokers.iter().filter_map(|broker| cluster.address(broker.id))
-        {
-            match timeout(ANSWER_WITHIN, call(GroupsClient::new(client.channel(&address)?))).await {
-                Ok(Ok(answer)) => return Ok(answer.into_inner()),
-                Ok(Err(status)) if is_transient(&status) => status.message().clone_into(&mut last),
-                Ok(Err(status)) => return Err(status.into()),
-                Err(_) => {}
-            }
-        }
-        sleep(PAUSE).await;
-    }
-    Err(Error::Deadline { after: WITHIN, last })
-}
-
 /// Returns the offset of a position in each partition of a topic.
 pub(crate) async fn positions(
     client: &Client,
@@ -152,74 +94,7 @@ pub(crate) async fn positions(
     output: Output,
 ) -> Result<v1::GroupTopic, Error> {
     position::check(client, topic, to, output).await?;
-    let found = client.topic(topic, v1::Action::Read).await?;
-    let position = |partition: u32| async move {
-        let time_ms = if let From::Time(time_ms) = to { Some(time_ms) } else { None };
-        let log = consumer::offsets(client, topic, partition, time_ms).await?;
-        let offset = match to {
-            From::Earliest => log.start_offset,
-            From::Time(_) => log.offset,
-            From::Offset(offset) => offset.min(log.high_watermark).max(log.start_offset),
-            _ => log.high_watermark,
-        };
-        Ok::<_, Error>(v1::GroupOffset { partition, offset: offset as i64 })
-    };
-    let all = stream::iter(0..found.partitions.len() as u32).map(position).buffered(CONCURRENT_MAX);
-    Ok(v1::GroupTopic { name: found.name, offsets: all.try_collect().await? })
-}
-
-/// The distance of a group from the end of a partition.
-#[derive(Clone, Copy)]
-struct Lag {
-    end: u64,
-    records: u64,
-    /// Age of the oldest record that is not committed.
-    seconds: u64,
-}
-
-/// A committed offset. It has no lag if the caller cannot read the partition.
-struct Row {
-    topic: String,
-    at: v1::GroupOffset,
-    lag: Option<Lag>,
-}
-
-async fn lag(client: &Client, topic: &str, at: v1::GroupOffset) -> Result<Lag, Error> {
-    let log = consumer::offsets(client, topic, at.partition, None).await?;
-    let end = log.high_watermark;
-    let offset = u64::try_from(at.offset).unwrap_or(0).max(log.start_offset);
-    if offset >= end {
-        return Ok(Lag { end, records: 0, seconds: 0 });
-    }
-    let fetch = |address: String| async move {
-        let channel =
-            client.channel(&address).map_err(|e| tonic::Status::internal(e.to_string()))?;
-        let topic = topic.to_owned();
-        let request = v1::FetchRequest {
-            topic,
-            partition: Some(at.partition),
-            offset,
-            bytes_max: Some(1),
-            ..Default::default()
-        };
-        let mut log = v1::log_client::LogClient::new(channel)
-            .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-        Ok(log.fetch(request).await?.into_inner().batches.first().map(|batch| batch.append_time_ms))
-    };
-    let oldest_ms = client.at_leader(topic, at.partition, WITHIN, fetch).await?;
-    let age_ms = oldest_ms.map_or(0, |oldest_ms| weir_records::now_ms().saturating_sub(oldest_ms));
-    Ok(Lag { end, records: end - offset, seconds: age_ms / 1_000 })
-}
-
-async fn rows(client: &Client, group: &v1::Group) -> Vec<Row> {
-    let mut offsets = Vec::new();
-    for topic in &group.topics {
-        offsets.extend(topic.offsets.iter().map(|at| (topic.name.clone(), *at)));
-    }
-    let row = |(topic, at): (String, v1::GroupOffset)| async move {
-        Row { lag: lag(client, &topic, at).await.ok(), topic, at }
-    };
-    stream::iter(offsets).map(row).buffered(CONCURRENT_MAX).collect().await
+    seek::positions(client, topic, to).await
 }
 
 fn lag_text(lag: Option<Lag>) -> String {
@@ -251,21 +126,7 @@ fn summary(group: &v1::Group, rows: &[Row]) -> (String, Value) {
 }
 
 async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
-    let mut groups = Vec::new();
-    let mut request = v1::ListGroupsRequest::default();
-    loop {
-        let next = &request;
-        let page =
-            at_coordinator(client, |mut at| async move { at.list_groups(next.clone()).await })
-                .await?;
-        groups.extend(page.groups);
-        request.coordinator += u32::from(page.next_page_token.is_empty());
-        request.page_token = page.next_page_token;
-        if request.coordinator >= page.coordinators {
-            break;
-        }
-    }
-    groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    let groups = groups::list(client).await?;
     let mut objects = Vec::new();
     for group in &groups {
         let (line, object) = summary(group, &rows(client, group).await);

@@ -20,7 +20,6 @@ mod outcome;
 mod position;
 mod private;
 mod publish;
-mod redrive;
 mod scheduled;
 mod security;
 #[cfg_attr(not(feature = "broker"), path = "serve/absent.rs")]
@@ -32,6 +31,7 @@ pub(crate) use outcome::{Exit, Output, counted, usage};
 use serde_json::json;
 use std::process::ExitCode;
 use std::time::Duration;
+use weir_admin::redrive;
 use weir_client::Client;
 use weir_stderr::output::{self, Unwritten};
 

@@ -1,6 +1,10 @@
 //! What the command line and the console share.
 
 pub mod findings;
+pub mod groups;
+pub mod modes;
 pub mod rates;
+pub mod redrive;
+pub mod seek;
 pub mod survey;
 pub mod words;

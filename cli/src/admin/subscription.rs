@@ -5,6 +5,7 @@ use super::common::{DEAD_MISSING, Listed, deletion, is_missing, with_numbers};
 use crate::{Output, args, counted, group};
 use clap::Subcommand;
 use serde_json::json;
+use weir_admin::modes::{adopted_group, mode_of};
 use weir_client::consumer::From;
 use weir_client::{Client, Error, subscriber};
 use weir_crds::duration::text as time;
@@ -134,13 +135,6 @@ pub(crate) async fn subscription(
         }
     }
     Ok(())
-}
-
-/// Returns the full name of the consumer group that a subscription has adopted.
-fn adopted_group(of: &v1::Subscription) -> Option<String> {
-    let spec = of.spec.as_ref().filter(|spec| spec.mode() == v1::SubscriptionMode::Group)?;
-    let (namespace, name) = of.name.split_once('/')?;
-    Some(format!("{namespace}/{}", if spec.group_id.is_empty() { name } else { &spec.group_id }))
 }
 
 async fn seek(
@@ -289,17 +283,6 @@ fn limit_lines(
         ("removed", (expired + overflowed > 0).then_some(removed)),
     ];
     lines.into_iter().filter_map(|(what, text)| Some((what, text?))).collect()
-}
-
-/// Returns a mode as it is written in manifests.
-fn mode_of(spec: &v1::SubscriptionSpec) -> &'static str {
-    match spec.mode() {
-        v1::SubscriptionMode::Exclusive => "exclusive",
-        v1::SubscriptionMode::Failover => "failover",
-        v1::SubscriptionMode::Shared => "shared",
-        v1::SubscriptionMode::KeyShared => "keyShared",
-        v1::SubscriptionMode::Group => "group",
-    }
 }
 
 /// Returns the fields of a subscription's spec except its topic, one line each. Fields without a

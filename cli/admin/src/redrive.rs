@@ -1,5 +1,5 @@
-//! `weir subscription redrive`: returns dead letters to the topic from which they came, for the
-//! subscription that failed to process them.
+//! Returns dead letters to the topic from which they came, for the subscription that failed to
+//! process them.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Error, proto};
 
 /// Header of a dead letter with the subscription that failed to process it.
-const FAILED: &str = "weir-dead-subscription";
+pub const FAILED: &str = "weir-dead-subscription";
 /// Time without a dead letter after which the backlog is read again. Batches that cannot be decoded
 /// are in the backlog, but are not delivered.
 const QUIET: Duration = Duration::from_secs(1);
@@ -18,18 +18,18 @@ const LEFT_MAX: usize = 100_000;
 
 /// Result of a redrive.
 #[derive(Debug, Default)]
-pub(crate) struct Redriven {
+pub struct Redriven {
     /// Number of dead letters that were returned.
-    pub(crate) count: u64,
+    pub count: u64,
     /// Dead letters that could not be returned, with the reasons.
-    pub(crate) left: Vec<String>,
+    pub left: Vec<String>,
     /// True if too many could not be returned, so that later ones were not tried.
-    pub(crate) is_incomplete: bool,
+    pub is_incomplete: bool,
 }
 
 /// Returns the dead letters that were not redriven before, at most `max` of them. They are in the
 /// dead-letter topic of the subscription, and in the topics that were it earlier.
-pub(crate) async fn redrive(client: &Client, name: &str, max: u64) -> anyhow::Result<Redriven> {
+pub async fn redrive(client: &Client, name: &str, max: u64) -> anyhow::Result<Redriven> {
     let request = proto::OpenRedriveRequest { subscription: client.full_name(name) };
     let opened = client.admin().await?.open_redrive(request).await.map_err(Error::from)?;
     client.refresh().await?;
@@ -105,7 +105,7 @@ async fn redrive_topic(
 }
 
 /// Explains the refusal of a second consumer of an exclusive subscription.
-pub(crate) fn explain_exclusive(error: Error, explanation: String) -> anyhow::Error {
+pub fn explain_exclusive(error: Error, explanation: String) -> anyhow::Error {
     let is_exclusive = matches!(&error, Error::Refused { reason, .. } if reason == "EXCLUSIVE");
     let error = anyhow::Error::new(error);
     if is_exclusive { error.context(explanation) } else { error }
@@ -113,15 +113,15 @@ pub(crate) fn explain_exclusive(error: Error, explanation: String) -> anyhow::Er
 
 /// Progress of a subscription in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// Raft group of the partition.
-    pub(crate) group: u64,
+    pub group: u64,
     /// All messages before this offset are processed.
-    pub(crate) position: u64,
+    pub position: u64,
     /// Offset after the last message of the partition.
-    pub(crate) end: u64,
+    pub end: u64,
     /// Number of unprocessed messages.
-    pub(crate) backlog: u64,
+    pub backlog: u64,
 }
 
 /// Returns the progress of a subscription, or `None` unless the leaders of all `partitions`
@@ -141,13 +141,13 @@ fn progress_of(
 }
 
 /// Returns the backlog of a subscription; see [`progress`].
-pub(crate) async fn backlog(client: &Client, subscription: &str) -> anyhow::Result<u64> {
+pub async fn backlog(client: &Client, subscription: &str) -> anyhow::Result<u64> {
     Ok(progress(client, subscription).await?.iter().map(|p| p.backlog).sum())
 }
 
 /// Returns the progress of a subscription in all its partitions. Waits until all leaders report it,
 /// because the subscription may just have been created.
-pub(crate) async fn progress(client: &Client, subscription: &str) -> anyhow::Result<Vec<Progress>> {
+pub async fn progress(client: &Client, subscription: &str) -> anyhow::Result<Vec<Progress>> {
     let end = Instant::now() + Duration::from_secs(10);
     loop {
         let cluster = client.cluster();
@@ -172,7 +172,7 @@ pub(crate) async fn progress(client: &Client, subscription: &str) -> anyhow::Res
 }
 
 /// Returns the status of the partitions that a subscription reads.
-pub(crate) async fn read_by(
+pub async fn read_by(
     client: &Client,
     subscription: &proto::Subscription,
 ) -> Result<Vec<proto::PartitionStatus>, Error> {

@@ -1,0 +1,21 @@
+//! The modes of subscriptions.
+
+use weir_proto::v1;
+
+/// Returns a mode as it is written in manifests.
+pub fn mode_of(spec: &v1::SubscriptionSpec) -> &'static str {
+    match spec.mode() {
+        v1::SubscriptionMode::Exclusive => "exclusive",
+        v1::SubscriptionMode::Failover => "failover",
+        v1::SubscriptionMode::Shared => "shared",
+        v1::SubscriptionMode::KeyShared => "keyShared",
+        v1::SubscriptionMode::Group => "group",
+    }
+}
+
+/// Returns the full name of the consumer group that a subscription has adopted.
+pub fn adopted_group(of: &v1::Subscription) -> Option<String> {
+    let spec = of.spec.as_ref().filter(|spec| spec.mode() == v1::SubscriptionMode::Group)?;
+    let (namespace, name) = of.name.split_once('/')?;
+    Some(format!("{namespace}/{}", if spec.group_id.is_empty() { name } else { &spec.group_id }))
+}

@@ -16,7 +16,6 @@ pub mod node;
 pub mod rate;
 pub mod replica;
 pub mod schedule;
-pub mod selector;
 pub mod storage;
 
 pub use raft::eraftpb;

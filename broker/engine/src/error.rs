@@ -433,6 +433,12 @@ impl From<BatchError> for Error {
     }
 }
 
+impl From<weir_filter::Error> for Error {
+    fn from(error: weir_filter::Error) -> Self {
+        Self::new(ErrorKind::InvalidFilter, error.message)
+    }
+}
+
 impl From<PlacementError> for Error {
     fn from(error: PlacementError) -> Self {
         Self::new(ErrorKind::TooFewBrokers, error.to_string())

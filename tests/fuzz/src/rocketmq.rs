@@ -26,7 +26,7 @@ pub fn rocketmq(data: &[u8]) {
     let (r#type, tags) = (v2::FilterType::Tag.into(), String::from_utf8_lossy(data));
     let text =
         filter::selector(&Some(v2::FilterExpression { r#type, expression: tags.to_string() }));
-    if let Ok(Some(selector)) = text.and_then(|text| Selector::parse(&text)) {
+    if let Ok(Some(selector)) = text.and_then(|text| Ok(Selector::parse(&text)?)) {
         for tag in tags.split("||").map(str::trim) {
             assert_eq!(selector.selects(&with_header("TAGS", tag.as_bytes())), !tag.is_empty());
         }

@@ -1,6 +1,6 @@
 //! The fuzz target for SQL-92 selectors.
 
-use weir_core::selector::{Selector, Value};
+use weir_filter::sql::{Selector, Value};
 
 /// Parses the first line, and evaluates it with the other lines as properties. Its negation must
 /// have the opposite result.

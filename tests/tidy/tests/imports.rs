@@ -15,6 +15,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("limits", ""),
     ("pattern", ""),
     ("core", "limits pattern"),
+    ("filter", "pattern records"),
     ("records", ""),
     ("reference", ""),
     ("security", "pattern"),
@@ -24,7 +25,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("tls", ""),
     ("proto", "limits pattern records"),
     ("store", "core"),
-    ("engine", "core records security stderr"),
+    ("engine", "core filter records security stderr"),
     ("rpc", "core engine proto security"),
     ("peer", "core engine proto records rpc security tls"),
     ("gateway", "client engine proto records rpc security"),
@@ -54,8 +55,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("sim", "checker core records store"),
     (
         "fuzz",
-        "core crds engine gateway http kafka proto pubsub records rocketmq rpc security sim \
-         store webhook",
+        "core crds engine filter gateway http kafka proto pubsub records rocketmq rpc security \
+         sim store webhook",
     ),
     ("bench", "broker client core engine harness kafka proto records security store tls"),
 ];

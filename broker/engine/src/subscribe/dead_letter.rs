@@ -20,9 +20,7 @@ pub const PREFIX: &str = "weir-dead-";
 /// Header of a dead letter whose value is a whole stored batch: the number of records in it.
 pub const BATCH: &str = "weir-dead-batch-records";
 
-/// Header of a redriven message with the full name of the only subscription that receives it.
-/// Subscriptions that deliver whole batches ignore it.
-pub const ONLY_FOR: &str = "weir-only-for";
+pub use weir_filter::routing::ONLY_FOR;
 
 /// Header with the time at which a message expires, in decimal ms since the epoch. Subscriptions
 /// that deliver whole batches ignore it.

@@ -13,8 +13,9 @@ pub mod rate_limit;
 pub mod response;
 pub mod seek;
 pub mod selection;
-pub mod selector;
 mod supervisor;
+
+pub use weir_filter::selector;
 
 pub use consumer::{Consumer, Receives};
 pub use dispatcher::{PullLease, Settle, SettleRange, Settlement};

@@ -2,7 +2,6 @@
 //! routing key matches, and that pass the filter or selector. Selection runs in limited steps, so
 //! that other tasks have their turn.
 
-use super::dead_letter::ONLY_FOR;
 use super::filter::{Evaluator, Filter, Filters, Verdict};
 use super::selector::Selector;
 use crate::engine::Engine;
@@ -15,11 +14,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::metadata::state::SubscriptionSpec;
-use weir_core::pattern;
+use weir_filter::routing::is_routed_to;
 use weir_records::Record;
 
-/// Header with the routing key.
-const ROUTING_KEY: &str = "weir-routing-key";
 /// Messages between two checks of the time limit.
 const BETWEEN: usize = 16;
 
@@ -94,14 +91,7 @@ impl Selection {
     }
 
     fn is_wanted(&self, evaluator: &mut Option<Evaluator<'_>>, record: &Record) -> bool {
-        let routed = || {
-            let key = record
-                .header(ROUTING_KEY)
-                .map_or(Default::default(), |k| String::from_utf8_lossy(k));
-            self.routing_keys.iter().any(|p| pattern::matches(p, &key))
-        };
-        record.header(ONLY_FOR).is_none_or(|name| *name == self.subscription)
-            && (self.routing_keys.is_empty() || routed())
+        is_routed_to(record, &self.subscription, &self.routing_keys)
             && self.selector.as_ref().is_none_or(|selector| selector.selects(record))
             && evaluator.as_mut().is_none_or(|e| match e.verdict(record) {
                 Verdict::Wanted => true,

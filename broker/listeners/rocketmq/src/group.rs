@@ -96,7 +96,7 @@ impl MqCall {
         group: &Group,
         selector: String,
     ) -> Result<SubscriptionSpec, MqError> {
-        Selector::parse(&selector)?;
+        Selector::parse(&selector).map_err(weir_engine::error::Error::from)?;
         let topic = self.find_topic(&self.broker().cluster(&self.session)?, &group.topic)?;
         let is_fifo = self.clients.wants_fifo(&self.client());
         let mode = if is_fifo { SubscriptionMode::KeyShared } else { SubscriptionMode::Shared };

@@ -60,7 +60,9 @@ impl MqCall {
         let count = request.batch_size.clamp(1, BATCH_MAX) as usize;
         let next_offset = records.get(count).map_or(next_offset, |record| record.offset);
         records.truncate(count);
-        if let Some(selector) = Selector::parse(&selector)? {
+        if let Some(selector) =
+            Selector::parse(&selector).map_err(weir_engine::error::Error::from)?
+        {
             records = select(self.broker().unpacker(), Arc::new(selector), records).await;
         }
         let mut parts = vec![Part { status: ok(), ..Default::default() }];

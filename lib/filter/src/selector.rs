@@ -1,7 +1,7 @@
 //! SQL-92 selectors over records. Properties are headers, except for the names that JMS reserves.
 
-use crate::error::{Error, ErrorKind};
-use weir_core::selector::{self, Number, Value};
+use crate::error::Error;
+use crate::sql::{self, Number, Value};
 use weir_records::Record;
 
 /// Steps of about 1 ns that a node needs at most for a byte, as in LIKE.
@@ -15,13 +15,13 @@ const VALUE_BYTES_MAX: usize = 16 << 10;
 const HEADERS_MAX: usize = 4_096;
 
 /// A parsed selector.
-pub struct Selector(selector::Selector);
+pub struct Selector(sql::Selector);
 
 impl Selector {
-    /// Parses a selector; returns `None` if the text is empty. Fails with `InvalidFilter`.
+    /// Parses a selector; returns `None` if the text is empty.
     pub fn parse(text: &str) -> Result<Option<Self>, Error> {
-        let parsed = (!text.is_empty()).then(|| selector::Selector::parse(text).map(Self));
-        parsed.transpose().map_err(|why| Error::new(ErrorKind::InvalidFilter, why.to_string()))
+        let parsed = (!text.is_empty()).then(|| sql::Selector::parse(text).map(Self));
+        parsed.transpose().map_err(|why| Error::new(why.to_string()))
     }
 
     /// Returns true if the selector is TRUE for a message.

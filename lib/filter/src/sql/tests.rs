@@ -1,7 +1,6 @@
 //! Selectors against a model with truth tables, and their limits.
 
 use super::*;
-use crate::hash::mix;
 
 const T: Option<bool> = Some(true);
 const F: Option<bool> = Some(false);
@@ -13,6 +12,10 @@ const NOT: [Option<bool>; 3] = [F, T, U];
 
 const NAMES: [&str; 3] = ["a", "A", "b"];
 const TEXTS: [&str; 10] = ["", "1", "2", "2.0", "-1.5", "10", "xy", "xäy", "x'%", "x_y"];
+
+fn mix(seed: u64) -> u64 {
+    fastrand::Rng::with_seed(seed).u64(..)
+}
 
 fn row(truth: Option<bool>) -> usize {
     [T, F, U].iter().position(|other| *other == truth).unwrap()

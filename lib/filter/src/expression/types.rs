@@ -300,7 +300,7 @@ fn remedy(operation: &str, types: &[String]) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use crate::subscribe::filter::Filter;
+    use crate::expression::Filter;
 
     fn mistake(text: &str) -> Option<String> {
         let filter = Filter::compile(text).unwrap_or_else(|e| panic!("{text}: {e}")).unwrap();

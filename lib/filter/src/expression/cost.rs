@@ -2,7 +2,7 @@
 //! of work: a byte that is read or copied, or a node that is evaluated. The cost is computed once,
 //! when the filter is compiled; unknown functions are refused.
 
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use cel::IdedExpr;
 use cel::common::ast::{EntryExpr, Expr, LiteralValue};
 use regex::{Regex, RegexBuilder};
@@ -83,7 +83,7 @@ pub(super) fn check(expression: &mut IdedExpr) -> Result<Checked, Error> {
 }
 
 fn refused(what: &str) -> Error {
-    Error::new(ErrorKind::InvalidFilter, format!("filter: {what}"))
+    Error::new(format!("filter: {what}"))
 }
 
 impl Checked {

@@ -2,6 +2,7 @@
 
 pub mod findings;
 pub mod groups;
+pub mod messages;
 pub mod modes;
 pub mod rates;
 pub mod redrive;

@@ -18,6 +18,8 @@ use weir_records::{self as records, Record};
 const ANSWER_BYTES: u32 = 1 << 20;
 /// Time within which a broker must answer a lookup. It waits ten seconds for a leader.
 const LATEST_WITHIN: Duration = Duration::from_secs(15);
+/// Time within which a broker must answer a fetch, in addition to its wait for records.
+const FETCH_WITHIN: Duration = Duration::from_secs(30);
 
 /// A message with its position.
 #[derive(Clone, Debug)]
@@ -108,8 +110,8 @@ pub enum Read {
     PassedOver(PassedOver),
 }
 
-/// Returns the messages of a batch, starting at offset `from`.
-fn unpack(
+/// Returns the messages of a batch, starting at offset `from`. `topic` is a full name.
+pub fn unpack(
     topic: &Arc<str>,
     topic_id: u64,
     partition: u32,
@@ -257,6 +259,22 @@ pub async fn read_partition_with_gaps(
     if let Err(error) = read(&client, &topic, partition, from, until_end, &out, |read| read).await {
         let _ = out.send(Err(error)).await;
     }
+}
+
+/// Fetches batches from the leader of a partition, also across a failover. [`unpack`] decodes them.
+pub async fn fetch(
+    client: &Client,
+    request: &v1::FetchRequest,
+) -> Result<v1::FetchResponse, Error> {
+    let within = Duration::from_millis(request.wait_ms.into()) + FETCH_WITHIN;
+    let call = |address: String| async move {
+        let log = v1::log_client::LogClient::new(client.call_channel(&address)?);
+        let mut log = log.max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
+        response_of(log.fetch(request.clone()), within).await
+    };
+    let partition = request.partition.unwrap_or(0);
+    let fetched = client.at_leader(&request.topic, partition, within + FETCH_WITHIN, call).await;
+    fetched.map_err(|error| error.of_reader(&request.topic))
 }
 
 /// Opens a stream of batches at the leader of a partition.

@@ -48,7 +48,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("client", "proto records security tls"),
     ("stories", "client"),
     ("backup", "client proto"),
-    ("admin", "client proto"),
+    ("admin", "client filter pattern proto records"),
     ("console", "admin client proto"),
     ("cli", "admin backup broker checker client console crds proto records security stderr tls"),
     ("e2e", "crds harness proto tls"),

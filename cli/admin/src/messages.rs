@@ -1,0 +1,24 @@
+//! Reads the messages of topics without a subscription: a [`page`] of them, or a stream from a
+//! [`Reader`]. Stored messages are merged by their append time, and memory is bounded.
+
+mod cursor;
+mod filter;
+mod gap;
+mod json;
+mod log;
+mod merge;
+mod paging;
+mod query;
+mod reader;
+mod sampler;
+mod tail;
+
+pub use cursor::Cursor;
+pub use filter::Filter;
+pub use gap::{Cause, Event, Gap};
+pub use json::to_json;
+pub use merge::Direction;
+pub use paging::{Limits, Page, page};
+pub use query::{Position, Query};
+pub use reader::{Options, Reader};
+pub use weir_client::consumer::Message;

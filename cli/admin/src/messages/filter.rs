@@ -1,0 +1,79 @@
+//! Conditions for the messages that are read.
+
+use std::sync::Arc;
+use weir_client::consumer::Message;
+use weir_filter::expression::{self, Verdict};
+use weir_filter::routing::is_routed_to;
+use weir_filter::selector::Selector;
+use weir_proto::v1;
+
+type Condition = Arc<dyn Fn(&Message) -> bool + Send + Sync>;
+
+/// Conditions that a message must all meet. An empty text adds no condition. Errors are texts for
+/// users, with the column of the mistake.
+#[derive(Clone, Default)]
+pub struct Filter(Vec<Condition>);
+
+impl Filter {
+    /// Returns the conditions by which brokers select the messages of a subscription.
+    pub fn of_subscription(subscription: &v1::Subscription) -> Result<Self, String> {
+        let spec = subscription.spec.clone().unwrap_or_default();
+        let name = subscription.name.clone();
+        let keys = spec.routing_keys;
+        // Brokers also evaluate a stored filter that has a mistake.
+        let compiled = expression::Filter::compile(&spec.filter).map_err(|error| error.message)?;
+        Self::default()
+            .and(move |message| is_routed_to(&message.record, name.as_bytes(), &keys))
+            .compiled(compiled)
+            .selector(&spec.selector)
+    }
+
+    /// Adds an expression in CEL, as in `filter` of a subscription.
+    pub fn expression(self, text: &str) -> Result<Self, String> {
+        let compiled = expression::Filter::compile(text).map_err(|error| error.message)?;
+        if let Some(mistake) = compiled.as_ref().and_then(expression::Filter::mistake) {
+            return Err(mistake.to_owned());
+        }
+        Ok(self.compiled(compiled))
+    }
+
+    fn compiled(self, filter: Option<expression::Filter>) -> Self {
+        let Some(filter) = filter else { return self };
+        self.and(move |message| {
+            matches!(filter.verdict(&message.record), Verdict::Wanted | Verdict::TooCostly)
+        })
+    }
+
+    /// Adds a condition in SQL-92, as in `selector` of a subscription.
+    pub fn selector(self, text: &str) -> Result<Self, String> {
+        Ok(match Selector::parse(text).map_err(|error| error.message)? {
+            Some(selector) => self.and(move |message| selector.selects(&message.record)),
+            None => self,
+        })
+    }
+
+    /// Requires a text in the key, the value, or the name or value of a header.
+    pub fn containing(self, text: &str) -> Self {
+        if text.is_empty() {
+            return self;
+        }
+        let text = text.to_owned();
+        self.and(move |Message { record, .. }| {
+            let values = record.headers.iter().map(|(_, value)| value);
+            let mut parts = values.chain([&record.key, &record.value]).flatten();
+            parts.any(|part| String::from_utf8_lossy(part).contains(&text))
+                || record.headers.iter().any(|(name, _)| name.contains(&text))
+        })
+    }
+
+    /// Adds any condition.
+    pub fn and(mut self, condition: impl Fn(&Message) -> bool + Send + Sync + 'static) -> Self {
+        self.0.push(Arc::new(condition));
+        self
+    }
+
+    /// Returns true if a message meets all conditions.
+    pub fn matches(&self, message: &Message) -> bool {
+        self.0.iter().all(|condition| condition(message))
+    }
+}

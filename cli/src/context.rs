@@ -163,6 +163,22 @@ impl Connection {
         }
     }
 
+    /// Returns the addresses that [`Self::client`] connects to, and the setting that has them.
+    pub(crate) fn servers(&self) -> anyhow::Result<(String, String)> {
+        let (server, origin) = match (&self.server, self.chosen_context()?) {
+            (Some(server), _) => (Some(server.clone()), "--server".to_owned()),
+            (None, Some(context)) => {
+                let path = Contexts::path();
+                let name = self.context.clone().or(Contexts::read(&path)?.current_context);
+                let name = name.unwrap_or_default();
+                (context.server, format!("the context {name} of {}", path.display()))
+            }
+            (None, None) => (variable("WEIR_SERVER"), "WEIR_SERVER".to_owned()),
+        };
+        let default = || (SERVER_DEFAULT.to_owned(), "the default".to_owned());
+        Ok(server.map_or_else(default, |server| (server, origin)))
+    }
+
     fn builder(&self) -> Result<weir_client::Builder, Error> {
         let wrong = |text: &str| Err(Error::Setup(text.to_owned()));
         let mut builder = Client::builder();

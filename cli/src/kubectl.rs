@@ -2,8 +2,13 @@
 //! so has the user's configuration and rights.
 
 mod account;
+mod bundle;
 mod forward;
+mod objects;
 mod pod;
+mod redact;
+mod status;
+mod trouble;
 
 use self::account::{Account, Flags, output_of};
 use crate::access::{self, Permission};
@@ -15,9 +20,10 @@ use weir_stderr::outln;
 /// Name of the program by which kubectl finds the plugin.
 pub(crate) const PROGRAM: &str = "kubectl-weir";
 
-/// Uses a Weir cluster as a ServiceAccount.
+/// Inspects a Weir cluster, and uses it as a ServiceAccount.
 #[derive(Parser)]
 #[command(name = PROGRAM, bin_name = "kubectl weir", version, after_help = "Examples:
+  kubectl weir status
   kubectl weir -n shop run -- bench verify --topic orders --seconds 30
   echo hello | kubectl weir -n shop run -- publish orders
   kubectl weir -n shop port-forward -- consume --topic orders
@@ -35,6 +41,18 @@ pub(crate) struct Plugin {
 
 #[derive(Subcommand)]
 enum PluginCommand {
+    /// Prints the cause of any trouble, and the state of the cluster. No broker or operator needs
+    /// to run.
+    #[command(after_help = "Example: kubectl weir status --cluster weir/default
+The exit code is 1 if the cluster needs attention.")]
+    Status,
+    /// Writes resources, events, logs and metrics into an archive, without secrets.
+    #[command(after_help = "Example: kubectl weir support-bundle --file weir.tar.gz")]
+    SupportBundle {
+        /// Archive to create. Default: weir-NAMESPACE-NAME-TIME.tar.gz.
+        #[arg(long)]
+        file: Option<std::path::PathBuf>,
+    },
     /// Prints a token for the cluster, which is valid for an hour.
     Token,
     /// Writes a context for `weir` that gets its tokens from kubectl, and makes it the current one.
@@ -79,6 +97,8 @@ pub(crate) async fn run<C: Parser>(
 ) -> anyhow::Result<()> {
     let account = Account::find(flags).await?;
     match command {
+        PluginCommand::Status => status::status(&account.flags).await,
+        PluginCommand::SupportBundle { file } => bundle::write(&account.flags, file).await,
         PluginCommand::Token => {
             let token =
                 output_of(account.flags.kubectl(&[]).args(account.token_arguments())).await?;

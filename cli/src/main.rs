@@ -12,7 +12,9 @@ mod certificates;
 mod cluster;
 mod consume;
 mod context;
+mod doctor;
 mod group;
+mod health;
 mod kubectl;
 mod man;
 mod objects;
@@ -24,6 +26,7 @@ mod scheduled;
 mod security;
 #[cfg_attr(not(feature = "broker"), path = "serve/absent.rs")]
 mod serve;
+mod top;
 mod verify;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
@@ -94,6 +97,12 @@ enum Command {
     /// Manages the brokers of the cluster.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
+    /// Checks the way from this machine to each broker, and then the cluster.
+    #[command(after_help = "Example: weir doctor --server weir.example.org:7420
+The exit code is 1 if a check fails or the cluster is unhealthy.")]
+    Doctor,
+    /// Shows the busiest topics, the largest backlogs, and what is wrong.
+    Top(top::Top),
     /// Prints the identity that brokers see.
     #[command(after_help = "Example: weir whoami --ca-file ca.crt --token-file token")]
     Whoami,
@@ -244,6 +253,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
                 .note(format_args!("--{flag} has no effect on `weir serve`; it is for clients"));
         }
     }
+    let connection = cli.connection.clone();
     let client = connected(cli.connection);
     match cli.command {
         Command::Serve(serve) => serve::run(serve, cli.output).await,
@@ -255,6 +265,11 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Scheduled(command) => {
             scheduled::scheduled(&client.await?, command, cli.output).await
         }
+        Command::Cluster(cluster::Cluster::Health(health)) => {
+            health::health(&connection.client()?, health, cli.output).await
+        }
+        Command::Doctor => doctor::doctor(connection, cli.output).await,
+        Command::Top(top) => top::top(&client.await?, top, cli.output).await,
         Command::Cluster(command) => cluster::cluster(&client.await?, command, cli.output).await,
         Command::Whoami => security::whoami(&client.await?, cli.output).await,
         Command::Access(command) => access::access(&client.await?, command, cli.output).await,
@@ -307,6 +322,9 @@ mod tests {
     /// invalid for them.
     const MEASURED: &[&str] = &[
         "brokers",
+        "wait",
+        "samples",
+        "interval",
         "listen",
         "metrics-listen",
         "http-port",

@@ -41,7 +41,7 @@ pub(crate) enum Security {
     },
 }
 
-fn time(ms: u64) -> impl std::fmt::Display {
+pub(crate) fn time(ms: u64) -> impl std::fmt::Display {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms.min(TIME_MS_MAX)))
 }
 

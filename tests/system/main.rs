@@ -8,6 +8,7 @@ mod commands;
 mod compaction;
 mod compat;
 mod delivery;
+mod diagnosis;
 mod faults;
 mod full_disk;
 mod http;

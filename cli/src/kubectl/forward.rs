@@ -11,7 +11,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
-use weir_stderr::outln;
+use weir_stderr::{outln, output};
 
 /// Time within which kubectl must listen.
 const LISTENS_WITHIN: Duration = Duration::from_secs(15);
@@ -86,17 +86,54 @@ pub(super) async fn keep_open(flags: &Flags, listener: &str) -> anyhow::Result<(
     }
 }
 
-/// Forwards `ports`, as kubectl takes them, to a pod until the child is dropped. Returns the pod
-/// with its local address, or `None` if kubectl fails, which prints its own errors.
+/// Forwards `ports` to a broker's pod, as [`open`] does. Returns the pod with its local address, or
+/// prints the error.
 async fn forward(flags: &Flags, pod: &str, ports: &str) -> Option<(Child, (String, String))> {
+    let opened = open(flags, &flags.cluster.0, pod, ports).await;
+    let print =
+        |error| output::note(format_args!("weir: no port of {pod} is forwarded: {error:#}"));
+    opened.map(|(child, address)| (child, (pod.to_owned(), address))).map_err(print).ok()
+}
+
+/// Returns true for what kubectl prints when a client has merely closed its connection.
+fn is_noise(line: &str) -> bool {
+    ["error copying from", "connection reset by peer", "broken pipe"]
+        .iter()
+        .any(|t| line.contains(t))
+}
+
+/// Forwards `ports`, as kubectl takes them, to a pod until the child is dropped. Returns the local
+/// address.
+pub(super) async fn open(
+    flags: &Flags,
+    namespace: &str,
+    pod: &str,
+    ports: &str,
+) -> anyhow::Result<(Child, String)> {
     let mut kubectl = flags.kubectl(&["port-forward", pod, ports]);
-    kubectl.args(["-n", &flags.cluster.0, "--address", "127.0.0.1"]);
-    let mut child = kubectl.stdout(Stdio::piped()).spawn().ok()?;
-    let mut lines = BufReader::new(child.stdout.take()?).lines();
+    kubectl.args(["-n", namespace, "--address", "127.0.0.1"]);
+    let mut child = kubectl.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    let mut errors = BufReader::new(child.stderr.take().expect("piped")).lines();
+    let first = tokio::time::timeout(LISTENS_WITHIN, lines.next_line()).await;
     // "Forwarding from 127.0.0.1:40000 -> 7420"
-    let first = tokio::time::timeout(LISTENS_WITHIN, lines.next_line()).await.ok()?.ok()??;
-    let address = first.split(' ').nth(2)?.to_owned();
+    let first = first.context("kubectl does not listen")??.unwrap_or_default();
+    let Some(address) = first.split(' ').nth(2) else {
+        let _ = child.kill().await;
+        let mut last = "kubectl has ended".to_owned();
+        while let Ok(Some(line)) = errors.next_line().await {
+            last = line;
+        }
+        anyhow::bail!(last);
+    };
     // kubectl writes a line for each connection, and ends if it cannot
     tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
-    Some((child, (pod.to_owned(), address)))
+    tokio::spawn(async move {
+        while let Ok(Some(line)) = errors.next_line().await {
+            if !is_noise(&line) {
+                output::note(line);
+            }
+        }
+    });
+    Ok((child, address.to_owned()))
 }

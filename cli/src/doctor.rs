@@ -1,0 +1,158 @@
+//! `weir doctor`: checks the way from this machine to each broker, and then the cluster.
+
+mod check;
+mod network;
+
+use self::check::{Check, Verdict};
+use crate::context::Connection;
+use crate::{Exit, Output, health, security};
+use futures::future::join_all;
+use serde_json::json;
+use std::time::{Duration, UNIX_EPOCH};
+use weir_admin::findings::Finding;
+use weir_admin::survey::Survey;
+use weir_client::{Client, Error};
+use weir_proto::{now_ms, v1};
+use weir_stderr::outln;
+use weir_stderr::output::Unwritten;
+
+/// Time within which a broker must answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+
+/// The checks so far. Text is printed at once, because a later check may wait for its time limit.
+struct Report {
+    output: Output,
+    checks: Vec<Check>,
+}
+
+impl Report {
+    fn add(&mut self, checks: impl IntoIterator<Item = Check>) -> Result<(), Unwritten> {
+        for check in checks {
+            if self.output != Output::Json {
+                outln!("{}", check.line())?;
+            }
+            self.checks.push(check);
+        }
+        Ok(())
+    }
+}
+
+pub(crate) async fn doctor(connection: Connection, output: Output) -> anyhow::Result<()> {
+    let mut report = Report { output, checks: Vec::new() };
+    let examined = examine(connection, &mut report).await?;
+    let found = examined.as_ref().map_or(&[][..], |(_, found)| found);
+    let is_ok = report.checks.iter().all(|check| check.verdict != Verdict::Failed)
+        && health::is_healthy(found);
+    let summary = match &examined {
+        Some((survey, _)) => format!("\nthe cluster is {}", health::summary(survey, found)),
+        None => "\nthe cluster was not checked".to_owned(),
+    };
+    let json = json!({"ok": is_ok, "checks": Vec::from_iter(report.checks.iter().map(Check::json)),
+        "findings": Vec::from_iter(found.iter().map(Finding::json))});
+    output.done([vec![summary], health::lines(found)].concat().join("\n"), json)?;
+    if is_ok { Ok(()) } else { Err(Exit(1).into()) }
+}
+
+/// Returns `None` after a failed check on which the later ones depend.
+async fn examine(
+    connection: Connection,
+    report: &mut Report,
+) -> Result<Option<(Survey, Vec<Finding>)>, Unwritten> {
+    let is_tunneled = !connection.tunnels.is_empty();
+    let opened = connection.servers().and_then(|servers| Ok((servers, connection.client()?)));
+    let ((servers, origin), client) = match opened {
+        Ok(opened) => opened,
+        Err(error) => {
+            return report
+                .add([Verdict::Failed.of("context", format!("{error:#}"))])
+                .map(|()| None);
+        }
+    };
+    report.add([Verdict::Ok.of("context", format!("{servers}, from {origin}"))])?;
+    let seeds = Vec::from_iter(servers.split(',').map(str::trim));
+    let ways = join_all(Vec::from_iter(seeds.iter().map(|seed| network::checks(seed)))).await;
+    let is_cut_off = ways.iter().all(|way| way.iter().any(|c| c.verdict == Verdict::Failed));
+    report.add(ways.into_iter().flatten())?;
+    if is_cut_off {
+        return Ok(None);
+    }
+    let examined = match identity(&client).await {
+        Ok(check) => {
+            report.add([check])?;
+            health::examine(&client).await
+        }
+        Err(error) => Err(error),
+    };
+    let (survey, found) = match examined {
+        Ok(examined) => examined,
+        Err(error) => return report.add([refusal(&error)]).map(|()| None),
+    };
+    let brokers = Vec::from_iter(weir_proto::running(&survey.metadata));
+    let mut asked = Vec::new();
+    for broker in &brokers {
+        // The way to a seed is checked already, and a tunnel replaces that to its broker.
+        let is_known = is_tunneled || seeds.contains(&broker.client_address.as_str());
+        asked.push(advertised(&survey, broker, is_known));
+    }
+    report.add(join_all(asked).await.into_iter().flatten())?;
+    let skews = join_all(Vec::from_iter(brokers.iter().map(|broker| skew(&client, broker)))).await;
+    report.add(check::clocks(&Vec::from_iter(skews.into_iter().flatten())))?;
+    report.add(check::versions(env!("CARGO_PKG_VERSION"), &survey.metadata))?;
+    Ok(Some((survey, found)))
+}
+
+async fn identity(client: &Client) -> Result<Check, Error> {
+    client.connect(ANSWER_WITHIN).await?;
+    let address = client.cluster().metadata.answered_by;
+    let address = client.cluster().address(address).unwrap_or_default();
+    // The seed has accepted the credential. The check of the address reports if that is wrong.
+    let asked = async {
+        let mut session = v1::session_client::SessionClient::new(client.channel(&address)?);
+        Ok::<_, Error>(session.who_am_i(v1::WhoAmIRequest {}).await?.into_inner())
+    };
+    let text = match tokio::time::timeout(ANSWER_WITHIN, asked).await {
+        Ok(Ok(v1::WhoAmIResponse { principal, namespace, until_ms, .. })) => {
+            let until = until_ms.map(|ms| format!(", until {}", security::time(ms)));
+            format!("you are {principal} in namespace {namespace}{}", until.unwrap_or_default())
+        }
+        _ => "they are accepted".to_owned(),
+    };
+    Ok(Verdict::Ok.of("credentials", text))
+}
+
+/// Names the step at which the first call has failed. The client's errors have the remedy.
+fn refusal(error: &Error) -> Check {
+    let name = match error {
+        Error::Setup(_) => "tls",
+        Error::Refused { .. } => "credentials",
+        _ => "broker",
+    };
+    Verdict::Failed.of(name, error.to_string())
+}
+
+/// Checks the address that a broker advertises, and returns the steps that need attention.
+async fn advertised(survey: &Survey, broker: &v1::Broker, is_known: bool) -> Vec<Check> {
+    let v1::Broker { id, name, client_address: address, .. } = broker;
+    let mut all = if is_known { Vec::new() } else { network::checks(address).await };
+    all.retain(|check| check.verdict != Verdict::Ok);
+    let (verdict, text) = match survey.silent.get(id) {
+        Some(error) => (Verdict::Failed, format!("does not answer at {address}: {error}")),
+        None => (Verdict::Ok, format!("answers at {address}")),
+    };
+    // A caller without any grant sees no names.
+    let name = if name.is_empty() { "a broker" } else { name };
+    all.push(verdict.of("address", format!("{name} {text}")));
+    all
+}
+
+/// Returns the name of a broker and how far its clock is ahead, from the header `date`.
+async fn skew<'a>(client: &Client, broker: &'a v1::Broker) -> Option<(&'a str, i64)> {
+    let channel = client.channel(&broker.client_address).ok()?;
+    let mut session = v1::session_client::SessionClient::new(channel);
+    let asked_ms = now_ms();
+    let answer = tokio::time::timeout(ANSWER_WITHIN, session.who_am_i(v1::WhoAmIRequest {})).await;
+    let answer = answer.ok()?.ok()?;
+    let date = httpdate::parse_http_date(answer.metadata().get("date")?.to_str().ok()?).ok()?;
+    let date_ms = date.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64;
+    Some((&broker.name, check::skew_ms(date_ms, asked_ms, now_ms())))
+}

@@ -1,0 +1,376 @@
+//! What is wrong with a cluster on Kubernetes. The functions are pure. The operator's conditions
+//! are believed while it runs; otherwise the causes are read from pods, claims and events.
+
+use super::objects::{Objects, condition, list, millis, name, text};
+use serde_json::Value;
+use weir_admin::words::age;
+
+/// Time beyond a deadline of Kubernetes after which it counts as missed. It covers the difference
+/// between the clocks of this machine and of the cluster.
+const OVERDUE_MS: u64 = 15_000;
+
+/// Reasons that follow from others.
+const EFFECTS: &[&str] = &["Unreachable", "Leaderless", "UnderReplicated", "RollStuck", "Forming"];
+/// Reasons of states that are intended, or that pass by themselves.
+const HARMLESS: &[&str] = &[
+    "Joining",
+    "Draining",
+    "Rolling",
+    "RollQueued",
+    "Starting",
+    "Balancing",
+    "VolumeGrows",
+    "Replacing",
+    "Restarting",
+    "Hibernating",
+    "Hibernated",
+    "Upgrading",
+    "Observing",
+    "FinalizeManually",
+    "Migrating",
+    "NotReported",
+    "Permissive",
+];
+/// Reasons of topics and the like that only repeat the state of their cluster, or pass.
+const INHERITED: &[&str] = &[
+    "ClusterNotReady",
+    "ClusterUnreachable",
+    "ClusterHibernated",
+    "Leaderless",
+    "UnderReplicated",
+    "Creating",
+    "Outdated",
+];
+/// Conditions that are true in a healthy cluster. `Progressing` may be either.
+const WANTED: &[&str] = &["Ready", "Secured", "TokensVerifiable", "UpgradeFinalized"];
+
+/// The place of a trouble on the page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    Cause,
+    Effect,
+    /// The cluster serves, but a resource does not, or a risk remains.
+    Warning,
+    Note,
+}
+
+#[derive(Debug)]
+pub(super) struct Trouble {
+    pub(super) rank: Rank,
+    /// A reason of the runbook.
+    pub(super) reason: String,
+    pub(super) message: String,
+}
+
+fn trouble(rank: Rank, reason: &str, message: &str) -> Trouble {
+    let message = Vec::from_iter(message.split_whitespace()).join(" ");
+    Trouble { rank, reason: reason.to_owned(), message }
+}
+
+fn cause(reason: &str, message: String) -> Option<Trouble> {
+    Some(trouble(Rank::Cause, reason, &message))
+}
+
+pub(super) fn is_ready(pod: &Value) -> bool {
+    condition(pod, "Ready")["status"] == "True" && pod["metadata"]["deletionTimestamp"].is_null()
+}
+
+/// Returns one trouble for each reason, causes first.
+pub(super) fn troubles(objects: &Objects, now_ms: u64) -> Vec<Trouble> {
+    let spec = &objects.cluster["spec"];
+    let pods = || objects.pods.iter().flatten();
+    let operator = operator_gone(objects, now_ms);
+    let mut reported = conditions(&objects.cluster);
+    if operator.is_some() {
+        for stale in &mut reported {
+            stale.rank = Rank::Note;
+            stale.message.insert_str(0, "last reported: ");
+        }
+    }
+    let is_explained = spec["paused"] != true && reported.iter().any(|t| t.rank == Rank::Cause);
+    let mut all = Vec::from_iter(operator);
+    all.extend(pods().filter_map(|pod| terminating(objects, pod, now_ms)));
+    all.extend(pods().filter_map(|pod| on_lost_node(objects, pod)));
+    if !is_explained {
+        all.extend(pods().filter(|pod| !is_ready(pod)).filter_map(|pod| of_pod(objects, pod)));
+    }
+    all.extend(objects.declared.iter().flat_map(of_declared));
+    all.extend(reported);
+    if spec["hibernated"] != true {
+        all.extend(too_few(objects, is_explained));
+    }
+    all.sort_by_key(|trouble| trouble.rank);
+    let mut distinct: Vec<Trouble> = Vec::new();
+    for trouble in all {
+        if distinct.iter().all(|known| known.reason != trouble.reason) {
+            distinct.push(trouble);
+        }
+    }
+    distinct
+}
+
+fn operator_gone(objects: &Objects, now_ms: u64) -> Option<Trouble> {
+    let leases = objects.leases.as_ref()?;
+    let renewed = |lease: &Value| millis(&lease["spec"]["renewTime"]);
+    let is_held = |lease: &Value| {
+        let lasts_ms = lease["spec"]["leaseDurationSeconds"].as_u64().unwrap_or(0) * 1_000;
+        !text(&lease["spec"]["holderIdentity"]).is_empty()
+            && renewed(lease).is_some_and(|ms| now_ms <= ms + lasts_ms + OVERDUE_MS)
+    };
+    if leases.iter().any(is_held) {
+        return None;
+    }
+    let since = leases.iter().filter_map(renewed).max();
+    let since = since.map(|ms| format!(" for {}", age(now_ms.saturating_sub(ms))));
+    let fault = objects.operators.iter().filter(|p| !is_ready(p)).find_map(|p| of_pod(objects, p));
+    let why = match fault {
+        Some(fault) => fault.message,
+        None if objects.operators.is_empty() => "it has no pod; check its Deployment".to_owned(),
+        None => "read the logs of its pods".to_owned(),
+    };
+    let since = since.unwrap_or_default();
+    cause("OperatorGone", format!("no operator has led{since}, so the status is stale: {why}"))
+}
+
+/// Returns the conditions that differ from those of a healthy cluster.
+fn conditions(cluster: &Value) -> Vec<Trouble> {
+    let mut all = Vec::from_iter(list(&cluster["status"]["conditions"]));
+    // Of several with one reason the first is shown, and these have the most exact messages.
+    let first = ["Stalled", "Reconciling", "Progressing", "Ready", "Degraded"];
+    all.sort_by_key(|c| {
+        let place = first.iter().position(|kind| c["type"] == *kind).unwrap_or(first.len());
+        // such a broker also counts as crashed
+        (c["reason"] != "VersionTooOld", place)
+    });
+    let mut found = Vec::new();
+    for c in all {
+        let (kind, reason) = (text(&c["type"]), text(&c["reason"]));
+        let is_usual = match kind {
+            "Progressing" => reason == "Settled",
+            _ => (c["status"] == "True") == WANTED.contains(&kind),
+        };
+        let rank = match kind {
+            _ if is_usual => continue,
+            _ if HARMLESS.contains(&reason) => Rank::Note,
+            _ if EFFECTS.contains(&reason) => Rank::Effect,
+            "Colocated" | "TemplateIgnored" | "Secured" => Rank::Warning,
+            _ => Rank::Cause,
+        };
+        found.push(trouble(rank, reason, text(&c["message"])));
+    }
+    if cluster["status"].is_null() {
+        let message = "no operator has written a status; check the chart's watchNamespaces";
+        found.push(trouble(Rank::Effect, "NotReconciled", message));
+    }
+    found
+}
+
+fn of_declared(object: &Value) -> Vec<Trouble> {
+    let is_bad = |c: &&Value| {
+        (c["status"] == "True") != (c["type"] == "Ready")
+            && !INHERITED.contains(&text(&c["reason"]))
+    };
+    let namespace = text(&object["metadata"]["namespace"]);
+    let found = |c: &Value| {
+        let (kind, message) = (text(&object["kind"]), text(&c["message"]));
+        let message = format!("{kind} {namespace}/{}: {message}", name(object));
+        trouble(Rank::Warning, text(&c["reason"]), &message)
+    };
+    list(&object["status"]["conditions"]).iter().filter(is_bad).map(found).collect()
+}
+
+/// Returns what is wrong with the node of a pod.
+fn node_fault(objects: &Objects, pod: &Value) -> Option<String> {
+    let wanted = pod["spec"]["nodeName"].as_str()?;
+    match objects.nodes.as_ref()?.iter().find(|node| name(node) == wanted) {
+        Some(node) if condition(node, "Ready")["status"] == "True" => None,
+        Some(_) => Some(format!("its node {wanted} is not ready")),
+        None => Some(format!("its node {wanted} no longer exists")),
+    }
+}
+
+fn terminating(objects: &Objects, pod: &Value, now_ms: u64) -> Option<Trouble> {
+    // This time is the end of the grace period.
+    let late_ms = now_ms.checked_sub(millis(&pod["metadata"]["deletionTimestamp"])?)?;
+    let finalizers = Vec::from_iter(list(&pod["metadata"]["finalizers"]).iter().map(text));
+    let why = match node_fault(objects, pod) {
+        _ if late_ms < OVERDUE_MS => return None,
+        Some(fault) => format!("{fault}; bring the node back, or delete it once it is off"),
+        None if !finalizers.is_empty() => format!("it has the finalizer {}", finalizers.join(", ")),
+        None => "read the log of its node's kubelet".to_owned(),
+    };
+    let (pod, late) = (name(pod), age(late_ms));
+    cause("PodTerminating", format!("pod {pod} is stuck in Terminating, {late} overdue: {why}"))
+}
+
+fn on_lost_node(objects: &Objects, pod: &Value) -> Option<Trouble> {
+    cause("NodeNotReady", format!("pod {}: {}", name(pod), node_fault(objects, pod)?))
+}
+
+/// Returns the message of the last event about an object, if that is a warning.
+fn warning<'a>(objects: &'a Objects, about: &str) -> Option<&'a str> {
+    let last = objects.events.iter().rfind(|event| event["involvedObject"]["name"] == about)?;
+    (last["type"] == "Warning").then(|| text(&last["message"]))
+}
+
+/// Reads from a pod that is not ready why that is so.
+pub(super) fn of_pod(objects: &Objects, pod: &Value) -> Option<Trouble> {
+    let pod_name = name(pod);
+    let claim = format!("data-{pod_name}");
+    if objects.claims.iter().any(|c| name(c) == claim && c["status"]["phase"] == "Pending")
+        && let Some(why) = warning(objects, &claim)
+    {
+        return cause("VolumeUnbound", format!("claim {claim} is not bound: {why}"));
+    }
+    let scheduled = condition(pod, "PodScheduled");
+    if scheduled["status"] == "False" {
+        let why = text(&scheduled["message"]);
+        let reason = if why.contains("unbound") { "VolumeUnbound" } else { "Unschedulable" };
+        return cause(reason, format!("pod {pod_name} is not scheduled: {why}"));
+    }
+    let containers =
+        ["initContainerStatuses", "containerStatuses"].map(|f| list(&pod["status"][f]));
+    for container in containers.into_iter().flatten().filter(|c| c["ready"] != true) {
+        let waiting = &container["state"]["waiting"];
+        let (waits_for, why) = (text(&waiting["reason"]), text(&waiting["message"]));
+        if waits_for.contains("Image") {
+            return cause("ImagePullFailed", format!("pod {pod_name} has no image: {why}"));
+        }
+        if waits_for.ends_with("Error") {
+            return cause("PodNotStarted", format!("pod {pod_name} does not start: {why}"));
+        }
+        let ends = [&container["state"]["terminated"], &container["lastState"]["terminated"]];
+        let failed = ends.into_iter().find(|end| end["exitCode"].as_i64().is_some_and(|c| c != 0));
+        if let Some(end) = failed.filter(|_| container["state"]["running"].is_null()) {
+            let lines = || text(&end["message"]).trim_end().lines().rev();
+            let error = lines().find(|l| l.starts_with("error: ") || l.starts_with("weir-"));
+            let last = error.or_else(|| lines().next()).map(|line| format!(": {line}"));
+            let (code, how) = (&end["exitCode"], text(&end["reason"]));
+            let last = last.unwrap_or_default();
+            return cause(
+                "Crashed",
+                format!("pod {pod_name} ended with code {code} ({how}){last}"),
+            );
+        }
+    }
+    let why = warning(objects, pod_name).filter(|_| pod["status"]["phase"] == "Pending")?;
+    cause("PodNotStarted", format!("pod {pod_name} does not start: {why}"))
+}
+
+/// Compares the pods that are ready with the spec.
+fn too_few(objects: &Objects, is_explained: bool) -> Option<Trouble> {
+    let pods = objects.pods.as_ref()?;
+    let wanted = objects.cluster["spec"]["brokers"].as_u64()? as usize;
+    if !is_explained
+        && pods.len() < wanted
+        && let Some(why) = warning(objects, &format!("{}-broker", name(&objects.cluster)))
+    {
+        return cause("PodRefused", why.to_owned());
+    }
+    let ready = pods.iter().filter(|pod| is_ready(pod)).count();
+    let message = format!("{ready} of {wanted} brokers are ready");
+    (ready < wanted).then(|| trouble(Rank::Effect, "BrokersNotReady", &message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    const NOW_MS: u64 = 3_600_000;
+
+    fn healthy() -> Objects {
+        let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+        let lease = json!({"holderIdentity": "o", "leaseDurationSeconds": 15,
+            "renewTime": "1970-01-01T00:59:55.123456Z"});
+        let pod = json!({"metadata": {"name": "a-broker-0"}, "spec": {"nodeName": "n"},
+            "status": ready});
+        Objects {
+            cluster: json!({"metadata": {"name": "a"}, "spec": {"brokers": 1}, "status": ready}),
+            pods: Some(vec![pod]),
+            nodes: Some(vec![json!({"metadata": {"name": "n"}, "status": ready})]),
+            leases: Some(vec![json!({"spec": lease})]),
+            ..Default::default()
+        }
+    }
+
+    fn pod(objects: &mut Objects) -> &mut Value {
+        &mut objects.pods.as_mut().unwrap()[0]
+    }
+
+    /// Takes conditions as `TYPE STATUS REASON`, separated by commas.
+    fn status(conditions: &str) -> Value {
+        let all = conditions.split(", ").map(|c| Vec::from_iter(c.split(' ')));
+        let all = all.map(|c| json!({"type": c[0], "status": c[1], "reason": c[2]}));
+        json!({"conditions": Vec::from_iter(all)})
+    }
+
+    fn reasons(objects: &Objects) -> String {
+        Vec::from_iter(troubles(objects, NOW_MS).into_iter().map(|t| t.reason)).join(" ")
+    }
+
+    #[test]
+    fn the_cause_among_the_conditions_comes_first() {
+        for (conditions, expected) in [
+            ("Ready True Serving, Degraded False FullyReplicated, Progressing False Settled", ""),
+            ("Degraded True UnderReplicated, Reconciling True Crashed", "Crashed UnderReplicated"),
+            ("Reconciling True Crashed, Degraded True VersionTooOld", "VersionTooOld Crashed"),
+            (
+                "Colocated True SharedNode, Progressing False DrainRefused",
+                "DrainRefused SharedNode",
+            ),
+            ("Progressing True Rolling, Ready False Leaderless", "Leaderless Rolling"),
+            ("Progressing True Forming, Ready False PodRefused", "PodRefused Forming"),
+        ] {
+            let mut objects = healthy();
+            objects.cluster["status"] = status(conditions);
+            assert_eq!(reasons(&objects), expected);
+        }
+    }
+
+    #[test]
+    fn without_an_operator_the_cause_is_read_from_the_pod() {
+        let state = |state: Value| json!({"containerStatuses": [{"state": state}]});
+        let unscheduled = json!({"type": "PodScheduled", "status": "False", "message": "no cpu"});
+        for (of_pod, expected) in [
+            (json!({"conditions": [unscheduled]}), "Unschedulable"),
+            (state(json!({"waiting": {"reason": "ImagePullBackOff"}})), "ImagePullFailed"),
+            (state(json!({"waiting": {"reason": "CreateContainerError"}})), "PodNotStarted"),
+            (state(json!({"terminated": {"exitCode": 137}})), "Crashed"),
+        ] {
+            let mut objects = healthy();
+            objects.cluster["status"] = status("Ready False PodRefused");
+            pod(&mut objects)["status"] = of_pod;
+            objects.leases.as_mut().unwrap()[0]["spec"]["renewTime"] =
+                json!("1970-01-01T00:50:00Z");
+            let all = format!("OperatorGone {expected} BrokersNotReady PodRefused");
+            assert_eq!(reasons(&objects), all);
+            objects.leases = None;
+            assert_eq!(reasons(&objects), "PodRefused BrokersNotReady", "the lease is hidden");
+        }
+    }
+
+    #[test]
+    fn a_pod_is_stuck_only_after_its_grace_period() {
+        let mut objects = healthy();
+        pod(&mut objects)["metadata"]["deletionTimestamp"] = json!("1970-01-01T01:00:20Z");
+        assert_eq!(reasons(&objects), "BrokersNotReady");
+        pod(&mut objects)["metadata"]["deletionTimestamp"] = json!("1970-01-01T00:55:00Z");
+        objects.nodes = Some(Vec::new());
+        let said =
+            "pod a-broker-0 is stuck in Terminating, 5m overdue: its node n no longer exists";
+        assert!(troubles(&objects, NOW_MS)[0].message.starts_with(said));
+    }
+
+    #[test]
+    fn a_hibernated_cluster_lacks_no_pods_and_its_topics_add_nothing() {
+        let mut objects = Objects { pods: Some(Vec::new()), ..healthy() };
+        objects.cluster["spec"]["hibernated"] = true.into();
+        objects.cluster["status"] = status("Ready False Hibernated");
+        objects.declared = vec![json!({"status": status("Ready False ClusterHibernated")})];
+        let [only] = &troubles(&objects, NOW_MS)[..] else { panic!() };
+        assert_eq!(only.rank, Rank::Note);
+        objects.declared = vec![json!({"status": status("Ready False AccessDenied")})];
+        assert_eq!(reasons(&objects), "AccessDenied Hibernated");
+    }
+}

@@ -114,7 +114,7 @@ e2e-ipv6: build deps-e2e ## install, publish, consume and roll on a local Kubern
 e2e-oldest: build deps-e2e ## do the same on the oldest supported Kubernetes, with its kubectl
 	KUBERNETES=1.30.3 SUITE=platform ./e2e/run.sh
 
-e2e-causes: build deps-e2e ## test that a cluster with five mistakes names each, and is repaired by its spec
+e2e-causes: build deps-e2e ## test that the status and `kubectl weir status` name each cause of trouble
 	SUITE=causes ./e2e/run.sh
 
 e2e-upgrade: build deps-e2e ## upgrade from the last release and roll back on a local Kubernetes, under load, with Helm 3 and 4

@@ -1,7 +1,7 @@
 //! A cluster with one mistake after the other in its spec. Its status names each of them, and a
 //! correction of the spec is all that it needs.
 
-use crate::{Kubernetes, LONG, NAMESPACE};
+use crate::{Kubernetes, LONG, NAMESPACE, plugin};
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota};
@@ -72,9 +72,11 @@ pub async fn are_named_and_repaired(k: &Kubernetes) -> anyhow::Result<()> {
         ("Crashed", "perhaps", json!({"template": {"spec": null}})),
     ] {
         shows(k, reason, words).await?;
+        plugin::names(k, NAME, reason, words).await?;
         change(k, correction).await?;
     }
     shows(k, "Serving", "1 of 1 brokers are ready").await?;
+    plugin::names(k, NAME, "is healthy", "").await?;
     assert_eq!(k.api::<Pod>().get(POD).await?.labels()["team"], "shop");
     let refused = change(k, json!({"storage": {"className": "absent"}})).await;
     assert!(refused.is_err_and(|error| error.to_string().contains("className cannot change")));

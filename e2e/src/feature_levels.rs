@@ -143,6 +143,7 @@ async fn return_is_refused(
     let name = before[2].name_any();
     k.change_cluster(json!({"image": old.image})).await?;
     let refused = reaches(k, "Degraded", "True", "VersionTooOld").await?;
+    crate::plugin::names(k, "default", "VersionTooOld", &name).await?;
     let message = &condition(&refused, "Degraded", "True").context("a condition")?.message;
     println!("the old image is refused: {message}");
     let explanation = message.strip_prefix(&format!("{name}: ")).context("the name of the pod")?;

@@ -12,6 +12,7 @@ mod jobs;
 pub mod kafka;
 pub mod load;
 pub mod notes;
+pub mod plugin;
 pub mod pods;
 pub mod prometheus;
 pub mod prometheus_stack;

@@ -1,6 +1,6 @@
 //! Tests on Kubernetes of what a StreamCluster tells administrators and Helm.
 
-use weir_e2e::{Kubernetes, NAMESPACE, causes};
+use weir_e2e::{Kubernetes, NAMESPACE, causes, plugin};
 
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-causes"]
@@ -17,5 +17,6 @@ async fn a_cluster_says_why_it_does_not_start_and_helm_waits_until_it_has() -> a
     let status = k.cluster().await?.status.unwrap_or_default();
     assert_eq!(status.ready_brokers, Some(3), "{status:?}");
     assert!(status.conditions.iter().all(|c| c.type_ != "Colocated"), "{status:?}");
-    Ok(())
+    plugin::bundle_has_no_secret(&k).await?;
+    plugin::names_faults_of_a_running_cluster(&k).await
 }

@@ -426,6 +426,7 @@ async fn stop_and_resume(k: &Kubernetes) -> anyhow::Result<()> {
         k.brokers().await.is_ok_and(|pods| pods.is_empty()).then_some(())
     })
     .await?;
+    weir_e2e::plugin::names(k, "default", "Paused", "spec.paused").await?;
     k.change_cluster(json!({"paused": null})).await?;
     k.settled(3, LONG).await?;
     assert_eq!(claims().await?, before);

@@ -33,6 +33,7 @@ pub async fn grant_and_withdraw(k: &Kubernetes) -> anyhow::Result<()> {
     let spec = "topic: weir/orders, clusterRef: {name: default, namespace: weir}";
     apply(&k.client, BILLING, &invalid::subscription("copy", spec)).await?;
     k.reason_is::<Subscription>(BILLING, "copy", "AccessDenied").await?;
+    crate::plugin::names(k, "default", "AccessDenied", "billing/copy").await?;
     Api::<ConfigMap>::namespaced(k.client.clone(), BILLING).get("weir-default-ca").await?;
     let begun = Instant::now();
     k.apply(POLICY).await?;
@@ -140,7 +141,7 @@ pub async fn revoke(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 /// Sets the number of the operator's pods, and returns the former one.
-pub(super) async fn scale_operator(k: &Kubernetes, replicas: usize) -> anyhow::Result<usize> {
+pub(crate) async fn scale_operator(k: &Kubernetes, replicas: usize) -> anyhow::Result<usize> {
     let deployments = k.api::<Deployment>();
     let before = deployments.get_scale("weir-operator").await?.spec.and_then(|s| s.replicas);
     let patch = Patch::Merge(json!({"spec": {"replicas": replicas}}));

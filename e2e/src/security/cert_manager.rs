@@ -26,6 +26,7 @@ pub async fn replace_ca(k: &Kubernetes, home: &Path) -> anyhow::Result<()> {
         "tls": {"rotation": {"overlap": "10s"}}}))
         .await?;
     k.reason_is::<StreamCluster>(NAMESPACE, "default", "IssuerKindMissing").await?;
+    crate::plugin::names(k, "default", "IssuerKindMissing", "").await?;
     assert_eq!(serving(k, 7420, &k.published_ca().await?).await?, 3);
 
     let _cert_manager = install(k, home).await?;

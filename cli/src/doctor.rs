@@ -102,9 +102,8 @@ async fn examine(
 }
 
 async fn identity(client: &Client) -> Result<Check, Error> {
-    client.connect(ANSWER_WITHIN).await?;
-    let address = client.cluster().metadata.answered_by;
-    let address = client.cluster().address(address).unwrap_or_default();
+    let cluster = client.connect(ANSWER_WITHIN).await?;
+    let address = cluster.address(cluster.metadata.answered_by).unwrap_or_default();
     // The seed has accepted the credential. The check of the address reports if that is wrong.
     let asked = async {
         let mut session = v1::session_client::SessionClient::new(client.channel(&address)?);

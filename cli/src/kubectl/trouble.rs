@@ -121,15 +121,15 @@ fn operator_gone(objects: &Objects, now_ms: u64) -> Option<Trouble> {
         return None;
     }
     let since = leases.iter().filter_map(renewed).max();
-    let since = since.map(|ms| format!(" for {}", age(now_ms.saturating_sub(ms))));
+    let since = since.map(|ms| format!("has led for {}", age(now_ms.saturating_sub(ms))));
     let fault = objects.operators.iter().filter(|p| !is_ready(p)).find_map(|p| of_pod(objects, p));
     let why = match fault {
         Some(fault) => fault.message,
         None if objects.operators.is_empty() => "it has no pod; check its Deployment".to_owned(),
         None => "read the logs of its pods".to_owned(),
     };
-    let since = since.unwrap_or_default();
-    cause("OperatorGone", format!("no operator has led{since}, so the status is stale: {why}"))
+    let since = since.unwrap_or_else(|| "leads".to_owned());
+    cause("OperatorGone", format!("no operator {since}, so the status is stale: {why}"))
 }
 
 /// Returns the conditions that differ from those of a healthy cluster.

@@ -1,17 +1,21 @@
-//! `weir publish`: publishes lines or a file, now or later.
+//! `weir publish`: publishes a value, lines or a file, now or later.
 
-use crate::args::{self, MESSAGE_BYTES_MAX};
-use crate::{Output, counted};
+mod input;
+mod line;
+
+pub(crate) use input::read_value;
+
+use crate::{Output, args, counted};
 use anyhow::Context as _;
 use bytes::Bytes;
-use clap::Args;
-use clap::builder::{OsStringValueParser, TypedValueParser as _};
+use clap::builder::{NonEmptyStringValueParser, OsStringValueParser, TypedValueParser as _};
+use clap::{Args, ValueEnum};
+use input::Input;
+use line::Syntax;
 use std::ffi::OsString;
-use std::io::Read as _;
 use std::os::unix::ffi::OsStringExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::sync::mpsc;
 use weir_client::producer::{Options, Position, Producer};
 use weir_client::schedule::{Scheduled, schedule};
@@ -21,18 +25,40 @@ use weir_stderr::output;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
-  echo hello | weir publish orders --key alice --header kind=greeting
+  weir publish orders hello --key alice --header kind=greeting
+  printf 'alice:Rome\\nbob:Oslo\\n' | weir publish addresses --key-separator :
+  weir publish addresses --key bob --tombstone
+  weir consume orders --until-end -o json | weir publish copy --format json
   weir publish pictures --file cat.png
-  echo 'call back' | weir publish reminders --delay 1h30m -o json
-Each line of standard input is one message. It may have any bytes except a line feed;
-a carriage return at the end of the line is part of the message.")]
+  weir publish reminders 'call back' --delay 1h30m -o json
+Without VALUE or --file, each line of standard input is one message. It may have any bytes except a
+line feed; a carriage return at the end of the line is part of the message. Lines with keys or JSON
+may end with CRLF and begin with a byte order mark, and empty ones are skipped.
+An invalid line ends the command, after the lines before it are published.")]
 pub(crate) struct Publish {
     /// Name of the topic.
     #[arg(value_parser = args::name)]
     topic: String,
-    /// Key of all messages. Messages with the same key keep their order.
+    /// Value of one message.
+    #[arg(conflicts_with_all = ["file", "tombstone", "key_separator", "format"])]
+    value: Option<OsString>,
+    /// Key of all messages that have none. Messages with the same key keep their order.
     #[arg(long, allow_hyphen_values = true)]
     key: Option<OsString>,
+    /// Split each line at the first occurrence of this text into its key and its value; \t is a tab.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new(), allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["key", "file", "format"])]
+    key_separator: Option<String>,
+    /// Publish a message without a value, which deletes its key from a compacted topic. Without
+    /// --key, each line is a key to delete.
+    #[arg(long, conflicts_with_all = ["file", "key_separator", "format"])]
+    tombstone: bool,
+    /// Format of the lines. Default: text.
+    #[arg(long, value_enum, conflicts_with = "file")]
+    format: Option<Format>,
+    /// Publish to this partition. Default: that of the key, or any.
+    #[arg(long, value_parser = args::partition, conflicts_with = "delay")]
+    partition: Option<u32>,
     /// A header, name=value; may be repeated.
     #[arg(long, value_parser = OsStringValueParser::new().try_map(args::header))]
     #[arg(allow_hyphen_values = true)]
@@ -51,17 +77,42 @@ pub(crate) struct Publish {
     expires_in: Option<Duration>,
 }
 
+/// Format of the lines of standard input.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Format {
+    /// Each line is a value.
+    Text,
+    /// Each line is an object as `weir consume -o json` prints it; its topic, partition and offset
+    /// are ignored.
+    Json,
+}
+
 impl Publish {
-    fn record(&self, key: Option<Bytes>, value: Bytes) -> Record {
-        let mut record = Record {
-            key,
-            value: Some(value),
-            headers: self.header.clone(),
-            timestamp_ms: now_ms() as i64,
-        };
+    fn input(&self) -> anyhow::Result<Input> {
+        if let Some(file) = &self.file {
+            let name = format!("--file {}", file.display());
+            let value = read_value(std::fs::File::open(file), &name)?;
+            return Ok(Input::One(Some(Some(value)), "the file"));
+        }
+        if self.value.is_some() || self.tombstone && self.key.is_some() {
+            let value = self.value.clone().map(|value| value.into_vec().into());
+            return Ok(Input::One(Some(value), "the message"));
+        }
+        Ok(Input::lines(match &self.key_separator {
+            Some(separator) => Syntax::Keyed(separator.replace(r"\t", "\t")),
+            None if self.tombstone => Syntax::Key,
+            None if self.format == Some(Format::Json) => Syntax::Json,
+            None => Syntax::Value,
+        }))
+    }
+
+    /// Adds what the flags give to every message.
+    fn complete(&self, mut record: Record, key: Option<Bytes>) -> Record {
+        record.key = record.key.or(key);
+        record.headers.extend_from_slice(&self.header);
         if let Some(lifetime) = self.expires_in {
-            let ms = (self.delay.unwrap_or_default() + lifetime).as_millis() as i64;
-            record.set_header("weir-expires-ms", (record.timestamp_ms + ms).to_string());
+            let ms = (self.delay.unwrap_or_default() + lifetime).as_millis() as u64;
+            record.set_header("weir-expires-ms", (now_ms() + ms).to_string());
         }
         record
     }
@@ -79,68 +130,6 @@ fn explain_refusal(mut error: Error) -> Error {
     error
 }
 
-/// Source of the messages to publish.
-enum Input {
-    /// The content of a file, until it is taken.
-    File(Option<Bytes>),
-    /// Standard input, with the beginning of its next line.
-    Lines(BufReader<tokio::io::Stdin>, Vec<u8>),
-}
-
-impl Input {
-    fn open(file: Option<&Path>) -> anyhow::Result<Self> {
-        let Some(file) = file else {
-            return Ok(Self::Lines(BufReader::new(tokio::io::stdin()), Vec::new()));
-        };
-        let mut bytes = Vec::new();
-        let read = std::fs::File::open(file)
-            .and_then(|f| f.take(MESSAGE_BYTES_MAX + 1).read_to_end(&mut bytes));
-        read.with_context(|| format!("--file {}", file.display()))?;
-        let fits = bytes.len() as u64 <= MESSAGE_BYTES_MAX;
-        anyhow::ensure!(
-            fits,
-            "--file {} is larger than 32 MiB, the largest message that a topic can accept",
-            file.display()
-        );
-        Ok(Self::File(Some(bytes.into())))
-    }
-
-    /// Returns the next message. `number` is the number of its line, for errors. This function is
-    /// cancellation-safe.
-    async fn next(&mut self, number: u64) -> anyhow::Result<Option<Bytes>> {
-        let (lines, line) = match self {
-            Self::File(bytes) => return Ok(bytes.take()),
-            Self::Lines(lines, line) => (lines, line),
-        };
-        let left = (MESSAGE_BYTES_MAX + 1).saturating_sub(line.len() as u64);
-        let read = lines.take(left).read_until(b'\n', line).await;
-        read.with_context(|| format!("line {number} of standard input"))?;
-        if line.is_empty() {
-            return Ok(None);
-        }
-        let mut line = std::mem::take(line);
-        if line.last() == Some(&b'\n') {
-            line.pop();
-        }
-        let fits = line.len() as u64 <= MESSAGE_BYTES_MAX;
-        anyhow::ensure!(
-            fits,
-            "line {number} of standard input is larger than 32 MiB, \
-             the largest message that a topic can accept"
-        );
-        Ok(Some(line.into()))
-    }
-
-    /// Describes where the messages from number `first` to number `last` are, for errors.
-    fn place(&self, first: u64, last: u64) -> String {
-        match self {
-            Self::File(_) => "the file".to_owned(),
-            Self::Lines(..) if first == last => format!("line {first}"),
-            Self::Lines(..) => format!("lines {first} to {last}"),
-        }
-    }
-}
-
 pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> anyhow::Result<()> {
     for (name, _) in &args.header {
         if weir_records::is_ineffective_header(name.as_bytes()) {
@@ -148,24 +137,28 @@ pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> a
         }
     }
     let key = args.key.clone().map(|key| Bytes::from(key.into_vec()));
-    let record = |value: Bytes| args.record(key.clone(), value);
-    let mut input = Input::open(args.file.as_deref())?;
+    let record = |read: Record| args.complete(read, key.clone());
+    let mut input = args.input()?;
     if let Some(delay) = args.delay {
         return publish_later(client, &args.topic, input, record, delay, output).await;
     }
     let producer = Producer::open(client, &args.topic, Options::default()).await?;
     let (outcomes, mut waiting) = mpsc::channel(10_000);
     let sending = async {
-        for number in 1.. {
+        loop {
             // The first failure ends the loop, even if standard input remains open without data.
             let next = tokio::select! {
                 biased;
                 () = outcomes.closed() => break,
-                next = input.next(number) => next,
+                next = input.next() => next,
             };
-            let Some(value) = next? else { break };
+            let Some((number, read)) = next? else { break };
             let unsent = || format!("{} was not published", input.place(number, number));
-            let receipt = producer.send(record(value)).await.with_context(unsent)?;
+            let receipt = match args.partition {
+                Some(partition) => producer.send_to(partition, record(read)).await,
+                None => producer.send(record(read)).await,
+            };
+            let receipt = receipt.with_context(unsent)?;
             if outcomes.send((number, receipt)).await.is_err() {
                 break; // a message could not be published, which `receiving` reports
             }
@@ -227,48 +220,46 @@ async fn publish_later(
     client: &Client,
     topic: &str,
     mut input: Input,
-    record: impl Fn(Bytes) -> Record,
+    record: impl Fn(Record) -> Record,
     delay: Duration,
     output: Output,
 ) -> anyhow::Result<()> {
     client.topic(topic, weir_proto::v1::Action::Publish).await?;
     let mut count = 0u64;
-    let mut number = 1;
-    let mut ended = false;
+    let mut ended = None;
     let mut next = None;
     let mut last = None;
-    while !ended {
+    while ended.is_none() {
         let mut list = Vec::new();
+        let mut numbers = Vec::new();
         let mut bytes = 0;
         while list.len() < LATER_MAX {
-            let record = match next.take() {
-                Some(record) => record,
+            let (number, record) = match next.take() {
+                Some(next) => next,
                 None => {
                     let wait = if list.is_empty() { Duration::MAX } else { LATER_WAIT };
-                    let Ok(value) = tokio::time::timeout(wait, input.next(number)).await else {
-                        break;
-                    };
-                    let value = value
-                        .with_context(|| format!("{} scheduled", counted(count, "message")))?;
-                    let Some(value) = value else {
-                        ended = true;
-                        break;
-                    };
-                    number += 1;
-                    record(value)
+                    match tokio::time::timeout(wait, input.next()).await {
+                        Ok(Ok(Some((number, read)))) => (number, record(read)),
+                        Ok(end) => {
+                            ended = Some(end); // the lines before an invalid one are scheduled
+                            break;
+                        }
+                        Err(_) => break,
+                    }
                 }
             };
             bytes += bytes_of(&record);
             if bytes > LATER_BYTES_MAX && !list.is_empty() {
-                next = Some(record);
+                next = Some((number, record));
                 break;
             }
+            numbers.push(number);
             list.push((record, SystemTime::now() + delay));
         }
         if list.is_empty() {
             continue;
         }
-        let place = input.place(count + 1, count + list.len() as u64);
+        let place = input.place(numbers[0], numbers[numbers.len() - 1]);
         let scheduled = schedule(client, topic, list).await.map_err(explain_refusal);
         let scheduled = scheduled.with_context(|| {
             format!("cannot schedule {place}; {} scheduled", counted(count, "other message"))
@@ -284,6 +275,7 @@ async fn publish_later(
             last = Some(message);
         }
     }
+    ended.transpose().with_context(|| format!("{} scheduled", counted(count, "message")))?;
     if output == Output::Text {
         let how = last.map_or(String::new(), |last| how_to_cancel(count, &last));
         output::note(format_args!("{} scheduled for {topic}{how}", counted(count, "message")));

@@ -24,6 +24,17 @@ pub(crate) fn name(text: &str) -> Result<String, String> {
     names::full_name(text).map(|_| text.to_owned())
 }
 
+/// Parses the name of a topic or a pattern of topics, with or without its namespace.
+pub(crate) fn topics(text: &str) -> Result<String, String> {
+    let (namespace, short) = text.split_once('/').unwrap_or((names::NAMESPACE_DEFAULT, text));
+    if !weir_proto::is_pattern(short) {
+        return name(text);
+    }
+    part(namespace)?;
+    let rule = "in a pattern, * is one word and # any number of words between dots, as in orders.*";
+    names::is_object_or_pattern(short).then(|| text.to_owned()).ok_or_else(|| rule.to_owned())
+}
+
 /// Parses the name of a resource, with or without its namespace.
 pub(crate) fn resource(text: &str) -> Result<String, String> {
     names::full_dns_name(text).map(|_| text.to_owned())
@@ -118,6 +129,27 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
 pub(crate) fn from(text: &str) -> Result<From, String> {
     let why = "no message has this time yet; use latest to read new messages only";
     past(text, SystemTime::now(), why)
+}
+
+/// Parses a duration as the time that long ago.
+fn ago(text: &str) -> Option<From> {
+    let ms = duration::millis(text).ok().filter(|_| text.parse::<u64>().is_err())?;
+    Some(From::Time(weir_records::now_ms().saturating_sub(ms)))
+}
+
+/// Parses a time in the past, or the duration since then.
+pub(crate) fn since(text: &str) -> Result<From, String> {
+    match (ago(text), position(text)) {
+        (Some(time), _) => Ok(time),
+        (None, Ok(From::Time(_))) => from(text),
+        _ => Err("use a duration such as 90s or 1h, or a time such as 2026-01-31T08:00:00Z".into()),
+    }
+}
+
+/// Parses the position before which reading ends, or the duration since then.
+pub(crate) fn until(text: &str) -> Result<From, String> {
+    let why = "no message has this time yet; use --until-end to read all that exist";
+    ago(text).map_or_else(|| past(text, SystemTime::now(), why), Ok)
 }
 
 /// Parses the new position of a subscription.

@@ -1,21 +1,24 @@
 //! `weir consume`: prints the messages of a topic or a subscription.
 
+mod printer;
+mod template;
+
+pub(crate) use printer::{print, print_bytes};
+
 use crate::redrive::{self, Progress};
-use crate::{Output, args, position};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use bytes::Bytes;
+use crate::{Output, args, position, usage};
 use clap::Args;
-use serde_json::Value;
+use printer::{Line, Printer};
+use std::io::IsTerminal as _;
 use std::time::Duration;
+use template::Template;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
-use weir_client::Client;
-use weir_client::consumer::{self, From, Message, PassedOver, Read};
+use weir_admin::messages::{Cause, Event, Filter, Gap, Options, Position, Query, Reader};
+use weir_client::consumer::{From, PassedOver};
 use weir_client::proto::SubscriptionSpec;
 use weir_client::subscriber::{self, Subscriber};
-use weir_stderr::outln;
-use weir_stderr::output::{self, Unwritten};
+use weir_client::{Client, Error};
 
 /// Time that a consumer waits for its partitions if it is stopped while it opens them, so that it
 /// can close them in an orderly way. A second signal ends the wait.
@@ -24,31 +27,68 @@ const OPENS_WITHIN: Duration = Duration::from_secs(20);
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Args)]
-#[command(group(clap::ArgGroup::new("source").required(true).args(["subscription", "topic"])))]
+#[command(group(clap::ArgGroup::new("source").required(true).args(["subscription", "topic", "name"])))]
 #[command(after_help = "Examples:
-  weir consume --topic orders --from earliest
-  weir consume --topic orders --until-end -o json
+  weir consume orders --last 10
+  weir consume orders --since 1h --filter \"headers.region == 'eu'\"
+  weir consume orders --partition 3 --from 17 --max 1
+  weir consume 'orders.*' --format '%t %k %v'
+  weir consume orders --until-end -o json
   weir consume --subscription mail --max 10
-The command waits for new messages until Ctrl-C, unless --max or --until-end ends it.
-A line of text is partition/offset key: value. If a subscription reads several topics, the line
-begins with the name of the topic.
+The command waits for new messages until Ctrl-C. With --last, --since, --until or --until-end, it
+ends after the stored ones. These are printed in the order in which brokers appended them.
+A line of text is time partition/offset key: value [headers]. If several topics are read, their
+names precede the partition. With --topic or --subscription, only a terminal gets time and headers.
 FROM is earliest, latest, an offset, a time such as 2026-01-31T08:00:00Z,
 or a time in ms since the epoch (a number from 1000000000000 on).
 A time in the future is refused, because no message has it yet.
 Records that cannot be decoded are skipped, and their offsets are printed on standard error.")]
 pub(crate) struct Consume {
+    /// Topic to read without a subscription, or a pattern of topics such as 'orders.*'.
+    #[arg(value_name = "TOPIC", value_parser = args::topics)]
+    name: Option<String>,
     /// Read as a consumer of this subscription, and acknowledge the printed messages. Refused if
     /// the subscription pushes its messages to an endpoint.
     #[arg(long, value_parser = args::name)]
     subscription: Option<String>,
-    /// Read a topic without a subscription.
-    #[arg(long, value_parser = args::name)]
+    /// Read a topic without a subscription, as TOPIC does.
+    #[arg(long, value_parser = args::topics)]
     topic: Option<String>,
-    /// Position at which reading starts, with --topic. Default: latest, or earliest with
+    /// Read only this partition.
+    #[arg(long, value_parser = args::partition, conflicts_with = "subscription")]
+    partition: Option<u32>,
+    /// Position at which reading starts. Default: latest, or earliest with --last, --until or
     /// --until-end. To move the position of a subscription, use `weir subscription seek`.
     #[arg(long, value_parser = args::from, allow_hyphen_values = true)]
     #[arg(conflicts_with = "subscription")]
     from: Option<From>,
+    /// Print the messages of this last period, such as 1h, or those since a time.
+    #[arg(long, value_parser = args::since, allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["subscription", "from"])]
+    since: Option<From>,
+    /// Stop before this time or offset. A duration such as 10m is the time that long ago.
+    #[arg(long, value_parser = args::until, allow_hyphen_values = true)]
+    #[arg(conflicts_with = "subscription")]
+    until: Option<From>,
+    /// Print only this many of the last messages, of all partitions together.
+    #[arg(long, value_parser = args::count, conflicts_with = "subscription")]
+    last: Option<u64>,
+    /// Wait for new messages after those of --last or --since.
+    #[arg(long, conflicts_with_all = ["until", "until_end"])]
+    follow: bool,
+    /// Print only messages for which this expression is true, as for a subscription's `filter`.
+    #[arg(long, conflicts_with = "subscription")]
+    filter: Option<String>,
+    /// Print only messages that meet this condition in SQL-92, as for a subscription's `selector`.
+    #[arg(long, conflicts_with = "subscription")]
+    selector: Option<String>,
+    /// Print only messages with this text in their key, their value or a header.
+    #[arg(long, allow_hyphen_values = true, conflicts_with = "subscription")]
+    contains: Option<String>,
+    /// Print this line for each message: %t topic, %p partition, %o offset, %k key, %v value, %h
+    /// headers, %h{NAME} one header, %d append time, %T the publisher's time in ms, \t a tab.
+    #[arg(long, value_parser = Template::parse, allow_hyphen_values = true)]
+    format: Option<Template>,
     /// Stop after this many messages.
     #[arg(long, value_parser = args::count)]
     max: Option<u64>,
@@ -58,131 +98,120 @@ pub(crate) struct Consume {
     until_end: bool,
     /// Refuse the printed messages instead of acknowledging them, with --subscription. They are
     /// delivered again, and become dead letters after `deadLetter.maxDeliveries`.
-    #[arg(long, conflicts_with = "topic")]
+    #[arg(long, conflicts_with_all = ["topic", "name"])]
     nack: bool,
 }
 
-/// Adds bytes to a JSON object as text. If they are not UTF-8, the field is null, and a second
-/// field has the bytes in base64.
-fn put(json: &mut serde_json::Map<String, Value>, name: &str, bytes: Option<&Bytes>) {
-    let text = bytes.map(|bytes| std::str::from_utf8(bytes));
-    json.insert(name.to_owned(), text.and_then(Result::ok).into());
-    if let (Some(Err(_)), Some(bytes)) = (text, bytes) {
-        json.insert(format!("{name}Base64"), BASE64_STANDARD.encode(bytes).into());
+impl Consume {
+    fn printer(&self, topic: &str, output: Output) -> Printer {
+        let line = match &self.format {
+            Some(template) => Line::Custom(template.clone()),
+            None if self.name.is_some() || std::io::stdout().is_terminal() => Line::Full,
+            None => Line::Short,
+        };
+        Printer { output, line, has_topics: weir_proto::is_pattern(topic) }
+    }
+
+    fn query(&self, topic: &str) -> anyhow::Result<Query> {
+        let from = self.from.or(self.since);
+        if let (Some(From::Time(from)), Some(From::Time(until)))
+        | (Some(From::Offset(from)), Some(From::Offset(until))) = (from, self.until)
+            && until < from
+        {
+            return Err(usage("--until is before the start, so nothing would be read; swap them"));
+        }
+        let text = |text: &Option<String>| text.clone().unwrap_or_default();
+        let filter = Filter::default().containing(&text(&self.contains));
+        let filter = filter.expression(&text(&self.filter)).map_err(usage)?;
+        let is_of_past = self.until_end || self.until.is_some() || self.last.is_some();
+        Ok(Query {
+            topic: topic.to_owned(),
+            partition: self.partition,
+            from: position_of(from.unwrap_or(if is_of_past {
+                From::Earliest
+            } else {
+                From::Latest
+            })),
+            until: self.until.map_or(Position::Latest, position_of),
+            filter: filter.selector(&text(&self.selector)).map_err(usage)?,
+        })
+    }
+
+    fn follows(&self) -> bool {
+        let ends = self.until_end || self.last.is_some() || self.since.or(self.until).is_some();
+        self.follow || !ends
     }
 }
 
-fn json_of(message: &Message) -> Value {
-    let record = &message.record;
-    let header = |(name, value): &(String, Option<Bytes>)| {
-        let mut header = serde_json::Map::from_iter([("name".to_owned(), name.clone().into())]);
-        put(&mut header, "value", value.as_ref());
-        Value::Object(header)
-    };
-    let mut json = serde_json::Map::from_iter([
-        ("topic".to_owned(), message.topic.as_ref().into()),
-        ("partition".to_owned(), message.partition.into()),
-        ("offset".to_owned(), message.offset.into()),
-        ("timestampMs".to_owned(), record.timestamp_ms.into()),
-        ("headers".to_owned(), record.headers.iter().map(header).collect()),
-    ]);
-    put(&mut json, "key", record.key.as_ref());
-    put(&mut json, "value", record.value.as_ref());
-    Value::Object(json)
-}
-
-/// Prints a message. Text has the name of its topic only if several topics are read.
-pub(crate) fn print(message: &Message, output: Output, has_topics: bool) -> Result<(), Unwritten> {
-    let text = |b: &Option<Bytes>| b.as_ref().map(|b| String::from_utf8_lossy(b).into_owned());
-    let record = &message.record;
-    match output {
-        Output::Raw => {
-            let mut line = record.value.as_deref().unwrap_or_default().to_vec();
-            line.push(b'\n');
-            output::write(&line)
-        }
-        Output::Json => output::line(json_of(message)),
-        Output::Text => {
-            let key = text(&record.key).map_or(String::new(), |k| format!("{k}: "));
-            let topic = if has_topics { format!("{}/", message.topic) } else { String::new() };
-            outln!(
-                "{topic}{}/{} {key}{}",
-                message.partition,
-                message.offset,
-                text(&record.value).unwrap_or_default()
-            )
-        }
+fn position_of(from: From) -> Position {
+    match from {
+        From::Earliest => Position::Earliest,
+        From::Latest => Position::Latest,
+        From::Offset(offset) | From::OffsetOf { offset, .. } => Position::Offset(offset),
+        From::Time(ms) => Position::Time(ms),
     }
 }
 
 pub(crate) async fn consume(client: &Client, args: Consume, output: Output) -> anyhow::Result<()> {
+    if args.format.is_some() && output == Output::Json {
+        return Err(usage("--format prints text; omit it or -o json"));
+    }
     if let Some(subscription) = &args.subscription {
         return consume_subscription(client, subscription, &args, output).await;
     }
-    let begin = if args.until_end { From::Earliest } else { From::Latest };
-    let mut left = args.max.unwrap_or(u64::MAX);
-    let topic = args.topic.expect("clap requires one");
-    let count = client.topic(&topic, weir_proto::v1::Action::Read).await?.partitions.len();
-    let from = args.from.unwrap_or(begin);
-    position::check(client, &topic, from, output).await?;
-    let (sender, mut receiver) = mpsc::channel(16);
-    for partition in 0..count as u32 {
-        tokio::spawn(consumer::read_partition_with_gaps(
-            client.clone(),
-            topic.clone(),
-            partition,
-            from,
-            args.until_end,
-            sender.clone(),
-        ));
-    }
-    drop(sender);
-    while let Some(read) = receiver.recv().await {
-        let messages = match read? {
-            Read::Messages(messages) => messages,
-            Read::PassedOver(batch) => {
-                report_skipped(&batch, output);
-                continue;
-            }
-        };
-        for message in messages {
-            if left == 0 {
-                return Ok(());
-            }
-            print(&message, output, false)?;
-            left -= 1;
+    let topic = args.name.as_ref().or(args.topic.as_ref()).expect("clap requires one");
+    let query = args.query(topic)?;
+    let options = Options { last: args.last, follow: args.follows(), per_second_max: None };
+    let mut reader = Reader::open(client, &query, options).await?;
+    if query.selects_nothing(&client.cluster()) {
+        let message = format!("no topic matches {topic}; `weir topic list` shows the topics");
+        if !options.follow {
+            let reason = "NO_TOPIC".to_owned();
+            return Err(Error::Refused { code: tonic::Code::NotFound, reason, message }.into());
         }
-        if left == 0 {
-            return Ok(());
+        output.note(message);
+    }
+    if let Some(from) = args.from.filter(|_| !weir_proto::is_pattern(topic)) {
+        position::check_partition(client, topic, args.partition, from, output).await?;
+    }
+    let printer = args.printer(topic, output);
+    let mut left = args.max.unwrap_or(u64::MAX);
+    while left > 0
+        && let Some(event) = reader.next().await?
+    {
+        match event {
+            Event::Message(message) => {
+                printer.print(&message)?;
+                left -= 1;
+            }
+            Event::Gap(gap) if gap.cause == Cause::Deleted && args.last.is_none() => {
+                return Err(deleted(&gap).into());
+            }
+            Event::Gap(gap) => printer.report(&gap),
         }
     }
     Ok(())
 }
 
-/// Reports a skipped batch on standard error.
-fn report_skipped(batch: &PassedOver, output: Output) {
-    let PassedOver { topic, partition, first, next, why } = batch;
-    let last = next.saturating_sub(1);
-    match output {
-        Output::Json => output::note(serde_json::json!({"passedOver": {
-            "topic": topic.as_ref(), "partition": partition,
-            "firstOffset": first, "lastOffset": last, "error": why}})),
-        Output::Text | Output::Raw => output.note(format_args!(
-            "{topic}/{partition}: skipped offsets {first} to {last}, \
-             because their records cannot be decoded ({why})"
-        )),
-    }
+/// Returns the error for messages that were requested and no longer exist.
+fn deleted(Gap { topic, partition, offsets, .. }: &Gap) -> Error {
+    let message = format!(
+        "offset {} is outside of the log of partition {partition} of {topic}, because it is \
+         deleted; use --from {} or earliest",
+        offsets.start, offsets.end
+    );
+    Error::Refused { code: tonic::Code::OutOfRange, reason: "OFFSET".to_owned(), message }
 }
 
 /// Number of skipped batches that wait to be reported.
 const SKIPPED_MAX: usize = 10_000;
 
 /// Refuses a subscription with `push`, whose endpoint would not receive the messages read here.
-fn check_not_pushed(name: &str, spec: &SubscriptionSpec) -> anyhow::Result<()> {
+pub(crate) fn check_not_pushed(name: &str, spec: &SubscriptionSpec) -> anyhow::Result<()> {
     if let Some(push) = &spec.push {
         anyhow::bail!(
             "subscription {name} pushes its messages to {}, which would not receive those that are \
-             read here; read the topic with `weir consume --topic`, or create a subscription \
+             read here; read the topic with `weir consume TOPIC`, or create a subscription \
              without `push`",
             push.endpoint
         );
@@ -213,7 +242,7 @@ async fn consume_subscription(
 ) -> anyhow::Result<()> {
     let spec = client.cluster().subscription(name).and_then(|s| s.spec.clone()).unwrap_or_default();
     check_not_pushed(name, &spec)?;
-    let has_topics = weir_proto::is_pattern(&spec.topic);
+    let printer = args.printer(&spec.topic, output);
     let (passed_over, mut skipped) = mpsc::channel(SKIPPED_MAX);
     let options =
         subscriber::Options { max: args.max, passed_over: Some(passed_over), ..Default::default() };
@@ -245,7 +274,7 @@ async fn consume_subscription(
     };
     let full = client.full_name(name);
     let printed = tokio::select! {
-        printed = print_subscription(&mut subscriber, &mut skipped, args, has_topics, output) => {
+        printed = print_subscription(&mut subscriber, &mut skipped, args, &printer) => {
             printed
         }
         processed = backlog_processed(client, &full), if args.until_end => processed,
@@ -259,20 +288,22 @@ async fn print_subscription(
     subscriber: &mut Subscriber,
     skipped: &mut mpsc::Receiver<PassedOver>,
     args: &Consume,
-    has_topics: bool,
-    output: Output,
+    printer: &Printer,
 ) -> anyhow::Result<()> {
     for _ in 0..args.max.unwrap_or(u64::MAX) {
         let next = loop {
             tokio::select! {
                 biased;
-                Some(batch) = skipped.recv() => report_skipped(&batch, output),
+                Some(PassedOver { topic, partition, first, next, why }) = skipped.recv() => {
+                    let cause = Cause::Undecodable(why);
+                    printer.report(&Gap { topic, partition, offsets: first..next, cause });
+                }
                 next = subscriber.next() => break next,
             }
         };
         let Some(next) = next else { break };
         let delivered = next?;
-        print(&delivered.message, output, has_topics)?;
+        printer.print(&delivered.message)?;
         if args.nack { delivered.nack(None) } else { delivered.ack() }
     }
     Ok(())
@@ -301,7 +332,9 @@ impl Stop {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
     use weir_client::Record;
+    use weir_client::consumer::Message;
 
     #[test]
     fn binary_data_is_printed_as_base64_and_headers_in_order() {
@@ -331,7 +364,7 @@ mod tests {
                 {"name": "a", "value": null},
             ],
         });
-        assert_eq!(json_of(&message), expected);
+        assert_eq!(weir_admin::messages::to_json(&message), expected);
     }
     #[test]
     fn a_backlog_is_processed_once_the_position_is_at_its_end_whatever_was_published_since() {

@@ -22,6 +22,7 @@ mod outcome;
 mod position;
 mod private;
 mod publish;
+mod request;
 mod scheduled;
 mod security;
 #[cfg_attr(not(feature = "broker"), path = "serve/absent.rs")]
@@ -53,8 +54,8 @@ static MEMORY: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
     mut_subcommands(with_negative_numbers),
     after_help = "Examples:
   weir serve --manifests examples --data /tmp/weir
-  echo hello | weir publish orders --key alice
-  weir consume --topic orders --from earliest --max 1
+  weir publish orders hello --key alice
+  weir consume orders --last 10
   weir bench produce --topic orders --records 1000000 --size 100"
 )]
 struct Cli {
@@ -123,10 +124,14 @@ The exit code is 1 if a check fails or the cluster is unhealthy.")]
     Issuer(objects::issuer::Issuer),
     /// Issues certificates for brokers and clients from private CAs. It calls no broker.
     Certificates(certificates::Certificates),
-    /// Publishes each line of standard input, or a file, as a message.
+    /// Publishes a value, a file, or each line of standard input as a message.
     Publish(publish::Publish),
     /// Prints the messages of a topic or a subscription.
     Consume(consume::Consume),
+    /// Publishes a request, and prints its reply.
+    Request(request::Request),
+    /// Answers the requests of a topic.
+    Reply(request::Reply),
     /// Measures throughput and latency, and checks for lost messages.
     #[command(subcommand)]
     Bench(bench::Bench),
@@ -284,6 +289,8 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Certificates(command) => certificates::issue(command, cli.output),
         Command::Publish(publish) => publish::publish(&client.await?, publish, cli.output).await,
         Command::Consume(consume) => consume::consume(&client.await?, consume, cli.output).await,
+        Command::Request(request) => request::request(&client.await?, request, cli.output).await,
+        Command::Reply(reply) => request::reply(&client.await?, reply, cli.output).await,
         Command::Bench(bench) => bench::run(&client.await?, bench, cli.output).await,
         Command::Completions { shell } => {
             let mut script = Vec::new();
@@ -337,6 +344,8 @@ mod tests {
         "id",
         "delay",
         "expires-in",
+        "last",
+        "until",
         "from",
         "records",
         "size",

@@ -21,12 +21,24 @@ pub(crate) async fn check(
     position: From,
     output: Output,
 ) -> Result<(), Error> {
+    check_partition(client, topic, None, position, output).await
+}
+
+/// As [`check`], for one partition or for all.
+pub(crate) async fn check_partition(
+    client: &Client,
+    topic: &str,
+    partition: Option<u32>,
+    position: From,
+    output: Output,
+) -> Result<(), Error> {
     let From::Offset(offset) = position else { return Ok(()) };
     let partitions = client.topic(topic, v1::Action::Read).await?.partitions.len() as u32;
     let end = |partition: u32| async move {
         consumer::offsets(client, topic, partition, None).await.map(|log| log.high_watermark)
     };
-    let ends = stream::iter(0..partitions).map(end).buffered(CONCURRENT_MAX);
+    let partitions = partition.map_or(0..partitions, |only| only..only + 1);
+    let ends = stream::iter(partitions).map(end).buffered(CONCURRENT_MAX);
     let ends: Vec<u64> = ends.try_collect().await?;
     let refused = |message| Error::Refused {
         code: tonic::Code::OutOfRange,

@@ -978,6 +978,9 @@ fn output_that_cannot_be_written_is_an_error_of_every_command() {
     good(&served, &["publish", "orders"], "one\ntwo\nthree\n");
     good(&served, &["topic", "apply", "-f", "-"], ADDRESSES);
     good(&served, &["publish", "addresses", "--key", "ann"], "Oslo\n");
+    let prices = format!("{ORDERS}---\n{MAIL}").replace("orders", "prices");
+    good(&served, &["topic", "apply", "-f", "-"], prices.replace("mail", "pricing"));
+    let _replier = Open::start(&served, &["reply", "prices", "3", "--subscription", "pricing"]);
     good(&served, &["subscription", "snapshot", "mail", "before"], "");
     good(&served, &["publish", "orders", "--delay", "1h"], "later\nmuch later\n");
     std::fs::write(format!("{file}.policy"), crate::security::POLICY).unwrap();

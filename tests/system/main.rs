@@ -15,6 +15,7 @@ mod http;
 mod input;
 mod kafka;
 mod memory;
+mod messages;
 mod names;
 mod network;
 mod omitted;

@@ -16,7 +16,7 @@ mod tail;
 pub use cursor::Cursor;
 pub use filter::Filter;
 pub use gap::{Cause, Event, Gap};
-pub use json::to_json;
+pub use json::{record_to_json, to_json};
 pub use merge::Direction;
 pub use paging::{Limits, Page, page};
 pub use query::{Position, Query};

@@ -1,7 +1,7 @@
 //! One valid command line for every command. They succeed in this order on a single broker with a
 //! topic `orders` that has messages, two of them scheduled, and a subscription `mail` to it that
 //! has a dead-letter topic and a snapshot `before`. The compacted topic `addresses` has the
-//! key `ann`.
+//! key `ann`. A consumer answers the requests in the topic `prices`.
 
 /// Placeholder for a file of manifests or a data folder. With `.policy` it is the manifest of the
 /// policy `erp`, and with `.jwks` a key set.
@@ -47,8 +47,10 @@ pub const COMMANDS: &[&[&str]] = &[
     &["issuer", "list"],
     &["issuer", "delete", "corp"],
     &["certificates", "--folder", "PATH.pki", "--client", "erp"],
-    &["publish", "orders", "--output", "json"],
-    &["consume", "--topic", "orders", "--from", "earliest"],
+    &["publish", "orders", "hello", "--output", "json"],
+    &["consume", "orders", "--from", "earliest"],
+    &["request", "prices", "apples", "--timeout", "1m"],
+    &["reply", "orders", "hello", "--subscription", "mail", "--max", "1"],
     &["bench", "produce", "--topic", "orders", "--records", "1"],
     &["bench", "consume", "--topic", "orders", "--records", "1"],
     &["bench", "latency", "--topic", "orders", "--records", "1"],

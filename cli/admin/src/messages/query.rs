@@ -55,6 +55,11 @@ impl Query {
         }
     }
 
+    /// Returns true if the cluster has none of the selected partitions.
+    pub fn selects_nothing(&self, cluster: &Cluster) -> bool {
+        self.logs(cluster).is_empty()
+    }
+
     /// Returns the selected partitions.
     pub(super) fn logs(&self, cluster: &Cluster) -> Vec<Log> {
         let name = cluster.full_name(&self.topic);

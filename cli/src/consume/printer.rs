@@ -1,0 +1,84 @@
+//! How messages, and the offsets that were skipped, are printed.
+
+use super::template::{self, Template};
+use crate::Output;
+use bytes::Bytes;
+use weir_admin::messages::{Cause, Gap, to_json};
+use weir_client::consumer::Message;
+use weir_stderr::output::{self, Unwritten};
+
+/// Contents of a line of text.
+pub(super) enum Line {
+    /// Position, key and value: what scripts of version 0.1.0 read.
+    Short,
+    /// Also the time and the headers.
+    Full,
+    Custom(Template),
+}
+
+pub(super) struct Printer {
+    pub(super) output: Output,
+    pub(super) line: Line,
+    /// Whether text names the topic, because several are read.
+    pub(super) has_topics: bool,
+}
+
+/// Prints a message. Text has the name of its topic only if several topics are read.
+pub(crate) fn print(message: &Message, output: Output, has_topics: bool) -> Result<(), Unwritten> {
+    Printer { output, line: Line::Full, has_topics }.print(message)
+}
+
+/// Prints bytes and a line feed. Only `-o raw` leaves control characters as they are.
+pub(crate) fn print_bytes(bytes: &[u8], output: Output) -> Result<(), Unwritten> {
+    if output == Output::Raw {
+        output::write(&[bytes, b"\n"].concat())
+    } else {
+        output::line(String::from_utf8_lossy(bytes))
+    }
+}
+
+impl Printer {
+    pub(super) fn print(&self, message: &Message) -> Result<(), Unwritten> {
+        let record = &message.record;
+        match (self.output, &self.line) {
+            (Output::Json, _) => output::line(to_json(message)),
+            (_, Line::Custom(template)) => print_bytes(&template.render(message), self.output),
+            (Output::Raw, _) => {
+                print_bytes(record.value.as_deref().unwrap_or_default(), Output::Raw)
+            }
+            (_, Line::Short) => output::line(self.short(message)),
+            (_, Line::Full) => {
+                let mut line =
+                    format!("{} {}", template::append_time(message), self.short(message));
+                if record.value.is_none() {
+                    line.push_str("(tombstone)");
+                }
+                if !record.headers.is_empty() {
+                    line.push_str(&format!("  [{}]", template::headers(record)));
+                }
+                output::line(line)
+            }
+        }
+    }
+
+    fn short(&self, message: &Message) -> String {
+        let text = |b: &Option<Bytes>| b.as_ref().map(|b| String::from_utf8_lossy(b).into_owned());
+        let key = text(&message.record.key).map_or(String::new(), |key| format!("{key}: "));
+        let value = text(&message.record.value).unwrap_or_default();
+        let topic = if self.has_topics { format!("{}/", message.topic) } else { String::new() };
+        format!("{topic}{}/{} {key}{value}", message.partition, message.offset)
+    }
+
+    /// Reports skipped offsets on standard error.
+    pub(super) fn report(&self, gap: &Gap) {
+        match (self.output, &gap.cause) {
+            (Output::Json, Cause::Undecodable(why)) => {
+                output::note(serde_json::json!({"passedOver": {
+                    "topic": gap.topic.as_ref(), "partition": gap.partition,
+                    "firstOffset": gap.offsets.start,
+                    "lastOffset": gap.offsets.end.saturating_sub(1), "error": why}}));
+            }
+            _ => self.output.note(gap),
+        }
+    }
+}

@@ -259,6 +259,9 @@ async fn the_last_messages_are_found_across_compacted_offsets() {
     good(&cluster, &words("publish t --key b"), "0\n".repeat(2_000));
     weir(&cluster, "publish t 2 --key b");
     eventually_blocking("compacted", || weir(&cluster, "consume t --last 3 -o raw") == "1\n2\n");
+    for (flags, values) in [("--from 5 --until 99", ""), ("--last 1 --until 1999", "1\n")] {
+        assert_eq!(weir(&cluster, &format!("consume t -o raw {flags}")), values, "{flags}");
+    }
     let client = connect(&cluster).await;
     let page =
         page(&client, &Query::new("t"), Direction::Backward, Limits::default()).await.unwrap();

@@ -85,8 +85,8 @@ impl Merge {
     /// Returns the next offsets. This function is cancellation-safe.
     pub(super) async fn next(&mut self) -> Result<Option<Chunk>, Error> {
         loop {
-            if let Some(deleted) = self.fetch_unranked().await? {
-                return Ok(Some(deleted));
+            if let Some(absent) = self.fetch_unranked().await? {
+                return Ok(Some(absent));
             }
             let Some((_, at)) = self.ranked.pop() else { return Ok(None) };
             let Some(batch) = self.lanes[at].batches.pop_front() else {
@@ -109,7 +109,7 @@ impl Merge {
         }
     }
 
-    /// Learns the time of each lane's next batch. Returns early with offsets that are deleted.
+    /// Learns the time of each lane's next batch. Returns early with offsets that have no batch.
     async fn fetch_unranked(&mut self) -> Result<Option<Chunk>, Error> {
         let bytes = answer_bytes(self.lanes.len());
         let mut calls = Vec::new();
@@ -124,6 +124,11 @@ impl Merge {
             let fetched = fetched?;
             self.unranked.remove(&at);
             match fetched {
+                Fetched::Batches(batches, _) if batches.is_empty() => {
+                    let offsets = self.lanes[at].unread.offsets.clone();
+                    self.advance(at, &offsets);
+                    return Ok(Some(Chunk { span: at, offsets, bytes: 0, messages: Ok(vec![]) }));
+                }
                 Fetched::Batches(batches, _) => self.buffer(at, batches),
                 Fetched::StartsAt(start) => {
                     let Span { log, offsets: unread } = &self.lanes[at].unread;
@@ -175,30 +180,37 @@ impl Merge {
     }
 }
 
-/// Returns the first batches of a span or, with a window, its last ones. There is at least one.
+/// Returns the first batches of a span or, with a window, its last ones. Brokers leave out batches
+/// that compaction has emptied; if the span has no others, none is returned.
 async fn next_batches(
     client: &Client,
     span: &Span,
     window: Option<u64>,
     bytes: u32,
 ) -> Result<Fetched, Error> {
-    let Range { start, end } = span.offsets;
-    let mut from = window.map_or(start, |window| end.saturating_sub(window.max(1)).max(start));
+    let Range { start, mut end } = span.offsets;
+    let before = |end: u64, count: u64| end.saturating_sub(count.max(1)).max(start);
+    let mut from = window.map_or(start, |window| before(end, window));
     loop {
-        match span.log.fetch(client, from, bytes, WAIT).await? {
-            Fetched::StartsAt(first) if window.is_some() && first < end => from = first,
-            deleted @ Fetched::StartsAt(_) => return Ok(deleted),
-            Fetched::Batches(mut batches, high_watermark) => {
-                batches.retain(|batch| batch.base_offset < end);
-                match batches.last().map(end_of) {
-                    None => tokio::time::sleep(WAIT).await,
-                    // The window is larger than an answer; the next one has as many offsets as fit.
-                    Some(reached) if window.is_some() && reached < end => {
-                        from = reached.max(end - reached.saturating_sub(from));
-                    }
-                    Some(_) => return Ok(Fetched::Batches(batches, high_watermark)),
-                }
+        let (mut batches, high_watermark) = match span.log.fetch(client, from, bytes, WAIT).await? {
+            Fetched::StartsAt(first) if window.is_some() && first < end => {
+                from = first;
+                continue;
             }
+            deleted @ Fetched::StartsAt(_) => return Ok(deleted),
+            Fetched::Batches(batches, high_watermark) => (batches, high_watermark),
+        };
+        let reached = batches.last().map_or(from, end_of);
+        batches.retain(|batch| batch.base_offset < end);
+        if reached < end && batches.is_empty() {
+            tokio::time::sleep(WAIT).await;
+        } else if reached < end && window.is_some() {
+            // The window is larger than an answer; the next one has as many offsets as fit.
+            from = before(end, reached.saturating_sub(from)).max(reached);
+        } else if batches.is_empty() && from > start {
+            (from, end) = (before(from, 2 * (end - from)), from);
+        } else {
+            return Ok(Fetched::Batches(batches, high_watermark));
         }
     }
 }

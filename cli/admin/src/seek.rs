@@ -1,25 +1,267 @@
-//! The offsets to which a seek leads.
+//! The offsets to which a seek leads, and what it repeats and skips.
 
-use crate::groups::CONCURRENT_MAX;
+use crate::groups::{self, CONCURRENT_MAX};
+use crate::modes::adopted_group;
+use crate::redrive::read_by;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::time::Duration;
+use tonic::{Code, Status};
 use weir_client::consumer::{self, From};
 use weir_client::{Client, Error};
 use weir_proto::v1;
+use weir_proto::v1::seek_request::To;
+use weir_proto::v1::subscriber_client::SubscriberClient;
+
+/// Time within which the leader of a partition must move a position.
+const SEEK_WITHIN: Duration = Duration::from_secs(10);
+
+/// Returns the offset of a position in a partition, with the ends of its log.
+async fn resolve(
+    client: &Client,
+    topic: &str,
+    partition: u32,
+    to: From,
+) -> Result<(u64, v1::ListOffsetsResponse), Error> {
+    let time_ms = if let From::Time(time_ms) = to { Some(time_ms) } else { None };
+    let log = consumer::offsets(client, topic, partition, time_ms).await?;
+    let offset = match to {
+        From::Earliest => log.start_offset,
+        From::Time(_) => log.offset,
+        From::Offset(offset) => offset.min(log.high_watermark).max(log.start_offset),
+        _ => log.high_watermark,
+    };
+    Ok((offset, log))
+}
 
 /// Returns the offset of a position in each partition of a topic.
 pub async fn positions(client: &Client, topic: &str, to: From) -> Result<v1::GroupTopic, Error> {
     let found = client.topic(topic, v1::Action::Read).await?;
     let position = |partition: u32| async move {
-        let time_ms = if let From::Time(time_ms) = to { Some(time_ms) } else { None };
-        let log = consumer::offsets(client, topic, partition, time_ms).await?;
-        let offset = match to {
-            From::Earliest => log.start_offset,
-            From::Time(_) => log.offset,
-            From::Offset(offset) => offset.min(log.high_watermark).max(log.start_offset),
-            _ => log.high_watermark,
-        };
+        let (offset, _) = resolve(client, topic, partition, to).await?;
         Ok::<_, Error>(v1::GroupOffset { partition, offset: offset as i64 })
     };
     let all = stream::iter(0..found.partitions.len() as u32).map(position).buffered(CONCURRENT_MAX);
     Ok(v1::GroupTopic { name: found.name, offsets: all.try_collect().await? })
+}
+
+/// What a seek moves, by its full name.
+#[derive(Clone, Debug)]
+pub enum Target {
+    Subscription(String),
+    /// A consumer group, in the partitions in which it has committed.
+    Group(String),
+}
+
+/// A seek of all partitions, or of those with a topic or a number.
+#[derive(Clone, Debug)]
+pub struct Seek {
+    pub target: Target,
+    pub to: From,
+    /// Full name.
+    pub topic: Option<String>,
+    pub partition: Option<u32>,
+}
+
+/// The effect of a seek in one partition, in offsets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Move {
+    pub topic: String,
+    pub partition: u32,
+    pub from: u64,
+    pub to: u64,
+    pub end: u64,
+    /// Unacknowledged messages before the seek.
+    pub backlog: u64,
+    /// Acknowledged messages after `from`.
+    acked_above: u64,
+    topic_id: u64,
+}
+
+impl Move {
+    /// Returns the number of acknowledged messages that are delivered again.
+    pub fn repeated(&self) -> u64 {
+        self.from.saturating_sub(self.to) + self.acked_above.min(self.backlog_after())
+    }
+
+    /// Returns the number of unacknowledged messages that are never delivered.
+    pub fn skipped(&self) -> u64 {
+        self.to.saturating_sub(self.from).min(self.backlog)
+    }
+
+    pub fn backlog_after(&self) -> u64 {
+        self.end.saturating_sub(self.to)
+    }
+
+    /// Returns false if `repeated` and `skipped` are upper bounds, because it is unknown on which
+    /// side of the new position the acknowledged messages are.
+    pub fn is_exact(&self) -> bool {
+        self.acked_above == 0 || self.to <= self.from.saturating_add(1) || self.to == self.end
+    }
+}
+
+fn refused(code: Code, reason: &str, message: String) -> Error {
+    Error::Refused { code, reason: reason.to_owned(), message }
+}
+
+impl Seek {
+    /// Returns what the seek would do now. An offset must be in the log of each partition.
+    pub async fn preview(&self, client: &Client) -> Result<Vec<Move>, Error> {
+        let mut moves = self.present(client).await?;
+        moves.retain(|one| {
+            self.topic.as_ref().is_none_or(|topic| *topic == one.topic)
+                && self.partition.is_none_or(|partition| partition == one.partition)
+        });
+        if moves.is_empty() {
+            let message = "it has no position in such a partition; check the topic and the number";
+            return Err(refused(Code::InvalidArgument, "PARTITION", message.to_owned()));
+        }
+        let completed = stream::iter(moves).map(|one| self.complete(client, one));
+        completed.buffered(CONCURRENT_MAX).try_collect().await
+    }
+
+    /// Returns the present position in each partition.
+    async fn present(&self, client: &Client) -> Result<Vec<Move>, Error> {
+        let mut moves = Vec::new();
+        match &self.target {
+            Target::Group(name) => {
+                let group = groups::find(client, name).await?.and_then(|found| found.group);
+                let missing = format!("group {name} does not exist");
+                let group = group.ok_or_else(|| refused(Code::NotFound, "NOT_FOUND", missing))?;
+                for v1::GroupTopic { name, offsets } in group.topics {
+                    for v1::GroupOffset { partition, offset } in offsets {
+                        let from = u64::try_from(offset).unwrap_or(0);
+                        moves.push(Move {
+                            topic: name.clone(),
+                            partition,
+                            from,
+                            ..Move::default()
+                        });
+                    }
+                }
+            }
+            Target::Subscription(name) => {
+                let found = client.subscription(name, v1::Action::Describe).await?;
+                for log in read_by(client, &found).await? {
+                    let mut all = log.subscriptions.iter();
+                    let Some(own) = all.find(|own| own.subscription == found.name) else {
+                        continue;
+                    };
+                    moves.push(Move {
+                        partition: log.partition,
+                        from: own.position,
+                        acked_above: own.acked_above,
+                        topic: log.topic,
+                        ..Move::default()
+                    });
+                }
+                let cluster = client.cluster();
+                let topics = found.topics.iter().filter_map(|topic| cluster.topic(topic));
+                if moves.len() < topics.map(|topic| topic.partitions.len()).sum() {
+                    let message = format!("not all leaders report the position of {name}; retry");
+                    return Err(refused(Code::Unavailable, "UNAVAILABLE", message));
+                }
+            }
+        }
+        Ok(moves)
+    }
+
+    /// Adds the new position to a present one.
+    async fn complete(&self, client: &Client, one: Move) -> Result<Move, Error> {
+        let (to, log) = resolve(client, &one.topic, one.partition, self.to).await?;
+        let v1::ListOffsetsResponse { start_offset: start, high_watermark: end, topic_id, .. } =
+            log;
+        if let From::Offset(offset) = self.to
+            && offset != to
+        {
+            let message = format!(
+                "offset {offset} is outside of partition {} of {}, which has the offsets {start} to \
+                 {end}; choose another offset, or one partition",
+                one.partition, one.topic
+            );
+            return Err(refused(Code::OutOfRange, "OFFSET", message));
+        }
+        let from = one.from.max(start);
+        let backlog = end.saturating_sub(from).saturating_sub(one.acked_above);
+        Ok(Move { from, to, end, backlog, topic_id, ..one })
+    }
+
+    /// Moves the positions. A group moves in all partitions or in none, and only without members.
+    /// If a subscription fails midway, the error says how many partitions have moved.
+    pub async fn apply(&self, client: &Client) -> Result<Vec<Move>, Error> {
+        let moves = self.preview(client).await?;
+        let name = match &self.target {
+            Target::Group(group) => return reset(client, group, moves).await,
+            Target::Subscription(name) => name,
+        };
+        let found = client.subscription(name, v1::Action::Seek).await?;
+        if let Some(group) = adopted_group(&found) {
+            return reset(client, &group, moves).await;
+        }
+        for (done, one) in moves.iter().enumerate() {
+            if let Err(error) = self.move_one(client, &found, one).await {
+                let message = format!("{error}; {done} of {} partitions have moved", moves.len());
+                let partly = refused(Code::Aborted, "FAILED", message);
+                return Err(if done == 0 { error } else { partly });
+            }
+        }
+        Ok(moves)
+    }
+
+    async fn move_one(
+        &self,
+        client: &Client,
+        of: &v1::Subscription,
+        one: &Move,
+    ) -> Result<(), Error> {
+        // Retention may move the start of the log meanwhile.
+        let to = if self.to == From::Earliest { To::Earliest(true) } else { To::Offset(one.to) };
+        let request = &v1::SeekRequest {
+            subscription: of.name.clone(),
+            subscription_id: of.id,
+            topic: one.topic.clone(),
+            topic_id: one.topic_id,
+            partition: Some(one.partition),
+            to: Some(to),
+        };
+        let call = |address: String| async move {
+            let channel = client.channel(&address).map_err(|e| Status::internal(e.to_string()))?;
+            SubscriberClient::new(channel).seek(request.clone()).await.map(drop)
+        };
+        client.at_leader(&one.topic, one.partition, SEEK_WITHIN, call).await
+    }
+}
+
+async fn reset(client: &Client, group: &str, moves: Vec<Move>) -> Result<Vec<Move>, Error> {
+    let offset = |one: &Move| v1::GroupOffset { partition: one.partition, offset: one.to as i64 };
+    let topic = |of: &[Move]| v1::GroupTopic {
+        name: of[0].topic.clone(),
+        offsets: of.iter().map(offset).collect(),
+    };
+    let topics = moves.chunk_by(|a, b| a.topic == b.topic).map(topic).collect();
+    groups::reset(client, group, topics).await?;
+    Ok(moves)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_figures_of_a_move_are_exact_or_upper_bounds() {
+        let (from, end) = (2, 8);
+        // Each bit is an acknowledged offset. The one at the position is not acknowledged.
+        for acked in (0..1_u32 << end).filter(|bits| bits & 0b111 == 0b011) {
+            let is_acked = |offset: &u64| acked >> offset & 1 == 1;
+            let acked_above = (from..end).filter(is_acked).count() as u64;
+            let backlog = end - from - acked_above;
+            for to in 0..=end {
+                let one = Move { from, to, end, backlog, acked_above, ..Move::default() };
+                let repeated = (to..end).filter(is_acked).count() as u64;
+                let skipped = (0..to).filter(|offset| !is_acked(offset)).count() as u64;
+                assert!(one.repeated() >= repeated && one.skipped() >= skipped, "{one:?}");
+                let is_right = (one.repeated(), one.skipped()) == (repeated, skipped);
+                assert!(is_right || !one.is_exact(), "{one:?}");
+            }
+        }
+    }
 }

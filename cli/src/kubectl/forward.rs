@@ -18,7 +18,8 @@ const LISTENS_WITHIN: Duration = Duration::from_secs(15);
 /// Pause before a port is forwarded again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Runs the command to its end. Brokers that start meanwhile are not reached.
+/// Runs the command to its end. A broker that restarts meanwhile is reached again, but not one that
+/// is added.
 pub(super) async fn run<C: Parser>(
     account: &Account,
     arguments: Vec<String>,
@@ -33,12 +34,17 @@ pub(super) async fn run<C: Parser>(
     let pods = output_of(list.args(["-o", "jsonpath={.items[*].metadata.name}"])).await?;
     let ports = format!(":{port}");
     let started = pods.split_whitespace().map(|pod| forward(flags, pod, &ports));
-    let (_running, tunnels): (Vec<_>, Vec<_>) =
+    let (running, tunnels): (Vec<_>, Vec<_>) =
         futures::future::join_all(started).await.into_iter().flatten().unzip();
     anyhow::ensure!(
         !tunnels.is_empty(),
         "no port of {namespace}/{name} was forwarded; check --cluster, or use kubectl weir run"
     );
+    let keep = |(kubectl, (pod, at)): (Child, (String, String))| {
+        let ports = format!("{}:{port}", at.rsplit(':').next().unwrap_or_default());
+        renew(flags, kubectl, pod, ports)
+    };
+    let renewed = futures::future::join_all(running.into_iter().zip(tunnels.clone()).map(keep));
     let ca = tempfile::NamedTempFile::new()?;
     std::fs::write(&ca, account.ca().await?)?;
     let connection = Connection {
@@ -49,7 +55,21 @@ pub(super) async fn run<C: Parser>(
         tunnels,
         ..Default::default()
     };
-    weir(cli, connection).await
+    tokio::select! {
+        ended = weir(cli, connection) => ended,
+        _ = renewed => unreachable!("there is a tunnel, and it is renewed without end"),
+    }
+}
+
+/// Forwards the same ports again whenever kubectl has ended, as it does when its pod restarts.
+async fn renew(flags: &Flags, mut kubectl: Child, pod: String, ports: String) {
+    loop {
+        let _ = kubectl.wait().await;
+        tokio::time::sleep(RETRY_AFTER).await;
+        if let Some((again, _)) = forward(flags, &pod, &ports).await {
+            kubectl = again;
+        }
+    }
 }
 
 /// Forwards the ports that the brokers advertise for a listener, until a signal arrives. kubectl

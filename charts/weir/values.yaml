@@ -151,6 +151,23 @@ operator:
   # The Kubernetes cluster's DNS domain.
   domain: cluster.local
 
+# The web console of the cluster `default`. It runs on the operator's nodes.
+console:
+  # Run the console. Without hosts, only `kubectl port-forward deployment/RELEASE-console 7429` reaches it.
+  enabled: false
+  # Let the console publish, seek and redrive.
+  allowChanges: false
+  # Existing namespaces, besides the release's, whose topics, messages and subscriptions the console shows. Each gets an AccessPolicy.
+  namespaces: []
+  # Secret whose key `token` has the token that browsers need. Empty: a random token, which is in the pod's log.
+  tokenSecret: ""
+  # Hosts of your Ingress or route, such as [weir.example.org]. With hosts, the console gets a Service, and needs tokenSecret.
+  hosts: []
+  # Peers that the NetworkPolicy admits to that Service, such as the pods of your ingress controller. Empty: the pods of the release's namespace.
+  from: []
+  # CPU and memory of the console. Empty: those of the operator.
+  resources: {}
+
 monitoring:
   # Namespaces, besides the release's, from which the NetworkPolicy admits Prometheus to the brokers' metrics; "*" for all.
   namespaces: []

@@ -256,6 +256,9 @@ fn the_examples_of_the_notes_fit_the_values() {
         ("cluster.http.origins[0]=https://a.org", "cluster.http.origins has no effect"),
         ("monitoring.rules.runbookUrl=https://a.org", "runbookUrl has no effect"),
         ("monitoring.podMonitor.scrapeClass=a", "scrapeClass has no effect"),
+        ("console.enabled=true", "logs deployment/weir-console"),
+        ("console.enabled=true,console.tokenSecret=a", "with the token of the Secret a."),
+        ("console.enabled=true,console.from[0].a=b", "console.from has no effect"),
         ("cluster.create=false", "security have no effect"),
     ] {
         for text in notes(&chart, values) {
@@ -356,6 +359,10 @@ fn a_wrong_value_is_refused_with_its_path() {
         ("cluster.nodeSelector.ssd=true", "cluster.nodeSelector.ssd:"),
         ("security.listeners[0].name=a,security.listeners[0].prot=a", "listeners[0].prot:"),
         ("security.audit.session=true", "security.audit.session:"),
+        ("console.hosts={https://a.org}", "console.hosts"),
+        ("console.namespaces={*}", "console.namespaces"),
+        ("console.enabled=true,console.hosts={a.org}", "console.hosts needs console.tokenSecret"),
+        ("console.enabled=true,cluster.create=false", "console.enabled needs cluster.create"),
     ] {
         for result in template(&weir_e2e::chart(), &["--set", bad]) {
             let error = result.expect_err(bad);
@@ -391,6 +398,82 @@ fn common_labels_are_on_every_object_and_those_of_pods_on_every_pod() {
         assert_eq!(account["metadata"]["name"], "weir-operator");
         assert_eq!(account["metadata"]["annotations"]["role"], "e");
     }
+}
+
+/// Returns the objects of a kind that belong to the console.
+fn of_console(rendered: &str, kind: &str) -> Vec<Value> {
+    let is_own =
+        |object: &Value| object["metadata"]["labels"]["app.kubernetes.io/name"] == "weir-console";
+    documents(rendered, kind).into_iter().filter(is_own).collect()
+}
+
+/// Returns the namespace and the actions of each policy of the console.
+fn grants_of_console(rendered: &str) -> Vec<Value> {
+    let grant = |policy: Value| {
+        let typed: weir_crds::access::AccessPolicy =
+            serde_json::from_value(policy.clone()).unwrap();
+        let subjects = &typed.validate().unwrap().rules[0].subjects;
+        assert_eq!(*subjects, ["system:serviceaccount:weir:weir-console"]);
+        json!([policy["metadata"]["namespace"], policy["spec"]["rules"][0]["allow"]])
+    };
+    of_console(rendered, "AccessPolicy").into_iter().map(grant).collect()
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
+fn the_console_is_off_by_default_and_then_only_reads_and_listens_on_loopback() {
+    assert!(rendered("cluster.create=true", &[]).iter().all(|text| !text.contains("weir-console")));
+    for text in rendered("console.enabled=true,openshift=true,podLabels.team=a", &[]) {
+        let pod = &of_console(&text, "Deployment")[0]["spec"]["template"];
+        let command = json!(["/usr/local/bin/weir", "console", "--listen=127.0.0.1:7429"]);
+        assert_eq!(pod["spec"]["containers"][0]["command"], command);
+        assert_eq!(refused(&pod["spec"]), [""; 0]);
+        assert_eq!(pod["metadata"]["labels"]["team"], "a");
+        let account = &of_console(&text, "ServiceAccount")[0]["metadata"]["name"];
+        assert_eq!(&pod["spec"]["serviceAccountName"], account);
+        assert_eq!(grants_of_console(&text), [json!(["weir", ["Describe", "Read"]])]);
+        assert!(["Service", "NetworkPolicy"].iter().all(|kind| of_console(&text, kind).is_empty()));
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
+fn a_console_with_hosts_has_a_service_a_token_and_the_policies_that_it_needs() {
+    let peers = json!([{"namespaceSelector": {"matchLabels": {"name": "ingress"}}}]);
+    let console = json!({"enabled": true, "allowChanges": true, "namespaces": ["shop", "weir"],
+        "tokenSecret": "own", "hosts": ["a.org"], "from": peers,
+        "resources": {"limits": {"memory": "1Gi"}}});
+    for text in with(&json!({"console": console, "cluster.networkPolicy.from": peers})) {
+        let pod = &of_console(&text, "Deployment")[0]["spec"]["template"];
+        let container = &pod["spec"]["containers"][0];
+        let command = json!([
+            "/usr/local/bin/weir",
+            "console",
+            "--listen=[::]:7429",
+            "--allow-changes",
+            "--allowed-host=a.org",
+            "--console-token-file=/var/run/secrets/console/token"
+        ]);
+        assert_eq!(container["command"], command);
+        assert_eq!(container["resources"], console["resources"]);
+        assert_eq!(container["volumeMounts"][1]["mountPath"], "/var/run/secrets/console");
+        assert_eq!(pod["spec"]["volumes"][1]["secret"]["secretName"], "own");
+        let actions = json!(["Describe", "Read", "Publish", "Seek"]);
+        assert_eq!(grants_of_console(&text), [json!(["weir", actions]), json!(["shop", actions])]);
+        let selector = &of_console(&text, "Service")[0]["spec"]["selector"];
+        let labels = &pod["metadata"]["labels"];
+        assert!(selector.as_object().unwrap().iter().all(|(name, value)| labels[name] == *value));
+        let policies = of_console(&text, "NetworkPolicy");
+        assert_eq!(
+            policies[0]["spec"]["ingress"],
+            json!([{"ports": [{"port": 7429}], "from": peers}])
+        );
+        let own = json!([{"ports": [{"port": 7420}], "from": [{"podSelector": {"matchLabels": selector}}]}]);
+        assert_eq!(policies[1]["spec"]["ingress"], own);
+    }
+    let open =
+        json!({"console": console, "cluster.networkPolicy.enabled": false, "security.mode": "Off"});
+    assert!(with(&open).iter().all(|text| of_console(text, "NetworkPolicy").is_empty()));
 }
 
 #[test]

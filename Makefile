@@ -68,6 +68,14 @@ examples: build ## run five examples of typical uses of a message queue against 
 	cargo build --profile test --locked --workspace --bins --test system
 	STORIES_DIR=$(TARGET_DIR)/debug ./examples/stories/run.sh
 
+console: PACKAGES += chromium
+console: build ## test the console in headless Chromium; ONLY=name selects tests
+	./tests/console/run.sh $(if $(ONLY),-k '$(ONLY)')
+
+console-pictures: PACKAGES += chromium fonts-inter
+console-pictures: build ## take the pictures of the console in docs/images
+	./tests/console/run.sh -m pictures
+
 nextest:
 	@./.ci/tool cargo-nextest 0.9.132 $(TOOLS)
 
@@ -233,6 +241,7 @@ lint: deps ## run clippy, and the linters and type checkers of the other languag
 	@./.ci/tool ruff 0.17.8 $(TOOLS)
 	@./.ci/tool mypy 2.5.0 $(TOOLS) types-grpcio==1.85.0.20261028 types-protobuf==7.37.0.20261223
 	@./.ci/tool actionlint 1.7.12 $(TOOLS)
+	@./.ci/tool biome 2.6.11 $(TOOLS)
 	./.ci/lint
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	cargo clippy --locked -p weir-cli --no-default-features -- -D warnings

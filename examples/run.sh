@@ -7,10 +7,11 @@ data=${WEIR_DATA:-$(mktemp -d)/weir}
 export WEIR_LOG=${WEIR_LOG:-warn}
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }
 
-say "weir serve --manifests examples --data $data"
-"$weir" serve --manifests examples --data "$data" &
+printed=$(mktemp)
+say "weir serve --manifests examples --data $data --console-allow-changes"
+"$weir" serve --manifests examples --data "$data" --console-allow-changes > >(tee "$printed") &
 server=$!
-trap 'kill $server 2>/dev/null || true; wait $server 2>/dev/null || true' EXIT
+trap 'kill $server 2>/dev/null || true; wait $server 2>/dev/null || true; rm -f "$printed"' EXIT
 for _ in $(seq 100); do
   kill -0 $server 2>/dev/null || exit 1
   "$weir" topic list 2>/dev/null | grep -q default/orders && break
@@ -34,4 +35,6 @@ cat <<T
   grpcurl -plaintext -d '{"topic":"orders","messages":[{"key":"YW5u","value":"aGVsbG8="}]}' 127.0.0.1:7420 weir.v1.Publisher/Publish
   curl http://127.0.0.1:9464/metrics
 T
+say "In a browser, open the console:"
+sed -n 's/^console: /  /p' "$printed"
 wait $server

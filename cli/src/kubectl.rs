@@ -72,6 +72,16 @@ The exit code is 1 if the cluster needs attention.")]
         #[arg(last = true, required = true)]
         arguments: Vec<String>,
     },
+    /// Serves the console on this machine, through a forwarded port to each broker.
+    #[command(after_help = "Example: kubectl weir -n shop console --allow-changes")]
+    Console {
+        /// Address of the console. Default: a free port of loopback.
+        #[arg(long)]
+        listen: Option<std::net::SocketAddr>,
+        /// Let the console publish, seek and redrive.
+        #[arg(long)]
+        allow_changes: bool,
+    },
     /// Runs `weir` on this machine, through a forwarded port to each broker.
     PortForward {
         /// Runs no command, but forwards the ports of this listener for other clients, such as
@@ -116,6 +126,12 @@ pub(crate) async fn run<C: Parser>(
             access::request(principal.to_string(), permission, flags.cluster, Output::Text)
         }
         PluginCommand::Run { arguments } => pod::run(&account, arguments).await,
+        PluginCommand::Console { listen, allow_changes } => {
+            let mut arguments = vec!["console".to_owned()];
+            arguments.extend(listen.map(|address| format!("--listen={address}")));
+            arguments.extend(allow_changes.then(|| "--allow-changes".to_owned()));
+            forward::run(&account, arguments, weir).await
+        }
         PluginCommand::PortForward { listener: Some(name), .. } => {
             forward::keep_open(&account.flags, &name).await
         }

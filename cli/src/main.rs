@@ -10,6 +10,7 @@ mod args;
 mod bench;
 mod certificates;
 mod cluster;
+mod console;
 mod consume;
 mod context;
 mod doctor;
@@ -83,6 +84,8 @@ enum Command {
     /// Runs one broker in this process or several as separate processes, and applies a folder of
     /// manifests.
     Serve(serve::Serve),
+    /// Serves a web page with rates, backlogs and their causes, messages and dead letters.
+    Console(console::Console),
     /// Manages topics.
     #[command(subcommand)]
     Topic(admin::Topic),
@@ -262,6 +265,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     let client = connected(cli.connection);
     match cli.command {
         Command::Serve(serve) => serve::run(serve, cli.output).await,
+        Command::Console(console) => console::run(connection, console, cli.output).await,
         Command::Topic(command) => admin::topic(&client.await?, command, cli.output).await,
         Command::Subscription(command) => {
             admin::subscription(&client.await?, command, cli.output).await

@@ -2,6 +2,7 @@
 //! and applies a folder of manifests to them.
 
 mod addresses;
+mod console;
 mod control;
 mod flags;
 mod folder;
@@ -18,6 +19,7 @@ use self::flags::TOKEN_LIFETIME;
 use self::member::Addresses;
 use self::secrets::{ClientFiles, Secrets};
 use crate::{Output, args, usage};
+use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser as _};
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -94,7 +96,12 @@ pub(crate) async fn run(serve: Serve, output: Output) -> anyhow::Result<()> {
         secrets::issue_serving(&folder::of_security(&serve), &serve)?;
     }
     let control = Control::new(&list, secrets.as_ref())?;
-    let report = Report { output, files: secrets.as_ref().map(Secrets::client_files) };
+    let files = secrets.as_ref().map(Secrets::client_files);
+    let client = |at: usize| config(&serve, &list, at).advertised(list[at].client);
+    let clients = Vec::from_iter((0..list.len()).map(client));
+    let console = (!serve.no_console).then(|| console::start(&serve, &clients, files.as_ref()));
+    let console = console.transpose().context("the console cannot start; add --no-console")?;
+    let report = Report { output, clients, files, console };
     let followed = (serve.clone(), list.clone());
     std::thread::spawn(move || settings::follow(&followed.0, &followed.1, secrets));
     if serve.brokers == 1 {
@@ -123,7 +130,6 @@ async fn run_one(
 ) -> anyhow::Result<()> {
     tokio::pin!(stop);
     let config = config(&serve, list, 0);
-    let client = config.advertised(list[0].client);
     let running = tokio::select! {
         running = weir_broker::start(config) => running?,
         () = &mut stop => return Ok(()),
@@ -132,7 +138,7 @@ async fn run_one(
     let follow = async {
         running.ready().await;
         control.apply_issuer().await?;
-        print(report, list, &[client], &[std::process::id()], &ids).await?;
+        print(report, list, &[std::process::id()], &ids).await?;
         manifests::follow(control, serve).await;
         std::future::pending().await
     };
@@ -226,13 +232,10 @@ impl Brokers<'_> {
 
     /// Prints the brokers when the cluster answers, and restarts brokers that have ended.
     async fn supervise(&mut self, control: &Control, report: &Report) -> anyhow::Result<()> {
-        let client =
-            |(at, a): (usize, &Addresses)| config(self.serve, self.list, at).advertised(a.client);
-        let clients: Vec<String> = self.list.iter().enumerate().map(client).collect();
         let brokers: HashMap<&str, &str> = self
             .list
             .iter()
-            .zip(&clients)
+            .zip(&report.clients)
             .map(|(a, client)| (a.name.as_str(), client.as_str()))
             .collect();
         let answered = async {
@@ -248,7 +251,7 @@ impl Brokers<'_> {
                     let ids: Vec<_> = joined?.into_iter().map(|b| (b.name, b.id)).collect();
                     let pid = |r: &Running| r.child.id().unwrap_or(0);
                     let pids: Vec<u32> = self.running.iter().map(pid).collect();
-                    print(report, self.list, &clients, &pids, &ids).await?;
+                    print(report, self.list, &pids, &ids).await?;
                     tokio::spawn(manifests::follow(control.clone(), self.serve.clone()));
                 }
                 () = tokio::time::sleep(Duration::from_millis(200)) => self.restart(answers).await?,
@@ -341,10 +344,14 @@ async fn run_broker(config: Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Format of the addresses, and the files of `--secure` that are printed with them.
+/// Format of the addresses, and what is printed with them.
 struct Report {
     output: Output,
+    /// Advertised address of each broker.
+    clients: Vec<String>,
+    /// Those of `--secure`.
     files: Option<ClientFiles>,
+    console: Option<String>,
 }
 
 /// Returns the lines that set up a shell for a cluster of `--secure`.
@@ -362,10 +369,10 @@ fn exports(servers: &str, files: &ClientFiles) -> [String; 4] {
 async fn print(
     report: &Report,
     list: &[Addresses],
-    clients: &[String],
     pids: &[u32],
     ids: &[(String, u64)],
 ) -> Result<(), Unwritten> {
+    let clients = &report.clients;
     let pid = |at: usize| pids.get(at).or(pids.first()).copied().unwrap_or(0);
     // The id of a broker that has not joined yet is 0.
     let id = |name: &str| ids.iter().find(|(n, _)| n == name).map_or(0, |(_, id)| *id);
@@ -380,7 +387,7 @@ async fn print(
             json
         };
         let brokers: Vec<_> = list.iter().enumerate().map(broker).collect();
-        let mut json = serde_json::json!({"brokers": brokers});
+        let mut json = serde_json::json!({"brokers": brokers, "console": report.console});
         if let Some(ClientFiles { ca, token, admin_token }) = &report.files {
             json["ca_file"] = ca.to_string_lossy().into();
             json["token_file"] = token.to_string_lossy().into();
@@ -401,7 +408,8 @@ async fn print(
             )
         };
         let exports = report.files.iter().flat_map(|files| exports(&clients.join(","), files));
-        list.iter().enumerate().map(broker).chain(exports).collect::<Vec<_>>().join("\n")
+        let console = report.console.iter().map(|url| format!("console: {url}"));
+        Vec::from_iter(list.iter().enumerate().map(broker).chain(exports).chain(console)).join("\n")
     };
     let (done, printed) = oneshot::channel();
     std::thread::spawn(move || done.send(line(text)));

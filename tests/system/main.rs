@@ -7,6 +7,7 @@ mod cluster;
 mod commands;
 mod compaction;
 mod compat;
+mod console;
 mod delivery;
 mod diagnosis;
 mod faults;

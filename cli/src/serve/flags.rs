@@ -20,7 +20,7 @@ pub(super) const TOKEN_LIFETIME: &str = "1h";
   weir serve --manifests examples --http-port 7423 --apis pubsub,rocketmq
   weir serve --kafka
   weir serve --secure --listen 0.0.0.0:7420 --advertise-host laptop.example.com
-When all brokers are ready, their addresses are printed on standard output.")]
+When all brokers are ready, their addresses and that of the console are printed on standard output.")]
 pub(crate) struct Serve {
     /// Folder with manifests of topics, subscriptions, policies and users. They are applied again
     /// when they change.
@@ -69,6 +69,12 @@ pub(crate) struct Serve {
     /// again when it changes.
     #[arg(long, value_name = "FILE")]
     pub(super) settings: Option<PathBuf>,
+    /// Do not serve the console. It has a free port of loopback, and an administrator's rights.
+    #[arg(long)]
+    pub(super) no_console: bool,
+    /// Let the console publish, seek and redrive.
+    #[arg(long, conflicts_with = "no_console")]
+    pub(super) console_allow_changes: bool,
     /// Do not restart broker processes that have ended.
     #[arg(long)]
     pub(super) no_restart: bool,

@@ -10,6 +10,7 @@ pub const PATH: &str = "PATH";
 /// The command lines.
 pub const COMMANDS: &[&[&str]] = &[
     &["serve", "--listen", "127.0.0.1:0", "--data", PATH],
+    &["console"],
     &["topic", "list"],
     &["topic", "describe", "orders"],
     &["topic", "get", "addresses", "ann"],

@@ -62,6 +62,16 @@ pub fn http_get_blocking(at: impl std::net::ToSocketAddrs, path: &str) -> std::i
     stream.read_to_string(&mut text).map(|_| text)
 }
 
+/// Returns a page of the console that has printed `url`, including its status line.
+pub fn console_page(url: &str, path: &str) -> String {
+    let (host, token) = url.trim_start_matches("http://").split_once("/?token=").expect(url);
+    let mut stream = std::net::TcpStream::connect(host).unwrap();
+    let head =
+        format!("GET {path} HTTP/1.0\r\nHost: {host}\r\nAuthorization: Bearer {token}\r\n\r\n");
+    stream.write_all(head.as_bytes()).unwrap();
+    std::io::read_to_string(stream).unwrap()
+}
+
 /// Returns the sum of the series that begin with a text, on a page of metrics.
 pub fn metric(page: &str, prefix: &str) -> f64 {
     let lines = page.lines().filter(|line| line.starts_with(prefix));

@@ -49,7 +49,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("stories", "client"),
     ("backup", "client proto"),
     ("admin", "client filter pattern proto records"),
-    ("console", "admin client proto"),
+    ("console", "admin client crds proto"),
     ("cli", "admin backup broker checker client console crds proto records security stderr tls"),
     ("e2e", "crds harness proto tls"),
     ("sim", "checker core records store"),

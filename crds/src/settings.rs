@@ -93,6 +93,7 @@ impl StreamClusterSpec {
             quotas: quotas(&self.quotas, namespace).map_err(at("spec.quotas"))?,
             push: settings::Push { allowed: self.push.allowed.clone(), ..Default::default() },
             audit_sessions: self.audit.sessions,
+            metrics_topics_max: self.monitoring.topics_max,
             declare: self.declare,
             topic_defaults: self.defaults_for_brokers(),
             ..Default::default()

@@ -195,42 +195,56 @@ impl Gateway {
     pub fn publish<'a>(
         &'a self,
         session: &'a Session,
-        mut request: Publish,
+        request: Publish,
     ) -> BoxFuture<'a, Result<Vec<Result<Published, Error>>, Error>> {
         Box::pin(async move {
-            let identity = request.check()?;
-            let broker = self.broker();
-            weir_engine::names::check_not_internal(&request.topic)?;
-            let to =
-                once_known(|| broker.topic_route(session, Action::Publish, &request.topic)).await?;
-            to.check(&request.topic, request.topic_id, request.partition)?;
-            // a forwarded message may be one of several in its call
-            if let (Identity::MessageId(id), [Outgoing { record, .. }], None) =
-                (&identity, &mut request.messages[..], &session.via)
-                && record.header(message::MESSAGE_ID).is_none()
-            {
-                record.set_header(message::MESSAGE_ID, id.clone());
+            let outcome = self.publish_all(session, request).await;
+            if session.via.is_none() {
+                let error = match &outcome {
+                    Ok(results) => results.iter().find_map(|result| result.as_ref().err()),
+                    Err(error) => Some(error),
+                };
+                self.broker().metrics().requests.count_publish(error);
             }
-            let caller = self.admit(session).await?;
-            let mut results = Vec::with_capacity(request.messages.len());
-            let mut partitions =
-                request.divide(identity, to, |topic| broker.nearest_partition(topic));
-            if partitions.len() == 1 {
-                let add = |_, result| results.push(result);
-                self.publish_parts(&caller, to, partitions.remove(0), add).await;
-                return Ok(results);
-            }
-            let each = futures::stream::iter(partitions).map(|parts| async {
-                let mut results = Vec::new();
-                self.publish_parts(&caller, to, parts, |at, result| results.push((at, result)))
-                    .await;
-                results
-            });
-            let mut all = each.buffer_unordered(CALLS_MAX).concat().await;
-            all.sort_unstable_by_key(|(index, _)| *index);
-            results.extend(all.into_iter().map(|(_, result)| result));
-            Ok(results)
+            outcome
         })
+    }
+
+    async fn publish_all(
+        &self,
+        session: &Session,
+        mut request: Publish,
+    ) -> Result<Vec<Result<Published, Error>>, Error> {
+        let identity = request.check()?;
+        let broker = self.broker();
+        weir_engine::names::check_not_internal(&request.topic)?;
+        let to =
+            once_known(|| broker.topic_route(session, Action::Publish, &request.topic)).await?;
+        to.check(&request.topic, request.topic_id, request.partition)?;
+        // a forwarded message may be one of several in its call
+        if let (Identity::MessageId(id), [Outgoing { record, .. }], None) =
+            (&identity, &mut request.messages[..], &session.via)
+            && record.header(message::MESSAGE_ID).is_none()
+        {
+            record.set_header(message::MESSAGE_ID, id.clone());
+        }
+        let caller = self.admit(session).await?;
+        let mut results = Vec::with_capacity(request.messages.len());
+        let mut partitions = request.divide(identity, to, |topic| broker.nearest_partition(topic));
+        if partitions.len() == 1 {
+            let add = |_, result| results.push(result);
+            self.publish_parts(&caller, to, partitions.remove(0), add).await;
+            return Ok(results);
+        }
+        let each = futures::stream::iter(partitions).map(|parts| async {
+            let mut results = Vec::new();
+            self.publish_parts(&caller, to, parts, |at, result| results.push((at, result))).await;
+            results
+        });
+        let mut all = each.buffer_unordered(CALLS_MAX).concat().await;
+        all.sort_unstable_by_key(|(index, _)| *index);
+        results.extend(all.into_iter().map(|(_, result)| result));
+        Ok(results)
     }
 
     async fn publish_parts(

@@ -1,5 +1,6 @@
 //! The APIs of other systems that a gRPC listener can serve beside `weir.v1`.
 
+use std::sync::{Arc, OnceLock};
 use tonic::service::Routes;
 use weir_security::settings::Api;
 
@@ -16,6 +17,11 @@ pub enum CallKind {
     /// As `Waiting`, and the call counts for the quota of streams.
     Stream,
 }
+
+/// The first refusal of a call whose API reports it within a successful response. It is an
+/// extension of RocketMQ's requests, and becomes their code in the metrics.
+#[derive(Clone, Default)]
+pub struct InnerCode(pub Arc<OnceLock<&'static str>>);
 
 /// The services of an API. The listener authenticates their calls, and adds the
 /// [`CallLayer`](crate::call_layer::CallLayer). Requests have the extensions `Session`,

@@ -42,6 +42,11 @@ impl<S> CallLayer<S> {
     pub fn described_by(self, descriptors: &[u8]) -> Self {
         Self { methods: Box::leak(Box::new(request_size::methods(descriptors))), ..self }
     }
+
+    /// Returns true if the API has a method at this path.
+    pub fn has_method(&self, path: &str) -> bool {
+        self.methods.contains_key(path)
+    }
 }
 
 impl<S: NamedService> NamedService for CallLayer<S> {

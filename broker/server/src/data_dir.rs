@@ -332,6 +332,11 @@ pub async fn watch(store: Weak<RocksStore>, metrics: Arc<Metrics>, can_replace: 
         let used = store.memory_used();
         metrics.memory.used.with_label_values(&["memtables"]).set(used.memtables as i64);
         metrics.memory.used.with_label_values(&["block_cache"]).set(used.block_cache as i64);
+        let statistics = store.statistics();
+        metrics.store.pending_compaction_bytes.set(statistics.pending_compaction_bytes as i64);
+        metrics.store.live_bytes.set(statistics.live_bytes as i64);
+        metrics.store.blob_bytes.set(store.blob_bytes() as i64);
+        metrics.store.set_stalled(statistics.stalled.unwrap_or_default());
         if let Some(what) = store.damage() {
             if !reported {
                 reported = true;

@@ -18,7 +18,10 @@ mod ends;
 mod load;
 mod options;
 mod rows;
+mod statistics;
 mod times;
+
+pub use statistics::Statistics;
 
 use crate::direct;
 use crate::keys::offsets::OffsetRow;

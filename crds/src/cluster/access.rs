@@ -219,4 +219,9 @@ pub struct Monitoring {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub readers: Vec<SubjectRef>,
+    /// Limit of the topics with metrics of their own at each broker. The least active of more
+    /// topics share the label `topic="other"`. Default: 1000.
+    #[serde(rename = "topicsMax", skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 1_000_000))]
+    pub topics_max: Option<u32>,
 }

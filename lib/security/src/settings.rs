@@ -23,6 +23,8 @@ pub const DEFAULT_LISTENER: &str = "grpc";
 /// Name of the listener that serves `/metrics` instead of an API. While it exists, every scrape
 /// needs one of its credentials, also at `--metrics-listen`.
 pub const METRICS_LISTENER: &str = "metrics";
+/// Default of [`Settings::metrics_topics_max`].
+pub const METRICS_TOPICS_MAX: u32 = 1_000;
 
 /// Contents of `broker.yaml`. Relative paths start at the folder of that file, and `{broker}` in a
 /// path is replaced by the name of the broker.
@@ -53,6 +55,10 @@ pub struct Settings {
     /// Values for topics that are created through an API without these fields.
     #[serde(skip_serializing_if = "is_default")]
     pub topic_defaults: TopicDefaults,
+    /// Limit of the topics with metrics of their own. The least active of more topics share the
+    /// label `topic="other"`. Default: 1000.
+    #[serde(skip_serializing_if = "is_default")]
+    pub metrics_topics_max: Option<u32>,
 }
 
 /// Returns true if a field can be omitted. Older brokers refuse fields that they do not know.

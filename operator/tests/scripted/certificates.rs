@@ -563,13 +563,15 @@ async fn brokers_get_the_allowed_namespaces_once_all_of_them_know_the_setting() 
 async fn authenticated_metrics_get_a_listener_and_a_rule_of_the_network_policy_without_a_roll() {
     let world = World::secured().await;
     let set = world.server.get(SET);
-    let monitoring = json!({"authentication": true, "readers": [{"namespace": "monitoring"}]});
+    let monitoring =
+        json!({"authentication": true, "readers": [{"namespace": "monitoring"}], "topicsMax": 50});
     world.server.change_spec(CLUSTER, "monitoring", monitoring);
     world.steps(2).await;
     let settings = world.first().settings;
     settings.check().unwrap();
     assert_eq!(settings.listener("metrics").unwrap().port, Some(9465));
     assert_eq!(json!(settings.authorization.metrics_readers), json!(["namespace:monitoring"]));
+    assert_eq!(settings.metrics_topics_max, Some(50));
     let policy = "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies/default-broker";
     assert!(world.server.get(policy).unwrap()["spec"].to_string().contains("9465"));
     assert_eq!((world.reason("Secured"), world.server.get(SET)), (json!("Secured"), set));

@@ -414,6 +414,12 @@ impl Node {
         self.out.replies.push((ticket, Reply::Refused(refusal)));
     }
 
+    /// Returns the groups whose logs were shortened here since the last call, with the bytes.
+    pub fn take_deleted_bytes(&mut self) -> Vec<(RaftGroupId, u64)> {
+        let shortened = self.groups.values_mut().filter(|group| group.deleted_bytes > 0);
+        shortened.map(|group| (group.id(), std::mem::take(&mut group.deleted_bytes))).collect()
+    }
+
     fn truncate_logs_without_readers(&mut self) {
         let logs = self.quiescence.awake(&self.groups).filter(|g| !g.profile().has_readers);
         let logs: Vec<RaftGroupId> = logs.map(Replica::id).collect();

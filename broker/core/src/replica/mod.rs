@@ -96,6 +96,8 @@ pub struct Replica {
 
     /// Index of the newest cut that was carried out.
     cut_seen: u64,
+    /// Bytes of log that cuts have removed since the node last reported them.
+    pub(crate) deleted_bytes: u64,
     /// Size limit of the topic's retention; 0 for no limit.
     pub(crate) retention_bytes: u64,
     /// Whether the timestamps of the topic's records are their append times.
@@ -170,6 +172,7 @@ impl Replica {
             known_leader: None,
             election: Election::default(),
             cut_seen: 0,
+            deleted_bytes: 0,
             retention_bytes: 0,
             sets_append_time: false,
             age_marks: Default::default(),

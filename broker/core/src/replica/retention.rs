@@ -52,7 +52,9 @@ impl Replica {
     /// Removes the entries that are no longer needed, as far as a checkpoint replaces them.
     pub(crate) fn remove_cut(&mut self, ops: &mut Vec<WriteOp>) -> Result<(), StoreError> {
         let Some(index) = self.cut_point() else { return Ok(()) };
+        let kept = self.kept_bytes();
         if let Some(info) = self.raft.mut_store().truncate(index)? {
+            self.deleted_bytes += kept.saturating_sub(self.kept_bytes());
             ops.push(WriteOp::Truncate {
                 group: self.id,
                 index: info.index,

@@ -57,8 +57,11 @@ impl Broker {
     /// Returns all metrics in Prometheus' text format. They name topics and subscriptions.
     pub async fn render_metrics(&self, session: &Session) -> Result<String, Error> {
         self.engine.authorize(session, Action::Read, Resource::Metrics)?;
-        self.engine.metrics.memory.set(&self.engine.budget);
-        Ok(self.engine.metrics.render(&self.engine.measure().await))
+        let status = self.engine.measure().await;
+        let Engine { metrics, view, .. } = self.engine.clone();
+        // with thousands of topics, it would keep a worker from its connections for too long
+        let render = move || metrics.render(&status, view.now().mono_ms, &|| view.metadata());
+        crate::runtime::blocking::run_blocking(render).await.map_err(|_| Error::stopping())
     }
 }
 

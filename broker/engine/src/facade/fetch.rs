@@ -184,8 +184,8 @@ impl Broker {
                 if let Some(prepaid) = prepaid {
                     quotas.settle(principal, read_bytes, prepaid);
                 }
-                let records = fetched.batches.iter().map(|batch| u64::from(batch.count)).sum();
-                self.engine.metrics.delivered(&found.topic, records, read_bytes as u64);
+                let now_ms = self.engine.view.stamp_ms();
+                self.engine.metrics.fetched(&found.topic, &fetched.batches, now_ms);
                 return Ok((fetched, held));
             }
             drop((fetched, held)); // no memory is held while waiting

@@ -166,9 +166,8 @@ impl OpenLog<'_> {
     /// Charges batches to the quotas of the reader, and counts them in the metrics.
     pub fn count_delivered(&self, batches: &[LogBatch]) {
         let bytes = batches.iter().map(|batch| batch.data.len()).sum();
-        let records = batches.iter().map(|batch| u64::from(batch.count)).sum();
         self.engine.quotas.settle(&self.session.principal, bytes, 0);
-        self.engine.metrics.delivered(&self.topic, records, bytes as u64);
+        self.engine.metrics.fetched(&self.topic, batches, self.engine.view.stamp_ms());
     }
 
     /// Returns the term of the record at `offset`, or the current term at the end of the log.

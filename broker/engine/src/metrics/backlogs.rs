@@ -1,41 +1,54 @@
-//! Metrics of the limits of backlogs.
+//! Metrics of backlogs and of their limits.
 
+use super::fold::Choice;
+use super::sampled::SampledGauge;
 use super::series::table;
 use super::status::BrokerStatus;
-use prometheus::{IntCounterVec, IntGaugeVec};
+use prometheus::IntCounterVec;
 
 table! {
-    /// Metrics of the limits of backlogs.
+    /// Metrics of backlogs.
     pub(crate) struct BacklogMetrics {
+        /// Unacknowledged messages
+        messages: SampledGauge = "weir_subscription_backlog_messages"
+            ["subscription", "topic", "partition"],
+        /// Size of the backlog, estimated from the average size of a record
+        bytes: SampledGauge = "weir_subscription_backlog_bytes"
+            ["subscription", "topic", "partition"],
+        /// Age of the oldest unacknowledged message
+        oldest_seconds: SampledGauge = "weir_subscription_oldest_unacked_seconds"
+            ["subscription", "topic", "partition"],
         /// Messages that a subscription dropped without a dead letter: exhausted, rejected,
         /// expired, maxlen (a full backlog) or unused (the subscription has expired)
         pub(crate) dropped: IntCounterVec = "weir_subscription_dropped_messages_total"
             ["subscription", "reason"],
         /// Attached consumers, including those that have pulled recently
-        consumers: IntGaugeVec = "weir_subscription_consumers"
+        consumers: SampledGauge = "weir_subscription_consumers"
             ["subscription", "topic", "partition"],
         /// 1 while a backlog uses at least 90% of its quota
-        full: IntGaugeVec = "weir_subscription_backlog_full" ["subscription", "topic", "partition"],
+        full: SampledGauge = "weir_subscription_backlog_full" ["subscription", "topic", "partition"],
         /// 1 while too many waiting messages or unmoved dead letters stop later messages
-        stalled: IntGaugeVec = "weir_subscription_stalled" ["subscription", "topic", "partition"],
+        stalled: SampledGauge = "weir_subscription_stalled" ["subscription", "topic", "partition"],
     }
 }
 
 impl BacklogMetrics {
-    pub(super) fn set(&self, status: &BrokerStatus) {
-        self.consumers.reset();
-        self.full.reset();
-        self.stalled.reset();
-        for (at, backlogs) in &status.partitions {
-            for backlog in backlogs {
-                let labels = [&*backlog.subscription, &at.topic, &at.partition.to_string()];
-                self.consumers.with_label_values(&labels).set(backlog.consumers as i64);
-                self.full.with_label_values(&labels).set(backlog.is_full.into());
-                self.stalled.with_label_values(&labels).set(backlog.stall.is_some().into());
-                // Prometheus sees an increase only in an existing series
-                for reason in ["exhausted", "rejected", "expired", "maxlen", "unused"] {
-                    self.dropped.with_label_values(&[&*backlog.subscription, reason]);
-                }
+    pub(super) fn set(&self, status: &BrokerStatus, choice: &Choice) {
+        let now_ms = weir_records::now_ms();
+        for (at, backlog) in status.backlogs() {
+            let partition = at.partition.to_string();
+            let [topic, partition] = choice.labels(&at.topic, &partition);
+            let labels = [&*backlog.subscription, topic, partition];
+            let age_ms = backlog.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
+            self.messages.add(&labels, backlog.messages as f64);
+            self.bytes.add(&labels, backlog.bytes as f64);
+            self.oldest_seconds.raise(&labels, (age_ms / 1_000) as f64);
+            self.consumers.raise(&labels, backlog.consumers as f64);
+            self.full.raise(&labels, backlog.is_full.into());
+            self.stalled.raise(&labels, backlog.stall.is_some().into());
+            // Prometheus sees an increase only in an existing series
+            for reason in ["exhausted", "rejected", "expired", "maxlen", "unused"] {
+                self.dropped.with_label_values(&[&*backlog.subscription, reason]);
             }
         }
     }

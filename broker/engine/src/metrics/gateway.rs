@@ -1,7 +1,8 @@
 //! Metrics of the requests that this broker forwards to leaders.
 
+use super::histogram::Histogram;
 use super::series::table;
-use prometheus::{Histogram, IntCounterVec, IntGauge};
+use prometheus::{IntCounterVec, IntGauge};
 use std::time::Duration;
 
 table! {
@@ -41,7 +42,7 @@ impl GatewayMetrics {
 
     /// Records the duration of a request.
     pub fn answered(&self, after: Duration) {
-        self.seconds.observe(after.as_secs_f64());
+        self.seconds.observe(after);
     }
 
     /// Counts a repetition.

@@ -1,9 +1,11 @@
 //! Metrics of the consumer groups that this broker coordinates, and of the lag of all groups in the
 //! partitions that it leads.
 
+use super::fold::Choice;
+use super::sampled::SampledGauge;
 use super::series::table;
 use super::status::{BrokerStatus, GroupLag, measured_groups};
-use prometheus::{GaugeVec, IntGauge, IntGaugeVec};
+use prometheus::{IntGauge, IntGaugeVec};
 use weir_core::ids::TopicId;
 
 table! {
@@ -18,18 +20,19 @@ table! {
         /// Committed offset of a consumer group
         offset: IntGaugeVec = "weir_group_committed_offset" ["group", "topic", "partition"],
         /// Offsets that a consumer group has not committed, in the partitions led here
-        lag: IntGaugeVec = "weir_group_lag_records" ["group", "topic"],
+        lag: SampledGauge = "weir_group_lag_records" ["group", "topic"],
         /// Age of the oldest record that a consumer group has not committed, in the partitions led
         /// here
-        age: GaugeVec = "weir_group_lag_seconds" ["group", "topic"],
+        age: SampledGauge = "weir_group_lag_seconds" ["group", "topic"],
     }
 }
 
 impl GroupMetrics {
-    pub(super) fn set(&self, BrokerStatus { groups, group_lags, metadata, .. }: &BrokerStatus) {
+    pub(super) fn set(&self, status: &BrokerStatus, choice: &Choice) {
+        let BrokerStatus { groups, group_lags, metadata, .. } = status;
         self.members.reset();
         self.offset.reset();
-        self.set_lags(group_lags);
+        self.set_lags(group_lags, choice);
         let mut omitted = groups.len() as i64;
         for group in measured_groups(groups) {
             let offsets = group.stored.as_ref().map_or(&[][..], |stored| &stored.offsets);
@@ -47,13 +50,12 @@ impl GroupMetrics {
         self.omitted.set(omitted);
     }
 
-    fn set_lags(&self, lags: &[GroupLag]) {
-        self.lag.reset();
-        self.age.reset();
+    fn set_lags(&self, lags: &[GroupLag], choice: &Choice) {
         for GroupLag { group, topic, records, age_ms } in lags {
-            self.lag.with_label_values(&[group, topic]).set(*records as i64);
+            let labels = [group.as_str(), choice.labels(topic, "")[0]];
+            self.lag.add(&labels, *records as f64);
             if let Some(age_ms) = age_ms {
-                self.age.with_label_values(&[group, topic]).set(*age_ms as f64 / 1_000.0);
+                self.age.raise(&labels, *age_ms as f64 / 1_000.0);
             }
         }
     }

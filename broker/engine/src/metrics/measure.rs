@@ -7,6 +7,7 @@ use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::coordinator::leader::GroupSummary;
 use weir_core::node::Node;
 use weir_core::node::status::{CursorStatus, GroupStatus};
+use weir_security::settings::METRICS_TOPICS_MAX;
 
 impl Engine {
     /// Returns the status of the groups that this broker leads, by id, starting at `first`.
@@ -61,7 +62,7 @@ impl Engine {
     /// Returns `None` if no committed record can be read there.
     pub(crate) async fn append_time_ms(&self, group: RaftGroupId, offset: u64) -> Option<u64> {
         let partition = self.view.partition(group).filter(|p| offset < p.tail.high_watermark())?;
-        let batches = partition.read(offset.max(partition.tail.start_offset()), 1).await;
+        let batches = partition.read_uncounted(offset.max(partition.tail.start_offset()), 1).await;
         batches.ok().and_then(|b| b.first().map(|b| b.append_time_ms))
     }
 
@@ -74,8 +75,23 @@ impl Engine {
         self.driver.inspect(coordinated).await.unwrap_or_default()
     }
 
+    /// Counts the bytes that retention has deleted since the last scrape.
+    async fn count_deleted(&self) {
+        let metrics = self.metrics.clone();
+        // in the turn of the core, because a scrape may be cancelled
+        let count = move |node: &mut Node| {
+            for (group, bytes) in node.take_deleted_bytes() {
+                if let Some(topic) = node.metadata().topic_of(group) {
+                    metrics.deleted_bytes.with_label_values(&[&topic.name]).inc_by(bytes);
+                }
+            }
+        };
+        let _ = self.driver.update(count).await;
+    }
+
     /// Measures everything that metrics show. What the core knows is missing once it has stopped.
     pub(crate) async fn measure(&self) -> BrokerStatus {
+        self.count_deleted().await;
         let mut partitions = Vec::new();
         for partition in self.describe(RaftGroupId::default()).await {
             let mut backlogs = Vec::new();
@@ -95,7 +111,13 @@ impl Engine {
         // a leader that commits nothing, not even its first entry, does not count
         let is_led = |g| view.leader(g).is_some_and(|b| b != view.broker || view.serves(g));
         let leaderless = here.filter(|(g, _)| !is_led(RaftGroupId(**g))).count();
+        let tails = view.tails();
+        self.metrics.memory.set(&self.budget, tails.iter().map(|(_, tail)| tail.bytes()).sum());
+        let topics_max = self.settings.borrow().metrics_topics_max.unwrap_or(METRICS_TOPICS_MAX);
         BrokerStatus {
+            high_watermarks: tails.iter().map(|(id, tail)| (id.0, tail.high_watermark())).collect(),
+            read_bytes: view.read_bytes(),
+            topics_max: topics_max as usize,
             broker: view.broker,
             partitions,
             groups,

@@ -2,30 +2,43 @@
 
 mod backlogs;
 mod compaction;
+mod deliveries;
+mod fold;
 mod gateway;
 mod groups;
+mod histogram;
 mod limits;
 pub(crate) mod measure;
 mod memory;
 mod partitions;
+mod requests;
+mod sampled;
 mod security;
 mod series;
 pub(crate) mod status;
+mod store;
 
+pub(crate) use deliveries::DeliveryCounters;
 pub use gateway::GatewayMetrics;
+pub use histogram::Histogram;
 pub use limits::PushRefusal;
+pub use requests::{OpenRequest, Protocol};
 pub use series::Description;
 
 use crate::auth::audit::Audit;
 use crate::error::ErrorKind;
 use crate::runtime::log_limiter::LogLimiter;
-use prometheus::{
-    GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, TextEncoder,
-};
+use fold::{Candidate, Choice, FoldedCounters};
+use parking_lot::Mutex;
+use prometheus::{GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, TextEncoder};
 use series::{Register as _, Series, create_series, table};
 use status::BrokerStatus;
+use std::sync::Arc;
+use std::time::Duration;
 use weir_core::effects::{Alarm, Damage};
+use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::MetadataState;
+use weir_core::replica::tail::LogBatch;
 
 table! {
     /// All metrics of a broker.
@@ -40,6 +53,12 @@ table! {
         records_out: IntCounterVec = "weir_records_out_total" ["topic"],
         /// Bytes of record batches delivered to readers
         bytes_out: IntCounterVec = "weir_bytes_out_total" ["topic"],
+        /// Bytes of log that retention has deleted from the replicas on this broker
+        deleted_bytes: IntCounterVec = "weir_retention_deleted_bytes_total" ["topic"],
+        /// Topics that share the label other, because they are the least active of too many
+        folded: IntGauge = "weir_topics_folded",
+        /// Times that this broker became the leader of a partition or of the metadata
+        pub(crate) leader_changes: IntCounter = "weir_leader_changes_total",
         /// Histogram of the time from a batch's arrival to its commit
         pub publish_seconds: Histogram = "weir_publish_seconds",
         /// Histogram of the time to write and sync one group commit
@@ -109,6 +128,11 @@ table! {
         pub memory: memory::MemoryMetrics,
         /// Requests that are forwarded to leaders.
         pub gateway: GatewayMetrics,
+        /// Requests of clients.
+        pub requests: requests::RequestMetrics,
+        /// The store.
+        pub store: store::StoreMetrics,
+        pub(crate) deliveries: deliveries::DeliveryMetrics,
         partitions: partitions::PartitionGauges,
         pub(crate) backlogs: backlogs::BacklogMetrics,
         groups: groups::GroupMetrics,
@@ -116,6 +140,8 @@ table! {
     }
     and {
         series: Series,
+        /// Its lock also keeps scrapes from mixing their gauges.
+        folding: Mutex<(Choice, FoldedCounters)>,
         /// Limits the log lines of events that may occur with every message.
         pub log_limiter: LogLimiter,
         /// The audit log.
@@ -198,7 +224,7 @@ impl Metrics {
 
     /// Counts a batch that was committed, `since` its arrival.
     pub fn published(&self, topic: &str, records: u32, bytes: usize, since: std::time::Instant) {
-        self.publish_seconds.observe(since.elapsed().as_secs_f64());
+        self.publish_seconds.observe(since.elapsed());
         self.records_in.with_label_values(&[topic]).inc_by(u64::from(records));
         self.bytes_in.with_label_values(&[topic]).inc_by(bytes as u64);
     }
@@ -207,6 +233,18 @@ impl Metrics {
     pub fn delivered(&self, topic: &str, records: u64, bytes: u64) {
         self.records_out.with_label_values(&[topic]).inc_by(records);
         self.bytes_out.with_label_values(&[topic]).inc_by(bytes);
+    }
+
+    /// Counts batches that a reader by offset has fetched, at a time in ms since the epoch.
+    pub(crate) fn fetched(&self, topic: &str, batches: &[LogBatch], now_ms: u64) {
+        let (mut records, mut bytes) = (0, 0);
+        for batch in batches {
+            let age = Duration::from_millis(now_ms.saturating_sub(batch.append_time_ms));
+            self.deliveries.fetch_seconds.observe_times(age, batch.count.into());
+            records += u64::from(batch.count);
+            bytes += batch.data.len() as u64;
+        }
+        self.delivered(topic, records, bytes);
     }
 
     /// Creates the series of a subscription with a filter.
@@ -222,18 +260,31 @@ impl Metrics {
         }
     }
 
-    /// Creates the series of each topic that this broker may lead. Prometheus sees an increase only
-    /// in an existing series, so it would miss the first records, also those after a failover.
-    fn create_traffic_series(&self, status: &BrokerStatus) {
+    /// Lists all topics with their activity, and creates the series of those that this broker may
+    /// lead. Prometheus sees an increase only in an existing series, so it would miss the first
+    /// records, also those after a failover.
+    fn list_topics<'a>(&self, status: &'a BrokerStatus) -> Vec<Candidate<'a>> {
         let meta = &status.metadata;
         let is_here = |group: &u64| {
             meta.groups.get(group).and_then(|a| a.replica_on(status.broker)).is_some()
         };
-        for topic in meta.topics.values().filter(|topic| topic.groups.iter().any(is_here)) {
-            for metric in [&self.records_in, &self.bytes_in, &self.records_out, &self.bytes_out] {
-                create_series(metric, &[&topic.name]);
+        let mut all = Vec::new();
+        for topic in meta.topics.values().filter(|topic| !topic.is_internal()) {
+            let has_replica = topic.groups.iter().any(is_here);
+            let ends = topic.groups.iter().filter_map(|group| status.high_watermarks.get(group));
+            let mut records = ends.fold(0, |sum: u64, end| sum.saturating_add(*end));
+            if has_replica {
+                let read = self.records_out.with_label_values(&[&topic.name]).get();
+                records = records.saturating_add(read);
+                for metric in
+                    [&self.records_in, &self.bytes_in, &self.bytes_out, &self.deleted_bytes]
+                {
+                    create_series(metric, &[&topic.name]);
+                }
             }
+            all.push(Candidate { name: &topic.name, records, has_replica });
         }
+        all
     }
 
     fn set_clocks(&self, status: &BrokerStatus) {
@@ -270,17 +321,31 @@ impl Metrics {
         self.disk_size_bytes.set(size as i64);
     }
 
-    /// Returns all metrics in Prometheus' text format.
-    pub fn render(&self, status: &BrokerStatus) -> String {
+    /// Returns all metrics in Prometheus' text format. `now_ms` is monotonic. `current` returns the
+    /// newest metadata, so that a subscription that is newer than `status` keeps the series which
+    /// its dispatchers hold.
+    pub(crate) fn render(
+        &self,
+        status: &BrokerStatus,
+        now_ms: u64,
+        current: &dyn Fn() -> Arc<Metadata>,
+    ) -> String {
+        let (choice, counters) = &mut *self.folding.lock();
+        choice.update(self.list_topics(status), status.topics_max, now_ms);
+        self.folded.set(choice.folded() as i64);
         self.set_clocks(status);
-        self.create_traffic_series(status);
-        self.partitions.set(status);
-        self.backlogs.set(status);
-        self.groups.set(status);
+        self.partitions.set(status, choice);
+        self.backlogs.set(status, choice);
+        self.groups.set(status, choice);
+        status.backlogs().for_each(|(_, one)| self.deliveries.create_series(&one.subscription));
+        self.store.set_read_bytes(status.read_bytes);
         self.credentials.set(&status.metadata.security);
         self.set_missing_topics(&status.metadata);
-        self.series.keep_existing(&status.metadata);
-        TextEncoder::new().encode_to_string(&self.series.registry.gather()).unwrap_or_default()
+        let keeps = |label: &str, name: &str| series::exists(&current(), label, name);
+        self.series.keep(&keeps);
+        let mut families = self.series.registry.gather();
+        counters.apply(choice, &keeps, &mut families);
+        TextEncoder::new().encode_to_string(&families).unwrap_or_default()
     }
 }
 
@@ -314,7 +379,14 @@ mod tests {
             has_wrong_clock: false,
             rolled_back: 0,
             asleep: 0,
+            high_watermarks: Default::default(),
+            read_bytes: [0; 2],
+            topics_max: 1_000,
         }
+    }
+
+    fn render(metrics: &Metrics, status: &BrokerStatus) -> String {
+        metrics.render(status, 0, &|| status.metadata.clone())
     }
 
     #[test]
@@ -329,12 +401,13 @@ mod tests {
         }
         let metrics = Metrics::default();
         let status = follower(meta);
-        metrics.render(&status);
-        let zeros = ["bytes_in", "bytes_out", "records_in", "records_out"]
-            .map(|name| format!("weir_{name}_total{{topic=\"a/here\"}} 0"));
+        render(&metrics, &status);
+        let zeros =
+            ["bytes_in", "bytes_out", "records_in", "records_out", "retention_deleted_bytes"]
+                .map(|name| format!("weir_{name}_total{{topic=\"a/here\"}} 0"));
         assert_eq!(names_with(&metrics, "topic="), zeros);
         metrics.published("a/here", 3, 1, std::time::Instant::now());
-        assert!(metrics.render(&status).contains("weir_records_in_total{topic=\"a/here\"} 3\n"));
+        assert!(render(&metrics, &status).contains("weir_records_in_total{topic=\"a/here\"} 3\n"));
     }
 
     #[test]
@@ -387,14 +460,7 @@ mod tests {
             metrics.pushed.with_label_values(&[name, "taken"]).inc();
             metrics.unfiltered.with_label_values(&[name]).inc();
             metrics.dead_letter_topic_missing.with_label_values(&[name]).set(1);
-            let g = &metrics.partitions;
-            for vec in [&g.term, &g.replicas, &g.in_sync, &g.high_watermark, &g.log_bytes] {
-                vec.with_label_values(&[name, "0"]).set(1);
-            }
-            g.lag_bytes.with_label_values(&[name, "0", "1"]).set(1);
-            for vec in [&g.backlog, &g.backlog_bytes, &g.oldest_seconds] {
-                vec.with_label_values(&[name, "default/kept", "0"]).set(1);
-            }
+            metrics.filter_failures.with_label_values(&[name, "default/kept", "0"]).inc();
         }
         metrics.rejected.with_label_values(&["NO_TOPIC"]).inc();
         for name in ["default/kept", &internal] {
@@ -404,14 +470,14 @@ mod tests {
         let kept = names_with(&metrics, "\"default/kept\"").len();
         assert_eq!(
             names_with(&metrics, "\"default/gone\"").len(),
-            18,
+            10,
             "every metric with a label of this kind is here"
         );
-        metrics.series.keep_existing(&meta);
+        metrics.series.keep(&|label, name| series::exists(&meta, label, name));
         assert_eq!(names_with(&metrics, "\"default/gone\""), [""; 0]);
         assert_eq!(names_with(&metrics, names::INTERNAL_NAMESPACE), [""; 0]);
         // of a subscription that was deleted, those about its kept topic go too
-        assert_eq!(names_with(&metrics, "\"default/kept\"").len(), kept - 6);
+        assert_eq!(names_with(&metrics, "\"default/kept\"").len(), kept - 2);
         assert_eq!(names_with(&metrics, "reason=\"NO_TOPIC\"").len(), 1);
         // published to again under its name, it counts from the beginning
         metrics.published("default/gone", 3, 1, std::time::Instant::now());

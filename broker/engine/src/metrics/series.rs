@@ -1,10 +1,11 @@
 //! The series of all metrics, and how they are created.
 
+use super::histogram::{Histogram, HistogramVec};
+use super::sampled::SampledGauge;
 use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc, MetricVec, MetricVecBuilder};
 use prometheus::{
-    CounterVec, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge,
-    IntGaugeVec, Opts, Registry,
+    Counter, CounterVec, GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
 };
 use std::collections::HashMap;
 use weir_core::machine::metadata::state::MetadataState;
@@ -64,17 +65,21 @@ impl Series {
         metric
     }
 
-    /// Removes what is about topics and subscriptions that do not exist, or that brokers keep for
-    /// themselves.
-    pub(super) fn keep_existing(&self, meta: &MetadataState) {
-        let keeps = |label: &str, name: &str| match label {
-            "topic" => meta.topics.contains_key(name) && !meta.is_internal(name),
-            // the loss of its backlog must remain visible
-            "subscription" if meta.expired.contains_key(name) => true,
-            "subscription" => meta.subscriptions.contains_key(name) && !meta.is_internal(name),
-            _ => true,
-        };
-        self.labelled.lock().iter().for_each(|metric| metric.keep(&keeps));
+    /// Removes the series with a label, given as name and value, that is not kept.
+    pub(super) fn keep(&self, keeps: &dyn Fn(&str, &str) -> bool) {
+        self.labelled.lock().iter().for_each(|metric| metric.keep(keeps));
+    }
+}
+
+/// Returns false for the label of a topic or subscription that does not exist, or that brokers keep
+/// for themselves.
+pub(super) fn exists(meta: &MetadataState, label: &str, name: &str) -> bool {
+    match label {
+        "topic" => meta.topics.contains_key(name) && !meta.is_internal(name),
+        // the loss of its backlog must remain visible
+        "subscription" if meta.expired.contains_key(name) => true,
+        "subscription" => meta.subscriptions.contains_key(name) && !meta.is_internal(name),
+        _ => true,
     }
 }
 
@@ -106,14 +111,28 @@ macro_rules! register {
         })*
     };
 }
-register!(IntCounter, IntGauge; IntCounterVec, IntGaugeVec, CounterVec, GaugeVec);
+register!(Counter, IntCounter, IntGauge; IntCounterVec, IntGaugeVec, CounterVec, GaugeVec);
 
-/// Every histogram measures a latency, from 0.1 ms to 13 s.
+fn describe(name: &str, help: &str, labels: &[&str]) -> Desc {
+    let labels = labels.iter().map(|label| (*label).to_owned()).collect();
+    Desc::new(name.to_owned(), help.to_owned(), labels, HashMap::new()).expect("a valid name")
+}
+
+impl Register for SampledGauge {
+    fn register(series: &Series, name: &str, help: &str, labels: &[&str]) -> Self {
+        series.add(Self::new(describe(name, help, labels)))
+    }
+}
+
+impl Register for HistogramVec {
+    fn register(series: &Series, name: &str, help: &str, labels: &[&str]) -> Self {
+        series.add(Self::new(describe(name, help, labels)))
+    }
+}
+
 impl Register for Histogram {
     fn register(series: &Series, name: &str, help: &str, _: &[&str]) -> Self {
-        let buckets = prometheus::exponential_buckets(0.000_1, 2.0, 18).expect("right buckets");
-        let options = HistogramOpts::new(name, help).buckets(buckets);
-        series.add(Self::with_opts(options).expect("a valid name"))
+        HistogramVec::register(series, name, help, &[]).series(&[])
     }
 }
 

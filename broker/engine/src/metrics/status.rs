@@ -1,5 +1,6 @@
 //! Status of a broker and of the partitions that it leads.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use weir_core::ids::BrokerId;
 use weir_core::machine::coordinator::leader::GroupSummary;
@@ -47,7 +48,7 @@ pub struct FilterStatus {
 
 /// Lag of a consumer group in the partitions of one topic that a broker leads.
 #[derive(Clone, Debug)]
-pub struct GroupLag {
+pub(crate) struct GroupLag {
     /// Full name of the group.
     pub group: String,
     /// Full name of the topic.
@@ -73,7 +74,7 @@ pub(crate) fn measured_groups(all: &[GroupSummary]) -> impl Iterator<Item = &Gro
 }
 
 /// Status of a broker for its metrics.
-pub struct BrokerStatus {
+pub(crate) struct BrokerStatus {
     /// Id of the broker.
     pub broker: BrokerId,
     /// The metadata as applied there.
@@ -96,4 +97,18 @@ pub struct BrokerStatus {
     pub rolled_back: usize,
     /// Number of replicas whose partition is quiescent.
     pub asleep: usize,
+    /// High watermarks of its replicas, by Raft group.
+    pub high_watermarks: HashMap<u64, u64>,
+    /// Bytes of batches that were read since its start, from memory and from the store.
+    pub read_bytes: [u64; 2],
+    /// Limit of the topics with series of their own.
+    pub topics_max: usize,
+}
+
+impl BrokerStatus {
+    /// The backlogs that users know, with their partitions.
+    pub(super) fn backlogs(&self) -> impl Iterator<Item = (&PartitionStatus, &Backlog)> {
+        let all = self.partitions.iter().flat_map(|(at, all)| all.iter().map(move |one| (at, one)));
+        all.filter(|(_, backlog)| !self.metadata.is_internal(&backlog.subscription))
+    }
 }

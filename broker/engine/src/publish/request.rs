@@ -150,6 +150,7 @@ impl Submitted {
             if let Err(error) = &outcome {
                 self.metrics.rejected.with_label_values(&[error.kind.reason()]).inc();
             }
+            self.metrics.requests.count_publish(outcome.as_ref().err());
             outcomes.push(outcome);
         }
         outcomes

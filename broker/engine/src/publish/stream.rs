@@ -57,7 +57,7 @@ impl StreamAppender {
             unread: engine.budget.outcomes(connection),
             to,
         };
-        (stream, Outcomes { metrics: engine.metrics.clone(), unread })
+        (stream, Outcomes { metrics: engine.metrics.clone(), unread, counts_publishes: true })
     }
 
     /// Submits a batch. Batches are appended in the order of their submission. Waits while there is
@@ -109,6 +109,8 @@ impl Drop for StreamAppender {
 
 /// Receiving end of a stream of batches.
 pub struct Outcomes {
+    /// False if the broker that sends the batches counts the publishes of its clients itself.
+    pub counts_publishes: bool,
     metrics: Arc<Metrics>,
     unread: mpsc::UnboundedReceiver<Unread>,
 }
@@ -118,7 +120,12 @@ impl Outcomes {
     /// Returns `None` once the stream has ended and all batches have their outcomes.
     pub async fn next(&mut self) -> Option<(u64, Result<u64, Error>)> {
         let Unread { id, outcome, .. } = self.unread.recv().await?;
-        if let Some(error) = outcome.as_ref().err().filter(|e| e.kind != ErrorKind::Throttled) {
+        let error = outcome.as_ref().err();
+        let is_notice = error.is_some_and(|error| error.kind == ErrorKind::Throttled);
+        if self.counts_publishes && !is_notice {
+            self.metrics.requests.count_publish(error);
+        }
+        if let Some(error) = error.filter(|_| !is_notice) {
             self.metrics.rejected.with_label_values(&[error.kind.reason()]).inc();
         }
         Some((

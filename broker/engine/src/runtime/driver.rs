@@ -522,7 +522,11 @@ impl CoreLoop {
                 self.disk.synced = round;
                 node.synced(round);
             }
-            Event::Fetched(fetch, read) => node.fetched(fetch, read),
+            Event::Fetched(fetch, read) => {
+                let bytes = read.iter().flatten().map(|entry| entry.data.len() as u64).sum();
+                self.metrics.store.catch_up_bytes.inc_by(bytes);
+                node.fetched(fetch, read);
+            }
             Event::Damage(group, error) => node.found_damage(group, error),
             Event::DiskSpace(space, bytes_max, stored) => node.set_disk(space, bytes_max, stored),
             Event::Resign => node.resign(),
@@ -579,6 +583,9 @@ impl CoreLoop {
                 .filter(|_| leader.is_some_and(|(_, b)| b == self.view.broker));
             let serving = own.filter(|g| g.serves()).map(Replica::term);
             tracing::debug!(%group, ?leader, ?serving, "leader");
+            if serving.is_some() && !self.view.serves(group) {
+                self.metrics.leader_changes.inc();
+            }
             self.view.set_leader(group, leader, serving);
         }
         if effects.metadata.take().is_some() {
@@ -711,7 +718,7 @@ fn write(
         if let Err(error) = store.sync() {
             fail_stop(&format!("a sync failed: {error}"));
         }
-        metrics.sync_seconds.observe(started.elapsed().as_secs_f64());
+        metrics.sync_seconds.observe(started.elapsed());
     }
     driver.send([Event::Synced(last)]);
 }

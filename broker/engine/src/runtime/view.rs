@@ -55,6 +55,18 @@ pub struct PartitionReader {
     emptied: Arc<EmptiedRuns>,
     pub(crate) store: Arc<dyn Store>,
     report_damage: ReportDamage,
+    read_bytes: Arc<ReadBytes>,
+}
+
+/// Bytes of the batches that all readers have read.
+#[derive(Default)]
+struct ReadBytes {
+    memory: AtomicU64,
+    store: AtomicU64,
+}
+
+fn count(total: &AtomicU64, batches: &[LogBatch]) {
+    total.fetch_add(batches.iter().map(|batch| batch.data.len() as u64).sum(), Ordering::Relaxed);
 }
 
 /// Consecutive committed batches, and their largest record timestamp.
@@ -76,8 +88,30 @@ impl PartitionReader {
     /// Reads committed batches from `offset` on: recent ones from memory, others from the store.
     pub async fn read(&self, offset: u64, bytes_max: usize) -> Result<Vec<LogBatch>, StoreError> {
         if let Some(batches) = self.tail.batches(offset, bytes_max) {
+            count(&self.read_bytes.memory, &batches);
             return Ok(batches);
         }
+        let read = self.read_stored(offset, bytes_max).await;
+        read.inspect(|batches| count(&self.read_bytes.store, batches))
+    }
+
+    /// As [`Self::read`], for measurements, whose reads the metrics leave out.
+    pub(crate) async fn read_uncounted(
+        &self,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<LogBatch>, StoreError> {
+        match self.tail.batches(offset, bytes_max) {
+            Some(batches) => Ok(batches),
+            None => self.read_stored(offset, bytes_max).await,
+        }
+    }
+
+    async fn read_stored(
+        &self,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<LogBatch>, StoreError> {
         let this = self.clone();
         let read = run_blocking(move || {
             this.tail.read_stored(&*this.store, this.group, offset, bytes_max)
@@ -193,6 +227,7 @@ pub struct BrokerView {
     partitions: RwLock<HashMap<RaftGroupId, Slot>>,
     store: Arc<dyn Store>,
     report_damage: ReportDamage,
+    read_bytes: Arc<ReadBytes>,
     clock: Clock,
 }
 
@@ -227,6 +262,7 @@ impl BrokerView {
             partitions: RwLock::default(),
             store,
             report_damage,
+            read_bytes: Arc::default(),
             clock,
         }
     }
@@ -345,7 +381,18 @@ impl BrokerView {
             emptied: slot.emptied.clone(),
             store: self.store.clone(),
             report_damage: self.report_damage.clone(),
+            read_bytes: self.read_bytes.clone(),
         })
+    }
+
+    /// Recent entries of all replicas here.
+    pub(crate) fn tails(&self) -> Vec<(RaftGroupId, Arc<Tail>)> {
+        self.partitions.read().iter().map(|(id, slot)| (*id, slot.tail.clone())).collect()
+    }
+
+    /// Bytes of batches that were read since the start, from memory and from the store.
+    pub(crate) fn read_bytes(&self) -> [u64; 2] {
+        [&self.read_bytes.memory, &self.read_bytes.store].map(|total| total.load(Ordering::Relaxed))
     }
 
     /// The window of a partition; see `admission.rs`. Without a replica here it is a new one,

@@ -24,6 +24,8 @@ pub(super) struct Message {
     pub(super) first_offset: u64,
     /// Delivery time, in ms since the epoch.
     pub(super) due_ms: u64,
+    /// Time at which it was written to the log, in ms since the epoch; 0 if it is not known.
+    pub(super) appended_ms: u64,
     /// Without an owner, every publisher of the topic may cancel it.
     pub(super) owner: Option<Bytes>,
     /// The message as it is published.
@@ -35,7 +37,7 @@ impl Message {
         let first_offset = first_offset(&record).unwrap_or(offset);
         let owner = record.header(OWNER).map(|owner| Bytes::copy_from_slice(owner));
         remove_private_headers(&mut record);
-        Self { offset, owner, first_offset, due_ms: due_of(&record), record }
+        Self { offset, owner, first_offset, due_ms: due_of(&record), appended_ms: 0, record }
     }
 
     /// Adds the headers that a message has once it is rewritten.

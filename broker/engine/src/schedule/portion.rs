@@ -58,6 +58,9 @@ impl Portion {
             let offset = batch.base_offset + index as u64;
             if let Ok(at) = wanted.binary_search_by_key(&offset, |(offset, _)| *offset) {
                 self.add(wanted[at].1, offset, record);
+                if let Some(added) = self.messages.get_mut(&wanted[at].1) {
+                    added.appended_ms = batch.append_time_ms;
+                }
             }
         });
     }
@@ -85,14 +88,19 @@ pub(super) struct Batch {
     pub(super) offsets: Vec<u64>,
     /// The messages as they are published.
     pub(super) records: Vec<Record>,
+    /// Earliest time at which one of them could have been published, in ms since the epoch.
+    pub(super) ready_ms: u64,
 }
 
 impl Batch {
     /// Divides the messages into two batches.
     pub(super) fn split(mut self) -> (Self, Self) {
         let half = self.offsets.len() / 2;
-        let second =
-            Self { offsets: self.offsets.split_off(half), records: self.records.split_off(half) };
+        let second = Self {
+            offsets: self.offsets.split_off(half),
+            records: self.records.split_off(half),
+            ready_ms: self.ready_ms,
+        };
         (self, second)
     }
 }
@@ -105,7 +113,8 @@ pub(super) fn pack(
 ) -> VecDeque<Batch> {
     let mut out: VecDeque<Batch> = VecDeque::new();
     let mut bytes = 0;
-    for Message { offset, record, .. } in messages {
+    for Message { offset, record, due_ms, appended_ms, .. } in messages {
+        let ready_ms = due_ms.max(appended_ms);
         let more = records::encoded_bytes_max(&record);
         let fits = |b: &&mut Batch| b.offsets.len() < messages_max && bytes + more <= bytes_max;
         match out.back_mut().filter(fits) {
@@ -113,10 +122,11 @@ pub(super) fn pack(
                 bytes += more;
                 batch.offsets.push(offset);
                 batch.records.push(record);
+                batch.ready_ms = batch.ready_ms.min(ready_ms);
             }
             None => {
                 bytes = weir_core::batch::HEADER_BYTES + more;
-                out.push_back(Batch { offsets: vec![offset], records: vec![record] });
+                out.push_back(Batch { offsets: vec![offset], records: vec![record], ready_ms });
             }
         }
     }
@@ -173,7 +183,7 @@ mod tests {
             let list: Vec<Record> = sizes.iter().map(of_size).collect();
             let messages = (0..).zip(list.clone()).map(|(at, record)| Message::new(at, record));
             let batches = pack(messages, most, limit);
-            for Batch { offsets, records } in &batches {
+            for Batch { offsets, records, .. } in &batches {
                 let bytes = records::encode(records, Compression::None, None).unwrap().len();
                 let count = offsets.len();
                 prop_assert!(count == 1 || bytes <= limit, "{count} messages of {bytes} bytes");
@@ -188,7 +198,7 @@ mod tests {
             let large = batches.into_iter().filter(|batch| batch.offsets.len() > 1);
             for (first, second) in large.map(Batch::split) {
                 prop_assert!(!first.offsets.is_empty() && !second.offsets.is_empty());
-                for Batch { offsets, records } in [first, second] {
+                for Batch { offsets, records, .. } in [first, second] {
                     let expected = offsets.iter().map(|offset| list[*offset as usize].clone());
                     prop_assert_eq!(records, expected.collect::<Vec<_>>());
                 }

@@ -10,6 +10,7 @@ use crate::memory::Reservation;
 use crate::publish::forward::{self, Limit};
 use crate::runtime::view::PartitionReader;
 use std::collections::VecDeque;
+use std::time::Duration;
 use weir_core::machine::partition::cursor::{OffsetRange, PublishIntent};
 use weir_core::machine::partition::producer::sequence_add;
 use weir_records::{self as records, Compression, Stamp};
@@ -79,7 +80,14 @@ impl Scheduler {
                 self.write(ranges(std::mem::take(&mut done)), Some(self.plan(&batch))).await?;
             }
             match self.publish_batch(&mut batch).await? {
-                PublishOutcome::Published => done.extend(batch.offsets),
+                PublishOutcome::Published => {
+                    if !self.work.renews {
+                        let late_ms = self.engine.view.now().log_ms.saturating_sub(batch.ready_ms);
+                        let lateness = &self.engine.metrics.deliveries.lateness_seconds;
+                        lateness.observe(Duration::from_millis(late_ms));
+                    }
+                    done.extend(batch.offsets);
+                }
                 PublishOutcome::Refused(_) if batch.offsets.len() > 1 => {
                     let (first, second) = batch.split();
                     batches.push_front(second);

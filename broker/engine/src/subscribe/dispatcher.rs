@@ -255,6 +255,7 @@ impl Dispatcher {
         self.consumers.expire_leases(&self.scope, &mut self.delivery);
         let has_unread = self.delivery.next() < partition.tail.stable_offset();
         self.consumers.report(&self.scope, self.delivery.stall().filter(|_| has_unread));
+        self.scope.counters.set_leased(self.delivery.leased());
         self.limits.tick();
         // skips messages that retention has removed
         self.acks.extend(self.delivery.advance_to(partition.tail.start_offset()));
@@ -403,7 +404,7 @@ impl Dispatcher {
         self.delivery.credit(id, update.credit);
         let now_ms = self.scope.now_ms();
         let Sorted { acks, rejections, nacks, extensions } = Sorted::of(update.settlements);
-        self.acks.ack(&mut self.delivery, &acks);
+        self.acks.ack(&self.scope, &mut self.delivery, &acks);
         let started = update.started.into_iter().map(|range| (range, ())).collect();
         for (range, ()) in self.delivery.held_by(id, started) {
             self.delivery.start(range, now_ms);
@@ -453,7 +454,7 @@ impl Dispatcher {
     /// Settles messages, whoever holds them. Returns the number of those that are acknowledged or
     /// rejected now.
     fn apply(&mut self, sorted: Sorted) -> u64 {
-        let acked = self.acks.ack(&mut self.delivery, &sorted.acks);
+        let acked = self.acks.ack(&self.scope, &mut self.delivery, &sorted.acks);
         let rejected = self.reject(&disjoint(sorted.rejections));
         self.adjust(sorted.nacks, sorted.extensions, self.scope.now_ms());
         acked + rejected

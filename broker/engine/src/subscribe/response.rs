@@ -133,20 +133,51 @@ impl Response {
         }
     }
 
-    /// Number of delivered records, and the bytes of their keys and values or of their batches.
-    pub fn delivered(&self) -> (u64, u64) {
+    /// Summarizes its messages for the metrics.
+    pub(super) fn delivered(&self) -> Delivered {
         match &self.content {
-            Content::Batches { batches, offsets, .. } => {
-                let bytes: usize = batches.iter().map(|batch| batch.data.len()).sum();
-                (offsets.end - offsets.start, bytes as u64)
+            Content::Batches { batches, offsets, redelivered } => {
+                let first = |batch: &LogBatch| {
+                    let start = batch.base_offset.max(offsets.start);
+                    let end = batch.end_offset().min(offsets.end);
+                    let before = |offset: u64| redelivered.partition_point(|(at, _)| *at < offset);
+                    let repeated = before(end).saturating_sub(before(start)) as u64;
+                    (batch.append_time_ms, end.saturating_sub(start + repeated))
+                };
+                Delivered {
+                    records: offsets.end - offsets.start,
+                    bytes: batches.iter().map(|batch| batch.data.len() as u64).sum(),
+                    first: batches.iter().map(first).collect(),
+                }
             }
-            Content::Messages(messages) => {
-                let bytes =
-                    messages.iter().map(|m| length(&m.record.key) + length(&m.record.value));
-                (messages.len() as u64, bytes.sum::<usize>() as u64)
-            }
-            Content::PassedOver(_) | Content::Report(..) => (0, 0),
+            Content::Messages(messages) => Delivered::of(messages),
+            Content::PassedOver(_) | Content::Report(..) => Delivered::default(),
         }
+    }
+}
+
+/// What the metrics count of messages that are sent together.
+#[derive(Default)]
+pub(super) struct Delivered {
+    pub(super) records: u64,
+    /// of their keys and values, or of their batches
+    pub(super) bytes: u64,
+    /// append times in ms since the epoch, each with a number of first deliveries
+    pub(super) first: Vec<(u64, u64)>,
+}
+
+impl Delivered {
+    pub(super) fn of(messages: &[Message]) -> Self {
+        let mut all = Self { records: messages.len() as u64, ..Self::default() };
+        for message in messages {
+            all.bytes += (length(&message.record.key) + length(&message.record.value)) as u64;
+            match all.first.last_mut() {
+                _ if message.delivery_attempt > 1 => {}
+                Some((time_ms, count)) if *time_ms == message.append_time_ms => *count += 1,
+                _ => all.first.push((message.append_time_ms, 1)),
+            }
+        }
+        all
     }
 }
 

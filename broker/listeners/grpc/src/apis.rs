@@ -54,6 +54,15 @@ impl<'a> Method<'a> {
         Some(Self { needs, is_stream: kind == CallKind::Stream, of: Some(of) })
     }
 
+    pub(crate) fn api(&self) -> Api {
+        self.of.map_or(Api::Weir, |of| of.api)
+    }
+
+    /// Returns false for a path that another system's API claims only in order to refuse it.
+    pub(crate) fn is_declared(&self, path: &str) -> bool {
+        self.of.is_none_or(|of| of.services.has_method(path))
+    }
+
     /// Returns true if its clients can renew the session of an open call.
     pub(crate) fn can_renew(&self) -> bool {
         self.of.is_none()
@@ -62,7 +71,7 @@ impl<'a> Method<'a> {
     /// Returns the answer for a port that does not offer the method. Every port offers the methods
     /// that need no session.
     pub(crate) fn refusal(&self, broker: &Broker, at: &Origin) -> Option<Response> {
-        let api = self.of.map_or(Api::Weir, |of| of.api);
+        let api = self.api();
         let is_offered = match at.channel {
             _ if self.needs == Needs::Nothing => true,
             Channel::Internal(_) | Channel::InProcess | Channel::Unix(_) => api == Api::Weir,

@@ -5,6 +5,7 @@
 
 use crate::GrpcContext;
 use crate::apis::{Method, Mounted};
+use crate::measured::Measured;
 use crate::methods::Needs;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
@@ -62,13 +63,15 @@ impl GrpcContext {
         let layer = tower::layer::layer_fn(move |route: Route| {
             let broker = broker.clone();
             let mounted = mounted.clone();
-            tower::service_fn(move |request| {
+            tower::service_fn(move |mut request: Request| {
                 let broker = broker.clone();
                 let mounted = mounted.clone();
                 let route = route.clone();
                 async move {
+                    let measured = Measured::begin(&broker, &mounted, &mut request);
                     let response = call(&broker, &mounted, route, request).await;
-                    Ok::<_, Infallible>(response.unwrap_or_else(|e| refuse(&broker, e).into_http()))
+                    let response = response.unwrap_or_else(|e| refuse(&broker, e).into_http());
+                    Ok::<_, Infallible>(measured.until_end(response))
                 }
             })
         });

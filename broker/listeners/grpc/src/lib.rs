@@ -8,6 +8,7 @@ mod forwarded;
 mod groups;
 mod leases;
 mod log;
+mod measured;
 mod metadata;
 mod methods;
 mod offsets;

@@ -50,7 +50,9 @@ impl Publisher for GrpcContext {
         request: Request<Streaming<v1::PublishBatch>>,
     ) -> Result<Response<AckStream>, Status> {
         let session = self.session(&request);
-        let (mut producer, outcomes) = self.produce(&session, self.connection(&request));
+        let (mut producer, mut outcomes) = self.produce(&session, self.connection(&request));
+        outcomes.counts_publishes =
+            session.via.is_none() || request.metadata().contains_key(weir_proto::RELAY_TO);
         let notices = request.metadata().get(weir_proto::REPORT_THROTTLING);
         producer.reports_throttling = notices.is_some();
         let ends_with_notice = notices.is_some_and(|value| value == "end");

@@ -44,9 +44,13 @@ impl Relay {
         Self { broker, connector, calls: Pool::of_items(CALLS_MAX, Rule::Shared(refusal)) }
     }
 
-    async fn call(self, to: HeaderValue, request: Request<Body>) -> Result<Response<Body>, Status> {
+    async fn call(
+        self,
+        named: HeaderValue,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Status> {
         let (mut parts, body) = request.into_parts();
-        let to = broker_id(&to).or_status()?;
+        let to = broker_id(&named).or_status()?;
         let missing = || Error::new(ErrorKind::Unauthenticated, "the call has no session");
         let session: Session = parts.extensions.remove().ok_or_else(missing).or_status()?;
         let place = self.calls.take_for(CallerKey::of(&session), 1).or_status()?;
@@ -57,6 +61,7 @@ impl Relay {
         let headers = relayed.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         headers.insert(TE, HeaderValue::from_static("trailers"));
+        headers.insert(RELAY_TO, named); // the leader counts the publishes of a relayed stream
         if let Some(value) = parts.headers.remove(REPORT_THROTTLING) {
             headers.insert(REPORT_THROTTLING, value);
         }

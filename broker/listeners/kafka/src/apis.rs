@@ -43,6 +43,8 @@ pub(crate) struct HandlerInput<'a> {
 /// A row of the table.
 pub(crate) struct Api {
     pub(crate) key: i16,
+    /// Name of the type of its requests.
+    request: &'static str,
     pub(crate) versions: RangeInclusive<i16>,
     /// Feature level from which it is advertised.
     level: u32,
@@ -52,7 +54,7 @@ macro_rules! apis {
     (|$call:ident, $name:ident| $($request:ty, $versions:expr, $level:expr => $handler:expr;)+) => {
         /// All APIs.
         pub(crate) const APIS: &[Api] =
-            &[$(Api { key: <$request>::KEY, versions: $versions, level: $level }),+];
+            &[$(Api { key: <$request>::KEY, request: stringify!($request), versions: $versions, level: $level }),+];
 
         /// Decodes a frame, and runs the handler of its key.
         pub(crate) async fn handle(
@@ -126,6 +128,12 @@ apis! { |call, request|
     DeleteAclsRequest, 1..=3, 0 => acls::delete(request);
     SaslHandshakeRequest, 0..=1, 0 => sasl::handshake(call.cx, call.access, &request);
     SaslAuthenticateRequest, 0..=2, 0 => sasl::authenticate(call.cx, call.access, request).await;
+}
+
+/// Returns the name of an API, as the metrics have it.
+pub(crate) fn name(key: i16) -> &'static str {
+    let api = APIS.iter().find(|api| api.key == key);
+    api.map_or("unknown", |api| api.request.trim_end_matches("Request"))
 }
 
 /// Decodes a request, and puts its header into the context. Also returns its correlation id.

@@ -19,6 +19,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use weir_engine::Broker;
 use weir_engine::memory::CallerKey;
+use weir_engine::metrics::Protocol;
 use weir_net::{Accepted, Guarded};
 
 /// Largest frame of Produce, in bytes: the largest batch, and the rest of the request.
@@ -39,6 +40,8 @@ const SESSION_WITHIN: Duration = Duration::from_secs(10);
 const ABANDONED_WITHIN: Duration = Duration::from_secs(5);
 /// Time for a client to read the last answers, which a reset could overtake.
 const LINGER: Duration = Duration::from_millis(200);
+
+const PROTOCOL: Protocol = Protocol { name: "kafka", success: "NONE" };
 
 type Input = BufReader<ReadHalf<Guarded>>;
 
@@ -203,6 +206,7 @@ impl Requests<'_> {
             None => receiving.await?,
         };
         let _call = needs_session.then(|| self.cx.connection.calls.begin());
+        let measured = self.cx.broker.metrics().requests.begin(PROTOCOL, apis::name(key));
         let reply = match head {
             None => sasl::bare_token(&mut self.cx, &mut self.access, &frame).await,
             Some([.., a, b, c, d]) if !is_known => {
@@ -218,8 +222,8 @@ impl Requests<'_> {
         }
         let is_last = matches!(reply, Reply::Last(_) | Reply::Close);
         let _response = std::mem::take(&mut self.cx.held);
-        let _ =
-            self.responses.send((reply, Holdings { _turn, _call, _request: memory, _response }));
+        let holdings = Holdings { measured, _turn, _call, _request: memory, _response };
+        let _ = self.responses.send((reply, holdings));
         self.cx.client_id = Default::default(); // a slice of the frame
         if is_last { Err(End::Closed) } else { Ok(()) }
     }

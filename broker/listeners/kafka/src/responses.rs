@@ -1,7 +1,7 @@
 //! The writing half of a connection. Responses are written in the order of their requests, and those
 //! that are ready together share one system call.
 
-use crate::codec::Frame;
+use crate::codec::{Code, Frame};
 use crate::context::Reply;
 use crate::memory::{self, Charge, RequestMemory};
 use std::io::{self, IoSlice};
@@ -11,6 +11,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 use weir_engine::Broker;
+use weir_engine::metrics::OpenRequest;
 use weir_engine::runtime::calls::OpenCall;
 
 /// Limit of the parts in one write.
@@ -20,6 +21,7 @@ const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
 
 /// What a request holds until its response is written.
 pub(crate) struct Holdings {
+    pub(crate) measured: OpenRequest,
     pub(crate) _turn: OwnedSemaphorePermit,
     pub(crate) _call: Option<OpenCall>,
     pub(crate) _request: RequestMemory,
@@ -42,7 +44,7 @@ pub(crate) async fn write_all(
             flush(broker, output, &mut ready).await?;
             next = queue.recv().await;
         }
-        let Some((mut reply, holdings)) = next else { return Ok(()) };
+        let Some((mut reply, mut holdings)) = next else { return Ok(()) };
         while let Reply::Later(later) = &mut reply {
             reply = match futures::poll!(&mut *later) {
                 Poll::Ready(reply) => reply,
@@ -51,6 +53,11 @@ pub(crate) async fn write_all(
                     later.await
                 }
             };
+        }
+        match &reply {
+            Reply::Now(frame) | Reply::Last(frame) => holdings.measured.answer(frame.code.name()),
+            Reply::Nothing => holdings.measured.answer(Code::NONE.name()),
+            Reply::Later(_) | Reply::Close => {}
         }
         let is_last = matches!(reply, Reply::Last(_) | Reply::Close);
         if let Reply::Now(frame) | Reply::Last(frame) = reply {

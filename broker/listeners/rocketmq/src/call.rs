@@ -11,6 +11,7 @@ use tonic::metadata::MetadataMap;
 use weir_engine::Broker;
 use weir_engine::memory::budget::{Answers, Connection};
 use weir_gateway::Gateway;
+use weir_rpc::api::InnerCode;
 use weir_rpc::names::Names;
 use weir_security::Session;
 
@@ -28,6 +29,7 @@ pub(crate) struct MqCall {
     pub(crate) session: Session,
     pub(crate) connection: Arc<Connection>,
     pub(crate) metadata: MetadataMap,
+    pub(crate) code: InnerCode,
 }
 
 /// Returns a hash that is equal on all brokers of one version.
@@ -88,6 +90,7 @@ impl MqCall {
     /// Counts a refusal, and returns its status.
     pub(crate) fn refuse(&self, refusal: impl Into<MqError>) -> Option<v2::Status> {
         let MqError { code, error } = refusal.into();
+        self.code.0.get_or_init(|| code.as_str_name());
         self.broker().metrics().rejected.with_label_values(&[error.kind.reason()]).inc();
         refusal::status(code, error.shortened().message)
     }

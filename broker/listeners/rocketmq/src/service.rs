@@ -51,7 +51,8 @@ impl Service {
             return Err(Status::unauthenticated("the call has no session"));
         };
         let Self { gateway, clients } = self.clone();
-        Ok((MqCall { gateway, clients, session, connection, metadata }, request))
+        let code = extensions.remove().unwrap_or_default();
+        Ok((MqCall { gateway, clients, session, connection, metadata, code }, request))
     }
 }
 

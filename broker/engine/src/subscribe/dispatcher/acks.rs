@@ -65,7 +65,12 @@ impl AckWriter {
     }
 
     /// Acknowledges messages; returns the number of those that were not acknowledged before.
-    pub(super) fn ack(&mut self, delivery: &mut Delivery, ranges: &[OffsetRange]) -> u64 {
+    pub(super) fn ack(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        ranges: &[OffsetRange],
+    ) -> u64 {
         let mut count = 0;
         let ranges = ranges.iter().map(|range| (*range, ())).collect();
         for (range, ()) in disjoint(ranges) {
@@ -74,6 +79,7 @@ impl AckWriter {
                 acked.push_to(&mut self.unwritten);
             }
         }
+        scope.counters.acknowledged.inc_by(count);
         count
     }
 

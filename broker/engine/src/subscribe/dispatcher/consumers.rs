@@ -7,7 +7,7 @@ use crate::error::{Error, ErrorKind};
 use crate::memory::budget::{ANSWER_BYTES_MAX, Answers};
 use crate::subscribe::outlet::Outlet;
 use crate::subscribe::rate_limit::Throttle;
-use crate::subscribe::response::{Content, Message, PassedOver, Response, split};
+use crate::subscribe::response::{Content, Delivered, Message, PassedOver, Response, split};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -447,6 +447,7 @@ impl Consumers {
             return;
         };
         delivery.take_back(id, &all[kept..]);
+        scope.count(Delivered::of(&messages));
         let dispatcher = self.running.find(scope.key());
         let release = Release::new(dispatcher, id, all[..kept].to_vec());
         // if the caller has left, other consumers can have the messages
@@ -470,13 +471,13 @@ impl Consumers {
             let ranges = response.offsets();
             response.confirm_starts =
                 ranges.iter().any(|range| delivery.needs_confirmed_start(*range));
-            let (records, bytes) = response.delivered();
+            let delivered = response.delivered();
             // after a message was returned, those behind it must not overtake it
             full = full || !to.send(response, &ranges);
             if full {
                 returned.extend(ranges);
             } else {
-                scope.engine.metrics.delivered(&scope.topic, records, bytes);
+                scope.count(delivered);
             }
         }
         let full = to.is_full() || full;

@@ -122,7 +122,7 @@ impl Results {
         self.offsets.remove(&offset);
         match published {
             Ok(at) => {
-                acks.ack(delivery, &[OffsetRange::one(offset)]);
+                acks.ack(scope, delivery, &[OffsetRange::one(offset)]);
                 // if the lease expired in the meantime after the last allowed attempt, the message
                 // must not become a dead letter
                 acks.extend(delivery.dead_letter(offset));

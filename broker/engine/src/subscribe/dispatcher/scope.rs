@@ -3,9 +3,11 @@
 
 use crate::engine::Engine;
 use crate::error::Error;
+use crate::metrics::DeliveryCounters;
 use crate::subscribe::dead_letter::{EXPIRES, Source};
 use crate::subscribe::filter::Filters;
 use crate::subscribe::positions;
+use crate::subscribe::response::Delivered;
 use crate::subscribe::selection::Selection;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -55,6 +57,7 @@ pub(super) struct Scope {
     pub(super) spec: SubscriptionSpec,
     pub(super) policy: Policy,
     pub(super) selection: Arc<Selection>,
+    pub(super) counters: DeliveryCounters,
     /// distinguishes the leases of this dispatcher from those of all others
     lease_base: u64,
     begun: Instant,
@@ -87,6 +90,7 @@ impl Scope {
         let (term, cursor) = positions::cursor(engine, group, subscription).await?;
         let policy = Policy { ready_max, ..spec.policy() };
         let scope = Self {
+            counters: engine.metrics.deliveries.of(&name),
             engine: engine.clone(),
             group,
             term,
@@ -142,6 +146,22 @@ impl Scope {
             0 => own.unwrap_or(NEVER),
             ttl_ms => own.unwrap_or(NEVER).min(append_time_ms.saturating_add(ttl_ms)),
         }
+    }
+
+    /// Counts messages that were sent to a consumer.
+    pub(super) fn count(&self, delivered: Delivered) {
+        let Delivered { records, bytes, first } = delivered;
+        let metrics = &self.engine.metrics;
+        let now_ms = self.engine.view.stamp_ms();
+        let mut redelivered = records;
+        for (append_time_ms, count) in first {
+            let age = Duration::from_millis(now_ms.saturating_sub(append_time_ms));
+            metrics.deliveries.seconds.observe_times(age, count);
+            redelivered = redelivered.saturating_sub(count);
+        }
+        metrics.delivered(&self.topic, records, bytes);
+        self.counters.delivered.inc_by(records);
+        self.counters.redelivered.inc_by(redelivered);
     }
 
     /// Postpones the expiry of the subscription.

@@ -25,6 +25,7 @@ use tonic::service::Routes;
 use tower::{Layer as _, ServiceExt as _};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Connection;
+use weir_engine::metrics::Protocol;
 use weir_gateway::Gateway;
 use weir_net::{Accepted, Deadlines, Lifetime, Listener};
 use weir_rpc::names::Names;
@@ -43,6 +44,7 @@ const GRPC_WEB: [&str; 5] = [
     "/weir.v1.Session/WhoAmI",
     "/weir.v1.Session/Renew",
 ];
+const PROTOCOL: Protocol = Protocol { name: "http", success: "200" };
 const ROUTES: &str = "unknown path; use /v1/topics/NAME/{messages,events,stream} or \
     /v1/subscriptions/NAME/{pull,ack,nack,extend,socket}";
 
@@ -54,6 +56,22 @@ pub(super) enum Route {
     Pull,
     Settle(Verb),
     Socket,
+}
+
+impl Route {
+    /// Its method in the metrics.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Messages => "messages",
+            Self::Events => "events",
+            Self::Stream => "stream",
+            Self::Pull => "pull",
+            Self::Settle(Verb::Ack) => "ack",
+            Self::Settle(Verb::Nack) => "nack",
+            Self::Settle(Verb::Extend) => "extend",
+            Self::Socket => "socket",
+        }
+    }
 }
 
 /// Finds the route of a path, its method, and the name in it, which may have a namespace.
@@ -177,13 +195,22 @@ impl Peer {
     async fn serve(&self, request: Request<Incoming>) -> Response {
         let (request, unread) = Unread::of(request);
         let is_head = request.method() == Method::HEAD;
+        let path = request.uri().path();
+        // calls of gRPC-Web count as those of gRPC
+        let mut measured = (!path.starts_with("/weir.v1.")).then(|| {
+            let name = route(path).map_or("unknown", |(route, ..)| route.name());
+            self.server.gateway.broker().metrics().requests.begin(PROTOCOL, name)
+        });
         let mut response = self.respond(request).await;
+        if let Some(measured) = &mut measured {
+            measured.answer(response.status().as_str());
+        }
         unread.discard(self.server.deadlines.answer_within, &self.stop).await;
         if is_head {
             // hyper leaves the body out only in HTTP/1.1
             *response.body_mut() = Body::empty();
         }
-        response
+        holding(response, measured)
     }
 
     async fn respond(&self, request: Request) -> Response {
@@ -247,12 +274,16 @@ impl Peer {
                 response
             }
         };
-        // the call is open until its body is dropped
-        Ok(response.map(|body| {
-            Body::new(body.map_err(move |error| {
-                let _ = &open;
-                error
-            }))
-        }))
+        Ok(holding(response, open))
     }
+}
+
+/// Returns a response that keeps a value until its body is dropped.
+fn holding(response: Response, held: impl Send + 'static) -> Response {
+    response.map(|body| {
+        Body::new(body.map_err(move |error| {
+            let _ = &held;
+            error
+        }))
+    })
 }

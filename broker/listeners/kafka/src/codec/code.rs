@@ -4,77 +4,92 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Code(pub i16);
 
-#[allow(missing_docs, reason = "Kafka's protocol guide describes the codes")]
-impl Code {
-    pub const UNKNOWN_SERVER_ERROR: Self = Self(-1);
-    pub const NONE: Self = Self(0);
-    pub const OFFSET_OUT_OF_RANGE: Self = Self(1);
-    pub const CORRUPT_MESSAGE: Self = Self(2);
-    pub const UNKNOWN_TOPIC_OR_PARTITION: Self = Self(3);
-    pub const LEADER_NOT_AVAILABLE: Self = Self(5);
-    pub const NOT_LEADER_OR_FOLLOWER: Self = Self(6);
-    pub const REQUEST_TIMED_OUT: Self = Self(7);
-    pub const MESSAGE_TOO_LARGE: Self = Self(10);
-    pub const OFFSET_METADATA_TOO_LARGE: Self = Self(12);
-    pub const COORDINATOR_LOAD_IN_PROGRESS: Self = Self(14);
-    pub const COORDINATOR_NOT_AVAILABLE: Self = Self(15);
-    pub const NOT_COORDINATOR: Self = Self(16);
-    pub const INVALID_TOPIC_EXCEPTION: Self = Self(17);
-    pub const NOT_ENOUGH_REPLICAS: Self = Self(19);
-    pub const INVALID_REQUIRED_ACKS: Self = Self(21);
-    pub const ILLEGAL_GENERATION: Self = Self(22);
-    pub const INCONSISTENT_GROUP_PROTOCOL: Self = Self(23);
-    pub const INVALID_GROUP_ID: Self = Self(24);
-    pub const UNKNOWN_MEMBER_ID: Self = Self(25);
-    pub const INVALID_SESSION_TIMEOUT: Self = Self(26);
-    pub const REBALANCE_IN_PROGRESS: Self = Self(27);
-    pub const INVALID_COMMIT_OFFSET_SIZE: Self = Self(28);
-    pub const TOPIC_AUTHORIZATION_FAILED: Self = Self(29);
-    pub const GROUP_AUTHORIZATION_FAILED: Self = Self(30);
-    pub const CLUSTER_AUTHORIZATION_FAILED: Self = Self(31);
-    pub const UNSUPPORTED_SASL_MECHANISM: Self = Self(33);
-    pub const ILLEGAL_SASL_STATE: Self = Self(34);
-    pub const UNSUPPORTED_VERSION: Self = Self(35);
-    pub const TOPIC_ALREADY_EXISTS: Self = Self(36);
-    pub const INVALID_PARTITIONS: Self = Self(37);
-    pub const INVALID_REPLICATION_FACTOR: Self = Self(38);
-    pub const INVALID_REPLICA_ASSIGNMENT: Self = Self(39);
-    pub const INVALID_CONFIG: Self = Self(40);
-    pub const NOT_CONTROLLER: Self = Self(41);
-    pub const INVALID_REQUEST: Self = Self(42);
-    pub const UNSUPPORTED_FOR_MESSAGE_FORMAT: Self = Self(43);
-    pub const POLICY_VIOLATION: Self = Self(44);
-    pub const OUT_OF_ORDER_SEQUENCE_NUMBER: Self = Self(45);
-    pub const INVALID_PRODUCER_EPOCH: Self = Self(47);
-    pub const TRANSACTIONAL_ID_AUTHORIZATION_FAILED: Self = Self(53);
-    pub const SECURITY_DISABLED: Self = Self(54);
-    pub const KAFKA_STORAGE_ERROR: Self = Self(56);
-    pub const SASL_AUTHENTICATION_FAILED: Self = Self(58);
-    pub const UNKNOWN_PRODUCER_ID: Self = Self(59);
-    pub const NON_EMPTY_GROUP: Self = Self(68);
-    pub const GROUP_ID_NOT_FOUND: Self = Self(69);
-    pub const FETCH_SESSION_ID_NOT_FOUND: Self = Self(70);
-    pub const INVALID_FETCH_SESSION_EPOCH: Self = Self(71);
-    pub const FENCED_LEADER_EPOCH: Self = Self(74);
-    pub const UNKNOWN_LEADER_EPOCH: Self = Self(75);
-    pub const UNSUPPORTED_COMPRESSION_TYPE: Self = Self(76);
-    pub const MEMBER_ID_REQUIRED: Self = Self(79);
-    pub const PREFERRED_LEADER_NOT_AVAILABLE: Self = Self(80);
-    pub const GROUP_MAX_SIZE_REACHED: Self = Self(81);
-    pub const FENCED_INSTANCE_ID: Self = Self(82);
-    pub const ELIGIBLE_LEADERS_NOT_AVAILABLE: Self = Self(83);
-    pub const ELECTION_NOT_NEEDED: Self = Self(84);
-    pub const NO_REASSIGNMENT_IN_PROGRESS: Self = Self(85);
-    pub const GROUP_SUBSCRIBED_TO_TOPIC: Self = Self(86);
-    pub const INVALID_RECORD: Self = Self(87);
-    pub const RESOURCE_NOT_FOUND: Self = Self(91);
-    pub const DUPLICATE_RESOURCE: Self = Self(92);
-    pub const UNKNOWN_TOPIC_ID: Self = Self(100);
-    pub const FETCH_SESSION_TOPIC_ID_ERROR: Self = Self(106);
-    pub const FENCED_MEMBER_EPOCH: Self = Self(110);
-    pub const UNRELEASED_INSTANCE_ID: Self = Self(111);
-    pub const UNSUPPORTED_ASSIGNOR: Self = Self(112);
-    pub const STALE_MEMBER_EPOCH: Self = Self(113);
-    pub const MISMATCHED_ENDPOINT_TYPE: Self = Self(114);
-    pub const INVALID_REGULAR_EXPRESSION: Self = Self(128);
+macro_rules! codes {
+    ($($name:ident = $number:literal,)+) => {
+        #[allow(missing_docs, reason = "Kafka's protocol guide describes the codes")]
+        impl Code {
+            $(pub const $name: Self = Self($number);)+
+
+            pub(crate) fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)+
+                    _ => "UNKNOWN_SERVER_ERROR",
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    UNKNOWN_SERVER_ERROR = -1,
+    NONE = 0,
+    OFFSET_OUT_OF_RANGE = 1,
+    CORRUPT_MESSAGE = 2,
+    UNKNOWN_TOPIC_OR_PARTITION = 3,
+    LEADER_NOT_AVAILABLE = 5,
+    NOT_LEADER_OR_FOLLOWER = 6,
+    REQUEST_TIMED_OUT = 7,
+    MESSAGE_TOO_LARGE = 10,
+    OFFSET_METADATA_TOO_LARGE = 12,
+    COORDINATOR_LOAD_IN_PROGRESS = 14,
+    COORDINATOR_NOT_AVAILABLE = 15,
+    NOT_COORDINATOR = 16,
+    INVALID_TOPIC_EXCEPTION = 17,
+    NOT_ENOUGH_REPLICAS = 19,
+    INVALID_REQUIRED_ACKS = 21,
+    ILLEGAL_GENERATION = 22,
+    INCONSISTENT_GROUP_PROTOCOL = 23,
+    INVALID_GROUP_ID = 24,
+    UNKNOWN_MEMBER_ID = 25,
+    INVALID_SESSION_TIMEOUT = 26,
+    REBALANCE_IN_PROGRESS = 27,
+    INVALID_COMMIT_OFFSET_SIZE = 28,
+    TOPIC_AUTHORIZATION_FAILED = 29,
+    GROUP_AUTHORIZATION_FAILED = 30,
+    CLUSTER_AUTHORIZATION_FAILED = 31,
+    UNSUPPORTED_SASL_MECHANISM = 33,
+    ILLEGAL_SASL_STATE = 34,
+    UNSUPPORTED_VERSION = 35,
+    TOPIC_ALREADY_EXISTS = 36,
+    INVALID_PARTITIONS = 37,
+    INVALID_REPLICATION_FACTOR = 38,
+    INVALID_REPLICA_ASSIGNMENT = 39,
+    INVALID_CONFIG = 40,
+    NOT_CONTROLLER = 41,
+    INVALID_REQUEST = 42,
+    UNSUPPORTED_FOR_MESSAGE_FORMAT = 43,
+    POLICY_VIOLATION = 44,
+    OUT_OF_ORDER_SEQUENCE_NUMBER = 45,
+    INVALID_PRODUCER_EPOCH = 47,
+    TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53,
+    SECURITY_DISABLED = 54,
+    KAFKA_STORAGE_ERROR = 56,
+    SASL_AUTHENTICATION_FAILED = 58,
+    UNKNOWN_PRODUCER_ID = 59,
+    NON_EMPTY_GROUP = 68,
+    GROUP_ID_NOT_FOUND = 69,
+    FETCH_SESSION_ID_NOT_FOUND = 70,
+    INVALID_FETCH_SESSION_EPOCH = 71,
+    FENCED_LEADER_EPOCH = 74,
+    UNKNOWN_LEADER_EPOCH = 75,
+    UNSUPPORTED_COMPRESSION_TYPE = 76,
+    MEMBER_ID_REQUIRED = 79,
+    PREFERRED_LEADER_NOT_AVAILABLE = 80,
+    GROUP_MAX_SIZE_REACHED = 81,
+    FENCED_INSTANCE_ID = 82,
+    ELIGIBLE_LEADERS_NOT_AVAILABLE = 83,
+    ELECTION_NOT_NEEDED = 84,
+    NO_REASSIGNMENT_IN_PROGRESS = 85,
+    GROUP_SUBSCRIBED_TO_TOPIC = 86,
+    INVALID_RECORD = 87,
+    RESOURCE_NOT_FOUND = 91,
+    DUPLICATE_RESOURCE = 92,
+    UNKNOWN_TOPIC_ID = 100,
+    FETCH_SESSION_TOPIC_ID_ERROR = 106,
+    FENCED_MEMBER_EPOCH = 110,
+    UNRELEASED_INSTANCE_ID = 111,
+    UNSUPPORTED_ASSIGNOR = 112,
+    STALE_MEMBER_EPOCH = 113,
+    MISMATCHED_ENDPOINT_TYPE = 114,
+    INVALID_REGULAR_EXPRESSION = 128,
 }

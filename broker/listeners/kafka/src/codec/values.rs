@@ -112,6 +112,9 @@ impl Wire for Code {
     }
 
     fn write(&self, to: &mut Writer) {
+        if to.code == Self::NONE {
+            to.code = *self;
+        }
         self.0.write(to);
     }
 }

@@ -1,5 +1,6 @@
 //! Writes a frame. Large byte strings are not copied: they become parts of their own.
 
+use super::code::Code;
 use bytes::Bytes;
 
 /// Byte strings of this size are shared. Copying a smaller one is cheaper than another part.
@@ -9,6 +10,8 @@ const SHARED_BYTES_MIN: usize = 1_024;
 pub struct Writer {
     pub(super) version: i16,
     pub(super) is_flexible: bool,
+    /// the first error code that was written
+    pub(super) code: Code,
     own: Vec<u8>,
     /// byte strings, each with the position in `own` at which it belongs
     shared: Vec<(usize, Bytes)>,
@@ -17,6 +20,8 @@ pub struct Writer {
 /// An encoded frame, with its length.
 #[derive(Debug)]
 pub struct Frame {
+    /// Its first error code, of whichever topic or partition.
+    pub(crate) code: Code,
     own: Bytes,
     shared: Vec<(usize, Bytes)>,
 }
@@ -54,14 +59,14 @@ impl Writer {
     pub(super) fn new(version: i16) -> Self {
         let mut own = Vec::with_capacity(128);
         own.extend([0; 4]);
-        Self { version, is_flexible: false, own, shared: Vec::new() }
+        Self { version, is_flexible: false, code: Code::NONE, own, shared: Vec::new() }
     }
 
     pub(super) fn finish(mut self) -> Frame {
         let shared: usize = self.shared.iter().map(|(_, bytes)| bytes.len()).sum();
         let length = (self.own.len() - 4 + shared) as u32;
         self.own[..4].copy_from_slice(&length.to_be_bytes());
-        Frame { own: self.own.into(), shared: self.shared }
+        Frame { code: self.code, own: self.own.into(), shared: self.shared }
     }
 
     #[inline]

@@ -1,6 +1,7 @@
 //! A message keeps its value, key, attributes, encoding and trace from every way in to every way
 //! out. A new protocol adds its rows to `ways_in::ALL` and `ways_out::ALL`.
 
+mod metrics;
 mod ways_in;
 mod ways_out;
 

@@ -1,0 +1,41 @@
+//! Metrics of the store, and of reads from logs.
+
+use super::series::table;
+use prometheus::{Counter, IntCounter, IntCounterVec, IntGauge};
+use std::time::Duration;
+
+table! {
+    /// Metrics of the store.
+    pub struct StoreMetrics {
+        /// Bytes that RocksDB estimates it has yet to compact
+        pub pending_compaction_bytes: IntGauge = "weir_store_pending_compaction_bytes",
+        /// RocksDB's estimate of the live data in its files, including blob files
+        pub live_bytes: IntGauge = "weir_store_live_bytes",
+        /// Size of the blob files, which hold payloads, including their garbage
+        pub blob_bytes: IntGauge = "weir_store_blob_bytes",
+        /// Time for which RocksDB has delayed or stopped writes
+        stall_seconds: Counter = "weir_store_stall_seconds_total",
+        /// Bytes of batches read for consumers: from memory, or from the store (disk), which the
+        /// page cache may serve
+        read_bytes: IntCounterVec = "weir_log_read_bytes_total" ["source"] with SOURCES,
+        /// Bytes of entries read from the store for replicas that are behind
+        pub(crate) catch_up_bytes: IntCounter = "weir_catch_up_bytes_total",
+    }
+}
+
+const SOURCES: [&str; 2] = ["memory", "disk"];
+
+impl StoreMetrics {
+    /// Sets the time of all stalls since the start. Only one task may call this.
+    pub fn set_stalled(&self, total: Duration) {
+        self.stall_seconds.inc_by((total.as_secs_f64() - self.stall_seconds.get()).max(0.0));
+    }
+
+    /// Sets the bytes that were read since the start, from memory and from the store.
+    pub(super) fn set_read_bytes(&self, totals: [u64; 2]) {
+        for (source, total) in SOURCES.into_iter().zip(totals) {
+            let counter = self.read_bytes.with_label_values(&[source]);
+            counter.inc_by(total.saturating_sub(counter.get()));
+        }
+    }
+}

@@ -11,6 +11,7 @@ mod reach;
 mod record;
 mod security;
 mod table;
+mod topics;
 mod weir;
 mod whole;
 mod wire;
@@ -49,6 +50,8 @@ enum Measurement {
     Partitions,
     /// 10,000 idle partitions
     Idle,
+    /// A scrape of brokers with 5,000 topics and subscriptions
+    Topics,
     /// Start of a broker with 10 GiB of data
     Restart,
     /// Memory, processor time and disk space of compaction
@@ -90,6 +93,7 @@ fn main() -> anyhow::Result<()> {
         Measurement::Costs => costs::of_records(&load),
         Measurement::Partitions => costs::of_busy_partitions(&load),
         Measurement::Idle => costs::of_idle_partitions(),
+        Measurement::Topics => topics::scrape(&load),
         Measurement::Restart => costs::of_restart(),
         Measurement::Compaction => of_test(
             "only_the_last_value_of_each_key_remains",

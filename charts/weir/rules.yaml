@@ -119,6 +119,64 @@ groups:
           summary: "Weir publishing is slow"
           description: "Publishing takes {{ $value | humanizeDuration }} (p99) at {{ $labels.pod }}."
           runbook_url: docs/runbook.md#weirpublishslow
+      # Burn rates for two objectives: 99.9% of publishes succeed, and 99% take at most 50 ms. The long window decides, and the short one
+      # ends the alert. A cluster counts as having at least 0.1 publishes a second, so that a single failure alerts nobody.
+      - alert: WeirPublishFailuresBurnFast
+        expr: >-
+          (sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome="failed"}[5m]))
+          / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome!="refused"}[5m])), 0.1)
+          * (sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome="failed"}[1h]))
+          / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome!="refused"}[1h])), 0.1) > bool 0.0144)
+          unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1, "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0.0144
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Weir publishes fail"
+          description: '{{ $value | humanizePercentage }} of the publishes to cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} fail. The error budget of 30 days lasts about 2 days or less.'
+          runbook_url: docs/runbook.md#weirpublishfailuresburnfast
+      - alert: WeirPublishFailuresBurnSlowly
+        expr: >-
+          (sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome="failed"}[30m]))
+          / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome!="refused"}[30m])), 0.1)
+          * (sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome="failed"}[6h]))
+          / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome!="refused"}[6h])), 0.1) > bool 0.006)
+          unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1, "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0.006
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir publishes keep failing"
+          description: '{{ $value | humanizePercentage }} of the publishes to cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} fail. The error budget of 30 days lasts about 5 days or less.'
+          runbook_url: docs/runbook.md#weirpublishfailuresburnslowly
+      - alert: WeirPublishLatencyBurnsFast
+        expr: >-
+          (sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[5m]) - ignoring (le) rate(weir_publish_seconds_bucket{le="0.05"}[5m]))
+          / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[5m])), 0.1)
+          * (sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[1h]) - ignoring (le) rate(weir_publish_seconds_bucket{le="0.05"}[1h]))
+          / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[1h])), 0.1) > bool 0.144)
+          unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1, "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0.144
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir publishes miss their latency objective"
+          description: '{{ $value | humanizePercentage }} of the publishes to cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} take over 50 ms. The error budget of 30 days lasts about 2 days or less.'
+          runbook_url: docs/runbook.md#weirpublishlatencyburnsfast
+      - alert: WeirPublishLatencyBurnsSlowly
+        expr: >-
+          (sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[30m]) - ignoring (le) rate(weir_publish_seconds_bucket{le="0.05"}[30m]))
+          / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[30m])), 0.1)
+          * (sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[6h]) - ignoring (le) rate(weir_publish_seconds_bucket{le="0.05"}[6h]))
+          / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[6h])), 0.1) > bool 0.06)
+          unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1, "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0.06
+        for: 30m
+        labels:
+          severity: info
+        annotations:
+          summary: "Weir publishes keep missing their latency objective"
+          description: '{{ $value | humanizePercentage }} of the publishes to cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} take over 50 ms. The error budget of 30 days lasts about 5 days or less.'
+          runbook_url: docs/runbook.md#weirpublishlatencyburnsslowly
       - alert: WeirSubscriptionBehind
         expr: max by (namespace, subscription) (weir_subscription_oldest_unacked_seconds) > 900
         for: 10m
@@ -313,7 +371,7 @@ groups:
           severity: warning
         annotations:
           summary: "Weir replica is not catching up"
-          description: "Publishers of {{ $labels.topic }}/{{ $labels.partition }} have been throttled by {{ $value }}% for ten minutes, and a replica is still far behind."
+          description: "Publishers of {{ if $labels.partition }}{{ $labels.topic }}/{{ $labels.partition }}{{ else }}a folded topic{{ end }} have been throttled by {{ $value }}% for ten minutes, and a replica is still far behind."
           runbook_url: docs/runbook.md#weirreplicadoesnotcatchup
       - alert: WeirOperatorNotReconciling
         expr: max by (namespace) (weir_operator_leader) < 1 or absent(weir_operator_leader)

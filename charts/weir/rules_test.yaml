@@ -2,6 +2,95 @@
 rule_files: [rules.yaml]
 evaluation_interval: 1m
 tests:
+  # burn rates: shop burns fast until minute 100, and bank slowly; quiet has one failure in few publishes, burst fails for one minute,
+  # the clients of refused are at fault, and asleep is hibernated
+  - interval: 1m
+    input_series:
+      - {series: 'weir_publishes_total{namespace="shop", weir_cluster="default", outcome="ok"}', values: '0+950x200'}
+      - {series: 'weir_publishes_total{namespace="shop", weir_cluster="default", outcome="failed"}', values: '0+50x100 5000x100'}
+      - {series: 'weir_publishes_total{namespace="bank", weir_cluster="default", outcome="ok"}', values: '0+990x200'}
+      - {series: 'weir_publishes_total{namespace="bank", weir_cluster="default", outcome="failed"}', values: '0+10x200'}
+      - {series: 'weir_publishes_total{namespace="quiet", weir_cluster="default", outcome="ok"}', values: '0x75 1x125'}
+      - {series: 'weir_publishes_total{namespace="quiet", weir_cluster="default", outcome="failed"}', values: '0x75 1x125'}
+      - {series: 'weir_publishes_total{namespace="burst", weir_cluster="default", outcome="ok"}', values: '0+1000x200'}
+      - {series: 'weir_publishes_total{namespace="burst", weir_cluster="default", outcome="failed"}', values: '0x75 300x125'}
+      - {series: 'weir_publishes_total{namespace="asleep", weir_cluster="default", outcome="ok"}', values: '0+950x200'}
+      - {series: 'weir_publishes_total{namespace="asleep", weir_cluster="default", outcome="failed"}', values: '0+50x200'}
+      - {series: 'weir_publishes_total{namespace="refused", weir_cluster="default", outcome="ok"}', values: '0+10x200'}
+      - {series: 'weir_publishes_total{namespace="refused", weir_cluster="default", outcome="failed"}', values: '0x200'}
+      - {series: 'weir_publishes_total{namespace="refused", weir_cluster="default", outcome="refused"}', values: '0+1000x200'}
+      - {series: 'weir_operator_cluster_hibernated{cluster_namespace="asleep", cluster="default"}', values: '1x200'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirPublishFailuresBurnFast
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir publishes fail"
+              description: "5% of the publishes to cluster default fail. The error budget of 30 days lasts about 2 days or less."
+              runbook_url: docs/runbook.md#weirpublishfailuresburnfast
+      - {eval_time: 110m, alertname: WeirPublishFailuresBurnFast}
+      - eval_time: 180m
+        alertname: WeirPublishFailuresBurnSlowly
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: bank, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir publishes keep failing"
+              description: "1% of the publishes to cluster default fail. The error budget of 30 days lasts about 5 days or less."
+              runbook_url: docs/runbook.md#weirpublishfailuresburnslowly
+  - interval: 1m
+    input_series:
+      - {series: 'weir_publish_seconds_count{namespace="shop", weir_cluster="default"}', values: '0+1000x200'}
+      - {series: 'weir_publish_seconds_bucket{namespace="shop", weir_cluster="default", le="0.05"}', values: '0+500x100 51000+1000x100'}
+      - {series: 'weir_publish_seconds_count{namespace="bank", weir_cluster="default"}', values: '0+1000x200'}
+      - {series: 'weir_publish_seconds_bucket{namespace="bank", weir_cluster="default", le="0.05"}', values: '0+900x200'}
+      - {series: 'weir_publish_seconds_count{namespace="good", weir_cluster="default"}', values: '0+1000x200'}
+      - {series: 'weir_publish_seconds_bucket{namespace="good", weir_cluster="default", le="0.05"}', values: '0+990x200'}
+      - {series: 'weir_publish_seconds_count{namespace="asleep", weir_cluster="default"}', values: '0+1000x200'}
+      - {series: 'weir_publish_seconds_bucket{namespace="asleep", weir_cluster="default", le="0.05"}', values: '0+500x200'}
+      # a broker of version 0.1.0 has no bucket for 50 ms
+      - {series: 'weir_publish_seconds_count{namespace="old", weir_cluster="default"}', values: '0+1000x200'}
+      - {series: 'weir_operator_cluster_hibernated{cluster_namespace="asleep", cluster="default"}', values: '1x200'}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: WeirPublishLatencyBurnsFast
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir publishes miss their latency objective"
+              description: "50% of the publishes to cluster default take over 50 ms. The error budget of 30 days lasts about 2 days or less."
+              runbook_url: docs/runbook.md#weirpublishlatencyburnsfast
+      - {eval_time: 110m, alertname: WeirPublishLatencyBurnsFast}
+      - eval_time: 180m
+        alertname: WeirPublishLatencyBurnsSlowly
+        exp_alerts:
+          - exp_labels: {severity: info, namespace: bank, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir publishes keep missing their latency objective"
+              description: "10% of the publishes to cluster default take over 50 ms. The error budget of 30 days lasts about 5 days or less."
+              runbook_url: docs/runbook.md#weirpublishlatencyburnsslowly
+  # folded topics have no label partition
+  - interval: 1m
+    input_series:
+      - {series: 'weir_partition_slowed_percent{namespace="shop", topic="other"}', values: '30x30'}
+      - {series: 'weir_subscription_oldest_unacked_seconds{namespace="shop", subscription="shop/mail", topic="other"}', values: '1800x30'}
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: WeirReplicaDoesNotCatchUp
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, topic: other}
+            exp_annotations:
+              summary: "Weir replica is not catching up"
+              description: "Publishers of a folded topic have been throttled by 30% for ten minutes, and a replica is still far behind."
+              runbook_url: docs/runbook.md#weirreplicadoesnotcatchup
+      - eval_time: 25m
+        alertname: WeirSubscriptionBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, subscription: shop/mail}
+            exp_annotations:
+              summary: "Weir subscription is behind"
+              description: "shop/mail is 30m 0s behind; its topic's records are kept until it acknowledges them."
+              runbook_url: docs/runbook.md#weirsubscriptionbehind
   # security: in each case, the second certificate or cluster is healthy
   - interval: 1m
     input_series:

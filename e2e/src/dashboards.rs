@@ -9,14 +9,20 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use weir_harness::{Spawned, try_eventually_blocking};
 
-/// Names of the dashboards.
-pub const DASHBOARDS: [&str; 3] = ["overview", "topic", "groups"];
+/// Names of the dashboards about brokers.
+pub const DASHBOARDS: [&str; 5] = ["overview", "topic", "groups", "subscriptions", "broker"];
+/// Name of the dashboard about the operator.
+pub const OPERATOR: &str = "operator";
 
 /// What a user has chosen in the variables of a dashboard, as regular expressions.
 #[derive(Clone, Copy)]
 pub struct Chosen<'a> {
     /// Namespace of the brokers.
     pub namespace: &'a str,
+    /// Name of their StreamCluster.
+    pub cluster: &'a str,
+    /// Full name of a subscription.
+    pub subscription: &'a str,
     /// Full name of a topic.
     pub topic: &'a str,
     /// Full name of a consumer group.
@@ -25,10 +31,14 @@ pub struct Chosen<'a> {
 
 impl Chosen<'_> {
     /// The choice with which a dashboard opens.
-    pub const ALL: Chosen<'static> = Chosen { namespace: ".*", topic: ".*", group: ".*" };
+    pub const ALL: Chosen<'static> =
+        Chosen { namespace: ".*", cluster: ".*", subscription: ".*", topic: ".*", group: ".*" };
 
     fn substitute(&self, text: &str) -> String {
         let text = text.replace("$namespace", self.namespace);
+        let text =
+            text.replace("$cluster", self.cluster).replace("$subscription", self.subscription);
+        let text = text.replace("$pod", ".*").replace("$operator", ".*");
         text.replace("$topic", self.topic).replace("$group", self.group)
     }
 }
@@ -103,6 +113,11 @@ pub fn show_traffic(server: &Prometheus, names: &[&str], chosen: Chosen<'_>) -> 
         "weir_records_",
         "weir_bytes_",
         "weir_publish_seconds",
+        "weir_publishes_total",
+        "weir_delivery_seconds",
+        "weir_subscription_delivered_",
+        "weir_subscription_acknowledged_",
+        "weir_request_seconds",
         "rate(weir_partition_high_watermark",
     ];
     for query in missing.iter_mut().filter(|q| traffic.iter().any(|part| q.text.contains(part))) {

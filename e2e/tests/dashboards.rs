@@ -6,15 +6,23 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
-use weir_e2e::dashboards::{Chosen, DASHBOARDS, Query, dashboard, panels, show_traffic};
+use weir_e2e::alone::ApiServer;
+use weir_e2e::dashboards::{Chosen, DASHBOARDS, OPERATOR, Query, dashboard, panels, show_traffic};
 use weir_e2e::prometheus::{Prometheus, SCRAPED, value};
 use weir_e2e::render::{documents, rendered};
 use weir_e2e::{chart, repository};
-use weir_harness::{Cluster, try_eventually_blocking};
+use weir_harness::{Cluster, Spawned, free_address, programs, try_eventually_blocking};
 
 /// Alerts about the machine that runs the test, which may be busy or nearly full.
-const ABOUT_THE_MACHINE: [&str; 5] =
-    ["WeirDiskAlmostFull", "WeirDiskFillsSoon", "WeirDiskSlow", "WeirPublishSlow", "WeirSyncSlow"];
+const ABOUT_THE_MACHINE: [&str; 7] = [
+    "WeirPublishLatencyBurnsFast",
+    "WeirPublishLatencyBurnsSlowly",
+    "WeirDiskAlmostFull",
+    "WeirDiskFillsSoon",
+    "WeirDiskSlow",
+    "WeirPublishSlow",
+    "WeirSyncSlow",
+];
 
 fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
@@ -29,8 +37,8 @@ fn run(command: &mut Command) -> anyhow::Result<String> {
     Ok(output)
 }
 
-fn all_panels() -> Vec<Query> {
-    DASHBOARDS.into_iter().flat_map(|name| panels(&dashboard(name), Chosen::ALL)).collect()
+fn panels_of(names: &[&str]) -> Vec<Query> {
+    names.iter().flat_map(|name| panels(&dashboard(name), Chosen::ALL)).collect()
 }
 
 /// Returns the names and expressions of the alerts about brokers.
@@ -40,7 +48,12 @@ fn rules() -> Vec<(String, String)> {
     let text = |field: &Value| field.as_str().unwrap().to_owned();
     let all = rules["groups"][0]["rules"].as_array().unwrap().iter();
     let all = all.map(|rule| (text(&rule["alert"]), text(&rule["expr"])));
-    all.filter(|(_, expression)| !expression.contains("weir_operator_")).collect()
+    let is_about_brokers = |expression: &str| {
+        // many alerts have an exception for hibernated clusters
+        let expression = expression.replace("weir_operator_cluster_hibernated", "");
+        !expression.contains("weir_operator_") && !expression.contains("kube_")
+    };
+    all.filter(|(_, expression)| is_about_brokers(expression)).collect()
 }
 
 /// Three brokers with the topic and the subscriptions of `examples`.
@@ -83,9 +96,9 @@ fn nothing_fires(server: &Prometheus) -> anyhow::Result<()> {
 }
 
 /// Checks the dashboards, and their present values, with Grafana's packages.
-fn nothing_is_red(server: &Prometheus, folder: &Path) -> anyhow::Result<()> {
+fn nothing_is_red(server: &Prometheus, names: &[&str], folder: &Path) -> anyhow::Result<()> {
     let mut shown = Vec::new();
-    for Query { name, text, panel } in all_panels() {
+    for Query { name, text, panel } in panels_of(names) {
         let values = server.query(&text)?;
         let values: Vec<f64> = values.iter().map(value).filter(|v| v.is_finite()).collect();
         ensure!(!values.is_empty() || panel["type"] != "stat", "{name} has no value");
@@ -95,6 +108,43 @@ fn nothing_is_red(server: &Prometheus, folder: &Path) -> anyhow::Result<()> {
     std::fs::write(&file, Value::from(shown).to_string())?;
     let mut script = Command::new(repository().join("e2e/dashboards.sh"));
     print!("{}", run(script.arg(weir_e2e::prometheus_stack::cache()).arg(file))?);
+    Ok(())
+}
+
+/// Waits until the query of the manual's ScaledObject has one element, as KEDA requires, with
+/// this value.
+fn keda_sees(server: &Prometheus, backlog: f64) -> anyhow::Result<()> {
+    let page = std::fs::read_to_string(repository().join("docs/operations/monitoring.md"))?;
+    let block = page.split("```").find(|block| block.contains("kind: ScaledObject"));
+    let object: Value = serde_yaml_ng::from_str(&block.context("no example")?["yaml".len()..])?;
+    let query = object["spec"]["triggers"][0]["metadata"]["query"].as_str().context("no query")?;
+    try_eventually_blocking(SCRAPED, || {
+        let found: Vec<f64> = server.query(query)?.iter().map(value).collect();
+        ensure!(found == [backlog], "KEDA sees {found:?} instead of {backlog}");
+        Ok(())
+    })
+}
+
+/// A histogram without observations has series, too, but its quantiles are not numbers.
+fn histograms_have_values(server: &Prometheus) -> anyhow::Result<()> {
+    try_eventually_blocking(SCRAPED, || {
+        for Query { name, text, .. } in panels_of(&DASHBOARDS) {
+            if text.contains("histogram_quantile") {
+                let found = server.query(&format!("max_over_time((({text}) >= 0)[30m:5s])"))?;
+                ensure!(!found.is_empty(), "{name} has no value");
+            }
+        }
+        Ok(())
+    })
+}
+
+fn other_clusters_are_left_out(server: &Prometheus) -> anyhow::Result<()> {
+    for board in DASHBOARDS.map(dashboard) {
+        for Query { name, text, .. } in panels(&board, Chosen { cluster: "absent", ..Chosen::ALL })
+        {
+            ensure!(server.query(&text)?.is_empty(), "{name} ignores the variable cluster");
+        }
+    }
     Ok(())
 }
 
@@ -221,16 +271,33 @@ fn every_panel_and_rule_gives_data() -> anyhow::Result<()> {
         })?;
     }
     // a single burst, as in a first test of an installation
+    keda_sees(&monitor, 0.0)?;
     brokers.run("bench produce --topic orders --records 200")?;
+    keda_sees(&monitor, 200.0)?;
     brokers.run("consume --subscription mail --max 200")?;
-    brokers.run("consume --subscription stock --max 200")?;
+    keda_sees(&monitor, 0.0)?;
+    let file = folder.path().join("message");
+    std::fs::write(&file, "later")?;
+    brokers.run(&format!("publish orders --delay 1s --file {}", file.display()))?;
+    brokers.run("consume --subscription mail --max 1")?;
+    brokers.run("bench consume --topic orders --records 200")?;
+    brokers.run("consume --subscription stock --max 201")?;
     brokers.run("group reset billing --topic orders --to earliest")?;
-    let chosen = Chosen { namespace: "weir", topic: "default/orders", group: "default/billing" };
+    let chosen = Chosen {
+        namespace: "weir",
+        topic: "default/orders",
+        group: "default/billing",
+        cluster: "default",
+        subscription: "default/mail",
+    };
     show_traffic(&monitor, &DASHBOARDS, chosen)?;
+    histograms_have_values(&monitor)?;
+    other_clusters_are_left_out(&monitor)?;
+    let chosen = Chosen { cluster: ".*", ..chosen };
     show_traffic(&annotations, &DASHBOARDS, chosen)?;
     show_traffic(&addresses, &DASHBOARDS, Chosen { namespace: ".*", ..chosen })?;
     nothing_fires(&monitor)?;
-    nothing_is_red(&monitor, folder.path())?;
+    nothing_is_red(&monitor, &DASHBOARDS, folder.path())?;
     // the newest series must have been scraped often enough
     try_eventually_blocking(SCRAPED, || {
         let few = monitor.query(r#"count_over_time(weir_group_lag_seconds[5m]) < 6"#)?;
@@ -242,6 +309,52 @@ fn every_panel_and_rule_gives_data() -> anyhow::Result<()> {
         draw(&monitor, Path::new(&pictures));
     }
     every_rule_has_data(&brokers, &annotations, folder.path())
+}
+
+#[test]
+#[ignore = "needs Prometheus, kube-apiserver and etcd: make e2e"]
+fn local_operator_fills_its_dashboard() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let tools = std::env::var_os("WEIR_E2E_BIN").context("WEIR_E2E_BIN is set by make e2e")?;
+    let runtime = tokio::runtime::Runtime::new()?;
+    let api = runtime.block_on(ApiServer::start(tools.as_ref(), folder.path().join("api")))?;
+    let operator = |argument: &str| {
+        let mut command = Command::new(programs().join("weir-operator"));
+        command.env("KUBECONFIG", &api.kubeconfig).arg(argument);
+        command
+    };
+    run(&mut operator("--apply-definitions"))?;
+    let address = free_address();
+    let _operator = Spawned::new(&mut operator(&format!("--metrics-listen={address}")));
+    // without a StreamCluster, the operator reconciles them and calls no broker
+    let resources = include_str!("../../examples/orders.yaml");
+    try_eventually_blocking(SCRAPED, || {
+        runtime.block_on(weir_e2e::apply(&api.client, "default", resources)).map(drop)
+    })?;
+    let broker = Cluster::start(1);
+    let of_broker = json!({"namespace": "shop", "weir_cluster": "default"});
+    let targets = [
+        (address.to_string(), json!({"namespace": "weir", "pod": "weir-operator-a"})),
+        (broker.addresses("metrics").remove(0), of_broker),
+    ];
+    let server = Prometheus::scraping(&targets, false)?;
+    let chosen = Chosen { namespace: "shop", cluster: "default", ..Chosen::ALL };
+    show_traffic(&server, &[OPERATOR], chosen)?;
+    nothing_is_red(&server, &[OPERATOR], folder.path())
+}
+
+#[test]
+#[ignore = "runs with the other tests of the dashboards: make e2e"]
+fn every_dashboard_is_tested_and_has_the_variable_cluster_and_links_to_the_others() {
+    let files = std::fs::read_dir(chart().join("dashboards")).unwrap();
+    assert_eq!(files.count(), DASHBOARDS.len() + 1);
+    for board in DASHBOARDS.into_iter().chain([OPERATOR]).map(dashboard) {
+        let variables = board["templating"]["list"].as_array().unwrap();
+        assert!(variables.iter().any(|variable| variable["name"] == "cluster"), "{}", board["uid"]);
+        let link = &board["links"][0];
+        assert_eq!([&board["tags"], &link["tags"]], [&json!(["weir"]); 2]);
+        assert!(link["includeVars"] == true && link["keepTime"] == true);
+    }
 }
 
 #[test]

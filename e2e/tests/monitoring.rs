@@ -4,6 +4,7 @@
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use std::process::Command;
+use weir_e2e::dashboards::DASHBOARDS;
 use weir_e2e::prometheus_stack::{self as stack, RELEASE};
 use weir_e2e::render::{helms, objects, template};
 use weir_e2e::{chart, repository};
@@ -66,7 +67,7 @@ fn kube_prometheus_stack_selects_the_objects_of_the_example() -> anyhow::Result<
     let values: Value = serde_yaml_ng::from_slice(&std::fs::read(folder.join("values.yaml"))?)?;
     let sidecar = &values["grafana"]["sidecar"]["dashboards"];
     assert_eq!(sidecar["searchNamespace"], "ALL");
-    for map in of_kind(&ours, "ConfigMap", 3) {
+    for map in of_kind(&ours, "ConfigMap", DASHBOARDS.len() + 1) {
         let label = sidecar["label"].as_str().context("a label")?;
         assert_eq!(map["metadata"]["labels"][label], sidecar["labelValue"]);
     }
@@ -133,7 +134,8 @@ fn dashboards_have_the_label_and_the_folder_that_the_sidecar_expects() -> anyhow
             json!({"in": "Weir"}),
         ),
     ] {
-        for map in of_kind(&weir(json!({"dashboards": values}))?, "ConfigMap", 3) {
+        for map in of_kind(&weir(json!({"dashboards": values}))?, "ConfigMap", DASHBOARDS.len() + 1)
+        {
             let labels = &map["metadata"]["labels"];
             assert_eq!(labels[label], value, "{values}");
             assert_eq!(labels["grafana_dashboard"].is_null(), label == "board", "{values}");

@@ -5,7 +5,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::process::Command;
 use weir_crds::Subscription;
-use weir_e2e::dashboards::{Chosen, DASHBOARDS, Watch, show_traffic};
+use weir_e2e::dashboards::{Chosen, DASHBOARDS, OPERATOR, Watch, show_traffic};
 use weir_e2e::prometheus::{Prometheus, SCRAPED};
 use weir_e2e::prometheus_stack::{self as stack, RELEASE};
 use weir_e2e::{Kubernetes, LONG, NAMESPACE, chart, repository};
@@ -59,7 +59,8 @@ fn rules_are_quiet(server: &Prometheus) -> anyhow::Result<()> {
         for rule in rules {
             let name = rule["name"].as_str().unwrap_or_default();
             // the machine that runs the test may be busy or nearly full
-            let is_excused = name.starts_with("WeirDisk") || name.ends_with("Slow");
+            let is_excused =
+                name.starts_with("WeirDisk") || name.ends_with("Slow") || name.contains("Latency");
             ensure!(
                 rule["health"] == "ok" && (rule["state"] == "inactive" || is_excused),
                 "{rule}"
@@ -93,8 +94,15 @@ async fn the_example_values_fill_the_dashboards_and_load_the_alerts() -> anyhow:
     }
     let reset = ["group", "reset", "weir/billing", "--topic=weir/orders", "--to=earliest"];
     k.run("group", &reset).await?;
-    let chosen = Chosen { namespace: NAMESPACE, topic: "weir/orders", group: "weir/billing" };
+    let chosen = Chosen {
+        namespace: NAMESPACE,
+        topic: "weir/orders",
+        group: "weir/billing",
+        cluster: "default",
+        subscription: "weir/mail",
+    };
     show_traffic(&server, &DASHBOARDS, chosen)?;
+    show_traffic(&server, &[OPERATOR], chosen)?;
     watch.shows_messages_of("weir/orders")?;
     println!("each panel and variable has data");
     rules_are_quiet(&server)

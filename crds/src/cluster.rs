@@ -16,6 +16,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use weir_proto::{limits, log_filter};
 
+/// Annotation of a broker's pod that asks to replace the broker. Its value is the broker's id.
+pub const REPLACE_ANNOTATION: &str = "weir.dev/replace";
+/// Annotation of a broker's pod that asks for a restart.
+pub const RESTART_ANNOTATION: &str = "weir.dev/restart";
+
 /// A cluster of brokers that hold topics.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
@@ -29,8 +34,6 @@ use weir_proto::{limits, log_filter};
     doc = "A cluster of brokers that hold topics. Scale it with kubectl scale: replicas move to new brokers, and a broker is drained before its removal.",
     validation = crate::cluster::rules::name(),
     validation = crate::cluster::rules::exposed_names(),
-    validation = crate::cluster::rules::class(),
-    validation = crate::cluster::rules::size(),
     scale(
         spec_replicas_path = ".spec.brokers",
         status_replicas_path = ".status.brokers",
@@ -164,6 +167,10 @@ pub struct StreamClusterSpec {
     /// and their certificates are still renewed.
     #[serde(default)]
     pub paused: bool,
+    /// Stops all brokers, and keeps their volumes and Services. They return with their ids and data
+    /// when this is false again. Default: false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hibernated: Option<bool>,
     /// Log filter of the brokers, such as `info` or `info,weir_core=debug`. The levels are `off`,
     /// `error`, `warn`, `info`, `debug` and `trace`.
     #[serde(default = "info")]
@@ -173,6 +180,11 @@ pub struct StreamClusterSpec {
 }
 
 impl StreamClusterSpec {
+    /// Returns true if the brokers are to be stopped.
+    pub fn is_hibernated(&self) -> bool {
+        self.hibernated == Some(true)
+    }
+
     /// Returns the listeners, or the default one if the spec lists none.
     pub fn listeners_or_default(&self) -> Vec<listeners::Listener> {
         if self.listeners.is_empty() { vec![Default::default()] } else { self.listeners.clone() }
@@ -201,22 +213,35 @@ pub enum FinalizeUpgrade {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Storage {
-    /// Size of the volume, at least `1Gi`. A part of it is used by the file system, and a broker
-    /// needs 512 MiB to start. It can grow if the storage class allows it. It can shrink only
-    /// until a volume is bound.
+    /// Size of the volume, such as `10Gi` or `500G`; at least `1Gi`. A part of it is used by the
+    /// file system, and a broker needs 512 MiB to start. It can grow if the storage class allows it.
+    /// A smaller size replaces the brokers one at a time, if their data fits.
     #[schemars(regex(pattern = quantity::KUBERNETES_PATTERN))]
     #[serde(default = "ten_gi")]
-    #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity('1Gi')) >= 0").message("storage must be at least 1Gi"))]
+    #[x_kube(validation = Rule::new("!isQuantity(self) || quantity(self).compareTo(quantity('1Gi')) >= 0").message("storage must be at least 1Gi"))]
     pub size: String,
-    /// Storage class of the volume. Default: the default class of Kubernetes. It can change only
-    /// until a volume is bound.
+    /// Storage class of the volume. Default: the default class of Kubernetes. Another class
+    /// replaces the brokers one at a time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub class_name: Option<String>,
+    /// Rebuilds a broker whose volume is bound to a node that no longer exists, one at a time, and
+    /// only if the other brokers have all its partitions. Default: never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replace_lost_volumes: Option<ReplaceLostVolumes>,
+}
+
+/// When a lost volume is given up.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ReplaceLostVolumes {
+    /// How long the node must be absent, such as `30m`; `1s` to `30d`.
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_PATTERN))]
+    pub after: String,
 }
 
 impl Default for Storage {
     fn default() -> Self {
-        Self { size: ten_gi(), class_name: None }
+        Self { size: ten_gi(), class_name: None, replace_lost_volumes: None }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Fields and bounds that several kinds of resources have.
 
+use kube::core::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -29,4 +30,17 @@ pub struct ClusterRef {
     /// requires that the StreamCluster lists this one in `allowedNamespaces`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
+}
+
+/// Returns the rule for `spec.clusterRef` of a resource with data. It may change only if the
+/// operator does not find the cluster and has never applied the resource, which `measuredAt` shows.
+pub(crate) fn same_cluster(remedy: &str) -> Rule {
+    Rule::new(
+        "has(self.spec.clusterRef) == has(oldSelf.spec.clusterRef) && \
+         (!has(self.spec.clusterRef) || self.spec.clusterRef == oldSelf.spec.clusterRef) || \
+         has(oldSelf.status) && !has(oldSelf.status.measuredAt) && has(oldSelf.status.conditions) \
+         && oldSelf.status.conditions.exists(c, c.reason == 'ClusterNotFound')",
+    )
+    .field_path(".spec.clusterRef")
+    .message(&*format!("clusterRef cannot change unless its cluster was never found: {remedy}"))
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster::access::{self, Quota, Rate};
 use crate::cluster::listeners::{self, Listener, ORDINAL, Rotation};
-use crate::cluster::{StreamClusterSpec, TopicDefaults};
+use crate::cluster::{Storage, StreamClusterSpec, TopicDefaults};
 use crate::wire::{Invalid, bytes, check_replicas, invalid, millis};
 use crate::{duration, quantity};
 use std::collections::BTreeSet;
@@ -34,6 +34,15 @@ fn millis_within(text: &str, min: &str, max: &str) -> Result<u64, String> {
     require(bounds.contains(&ms), &format!("must be {min} to {max}, not {text}")).map(|()| ms)
 }
 
+impl Storage {
+    /// Returns `replaceLostVolumes.after` in ms; `None` if lost volumes are kept.
+    pub fn replace_lost_after_ms(&self) -> Result<Option<u64>, Invalid> {
+        let after =
+            self.replace_lost_volumes.as_ref().map(|r| millis_within(&r.after, "1s", "30d"));
+        after.transpose().map_err(at("spec.storage.replaceLostVolumes.after"))
+    }
+}
+
 impl StreamClusterSpec {
     /// Validates the fields whose bounds a resource definition cannot express, and those that older
     /// definitions do not check.
@@ -46,6 +55,7 @@ impl StreamClusterSpec {
             defaults.to_wire().map_err(rename)?;
         }
         self.finalize_after_ms()?;
+        self.storage.replace_lost_after_ms()?;
         self.settings(names::NAMESPACE_DEFAULT)?;
         self.outage_grace_ms()?;
         self.validate_issuers()?;

@@ -69,6 +69,7 @@ pub struct Redelivery {
     shortname = "wsub",
     category = "weir",
     status = "SubscriptionStatus",
+    validation = crate::common::same_cluster("create a new subscription"),
     doc = "A durable position in a topic. Messages that consumers do not acknowledge are redelivered. Publishers do not change when a Subscription is added.",
     printcolumn(name = "Topic", type_ = "string", json_path = ".spec.topic"),
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),
@@ -87,7 +88,6 @@ pub struct Redelivery {
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[x_kube(validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)").message("clusterRef cannot change: create a new subscription"))]
 #[x_kube(validation = Rule::new("!has(self.priorities) || !self.priorities || self.mode == 'shared'").message("priorities require mode shared: the other modes keep the order"))]
 #[x_kube(validation = Rule::new("!has(self.filter) || !has(self.selector)")
     .message("selector cannot be combined with a filter"))]
@@ -204,7 +204,7 @@ pub struct SubscriptionSpec {
     #[x_kube(validation = Rule::new(HOUR_RULE).message("expireAfter must be at least 1h"))]
     pub expire_after: Option<String>,
     /// StreamCluster that holds the topic. Default: the one named `default` in the subscription's
-    /// namespace. Cannot change.
+    /// namespace. It can change only while that cluster has never been found.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<ClusterRef>,
     /// What happens to the position when the Subscription is deleted. `Delete` (the default)

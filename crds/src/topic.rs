@@ -68,6 +68,7 @@ pub struct TopicLimits {
     shortname = "wt",
     category = "weir",
     status = "TopicStatus",
+    validation = crate::common::same_cluster("create a new topic and move its consumers"),
     doc = "A stream of records in partitions, each replicated on several brokers. Services publish to it over gRPC; Subscriptions read it.",
     printcolumn(name = "Partitions", type_ = "integer", json_path = ".spec.partitions"),
     printcolumn(name = "Replicas", type_ = "integer", json_path = ".status.replicas"),
@@ -85,7 +86,6 @@ pub struct TopicLimits {
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[x_kube(validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)").message("clusterRef cannot change: create a new topic and move its consumers"))]
 #[x_kube(validation = Rule::new(
     "has(self.topicName) == has(oldSelf.topicName) && \
      (!has(self.topicName) || self.topicName == oldSelf.topicName)"
@@ -134,7 +134,7 @@ pub struct TopicSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<TopicLimits>,
     /// StreamCluster that holds the topic. Default: the one named `default` in the topic's
-    /// namespace. Cannot change.
+    /// namespace. It can change only while that cluster has never been found.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<ClusterRef>,
     /// What happens to the records when the Topic is deleted. `Retain` (the default) keeps them,

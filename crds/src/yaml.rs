@@ -1,6 +1,7 @@
 //! Writes the resource definitions as files, for `kubectl apply` and for the Helm chart.
 
 use crate::access::{AccessPolicy, StreamUser};
+use crate::quantity::{KUBERNETES_PATTERN, explanation};
 use crate::{SIZE_PATTERN, StreamCluster, Subscription, Topic};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt as _;
@@ -40,7 +41,7 @@ pub fn crd_files() -> Vec<(String, String)> {
 }
 
 /// Removes formats of unsigned numbers, which cause warnings because Kubernetes does not know them,
-/// and empty statuses. Lets every size also be a number of bytes.
+/// and empty statuses. Lets every size also be a number of bytes, and explains its pattern.
 fn tidy(value: &mut Value) {
     match value {
         Value::Object(map) => {
@@ -53,6 +54,14 @@ fn tidy(value: &mut Value) {
             if map.get("pattern").is_some_and(|pattern| pattern == SIZE_PATTERN) {
                 map.remove("type");
                 map.insert("x-kubernetes-int-or-string".to_owned(), true.into());
+            }
+            // a size without rules is in a list, for which a rule would cost too much
+            let pattern = map.get("pattern").and_then(Value::as_str);
+            if let Some(size) =
+                [SIZE_PATTERN, KUBERNETES_PATTERN].into_iter().find(|p| Some(*p) == pattern)
+                && let Some(Value::Array(rules)) = map.get_mut("x-kubernetes-validations")
+            {
+                rules.push(explanation(size));
             }
             map.values_mut().for_each(tidy);
         }

@@ -249,13 +249,12 @@ fn a_size_is_read_in_each_spelling_that_has_one_meaning() {
 }
 
 #[test]
-fn the_definitions_and_the_chart_accept_the_sizes_that_the_parser_accepts() {
+fn the_definitions_accept_the_sizes_that_the_parser_accepts() {
     let retention = schema("topics", "retention.bytes");
     assert_eq!(retention["x-kubernetes-int-or-string"], true);
     assert_eq!(retention.get("type"), None);
     let any = pattern(&retention);
     let volume = pattern(&schema("streamclusters", "storage.size"));
-    assert_eq!(volume.as_str(), pattern(&chart_schema("cluster.storage.size")).as_str());
     let units = ["", "Ki", "Mi", "Gi", "Ti", "k", "M", "G", "T", "K", "m", "i", "ki"];
     for text in combinations(&[NUMBERS, SPACES, &units, &["", "B", "b"]]) {
         let is_size = quantity::bytes(&text).is_ok();

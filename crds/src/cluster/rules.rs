@@ -1,11 +1,6 @@
-//! Rules of a StreamCluster that need its name or its status.
+//! Rules of a StreamCluster that need its name.
 
 use kube::core::Rule;
-
-/// Brokers have no data before a volume is bound. The status may be outdated, so the operator
-/// checks each claim again. A status of 0.1.0 has only the id.
-const HAS_NO_VOLUME: &str = "!has(oldSelf.status) || !has(oldSelf.status.clusterId) && \
-    (!has(oldSelf.status.boundVolumes) || oldSelf.status.boundVolumes == 0)";
 
 /// A name cannot change, so a rule for it must not refuse the updates of an existing resource.
 fn on_creation(rule: &str) -> Rule {
@@ -32,23 +27,4 @@ pub(super) fn exposed_names() -> Rule {
         "the names of the Services of an exposed listener would be too long: use at most 52 \
          characters for metadata.name and the name of the listener together",
     )
-}
-
-pub(super) fn class() -> Rule {
-    Rule::new(format!(
-        "{HAS_NO_VOLUME} || has(self.spec.storage.className) == \
-         has(oldSelf.spec.storage.className) && (!has(self.spec.storage.className) || \
-         self.spec.storage.className == oldSelf.spec.storage.className)"
-    ))
-    .field_path(".spec.storage.className")
-    .message("className cannot change once a volume is bound: volumes cannot move between classes")
-}
-
-pub(super) fn size() -> Rule {
-    Rule::new(format!(
-        "{HAS_NO_VOLUME} || \
-         quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0"
-    ))
-    .field_path(".spec.storage.size")
-    .message("storage can grow, never shrink, once a volume is bound")
 }

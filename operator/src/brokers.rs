@@ -120,6 +120,11 @@ impl ClusterSnapshot {
             && self.partitions().chain(&self.metadata.metadata_group).any(lacks)
     }
 
+    /// Returns the broker that has a name now. Earlier ones of this name are lost.
+    pub fn broker(&self, name: &str) -> Option<&v1::Broker> {
+        self.metadata.brokers.iter().find(|b| b.name == name && b.phase != "lost")
+    }
+
     /// Returns the name of a broker.
     pub fn name(&self, id: u64) -> Option<&str> {
         self.metadata.brokers.iter().find(|b| b.id == id).map(|b| b.name.as_str())

@@ -8,9 +8,10 @@ use crate::cluster::RECONCILE_TIMEOUT;
 use crate::cluster::security::bundle;
 use crate::conditions::{ConditionUpdate, alike, figures_are_due, holds, merge, merge_known, own};
 use crate::context::Context;
+use crate::deferred;
 use crate::locate::{
     Blocked, FORCE_DELETE, Located, check_current, check_owner_is_deleted, deletion_blocked,
-    locate, locate_to_delete,
+    hibernated, locate, locate_to_delete,
 };
 use crate::reason::Reason;
 use crate::watched::Namespaced;
@@ -328,7 +329,9 @@ async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, Rec
         }
     }
     let is_settled = updates.iter().all(|update| match update.kind {
-        "Ready" => update.holds || update.reason == Reason::Expired,
+        "Ready" => {
+            update.holds || matches!(update.reason, Reason::Expired | Reason::ClusterHibernated)
+        }
         "Degraded" => !update.holds,
         _ => true,
     });
@@ -402,6 +405,11 @@ async fn apply_to_cluster<K: Declared>(
             // This resource takes over the retained data of a deleted one, but no access.
             if !K::GIVES_ACCESS {
                 check_owner_is_deleted(context, object, &before.owner_uid, &wanted.name).await?;
+                let pending = deferred::is_pending(context, &located.cluster, &before.owner_uid);
+                if pending.await.unwrap_or(true) {
+                    let message = "the deletion of its predecessor is pending".to_owned();
+                    return Err(Blocked { reason: Reason::Outdated, message });
+                }
             }
             let request = v1::DeleteRequest {
                 name: wanted.name.clone(),
@@ -496,6 +504,16 @@ fn blocked(error: BrokerError) -> Blocked {
 async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, ReconcileError> {
     let namespace = object.namespace().unwrap_or_default();
     if object.annotations().contains_key(FORCE_DELETE) {
+        return Ok(Action::await_change());
+    }
+    if let Some(cluster) = hibernated(context, &namespace, object.cluster_ref()) {
+        if !K::GIVES_ACCESS
+            && let Err(error) =
+                deferred::record(context, &cluster, &K::kind(&()), delete_request(object)).await
+        {
+            let why = Blocked { reason: Reason::DeletionWaits, message: error.to_string() };
+            return report_blocked_deletion(object, context, why).await;
+        }
         return Ok(Action::await_change());
     }
     let address =

@@ -2,6 +2,7 @@
 //! leads, once its caches hold all resources. Metrics cover the duration of reconciliations and the
 //! numbers of resources that are ready or wait.
 
+use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Client;
 use parking_lot::Mutex;
@@ -31,6 +32,9 @@ pub struct Count {
 /// Counts the resources of a kind.
 pub type Counted = Box<dyn Fn() -> Count + Send>;
 
+/// Lists the namespace and the name of each StreamCluster, and whether it is hibernated.
+pub type Hibernations = Box<dyn Fn() -> Vec<([String; 2], bool)> + Send>;
+
 /// Readiness and metrics of this replica.
 pub struct Health {
     /// Name, labels and help of each metric, and its type, for the documentation.
@@ -40,6 +44,7 @@ pub struct Health {
     leads: AtomicBool,
     has_seen_all: AtomicBool,
     counts: Mutex<Vec<(&'static str, Counted)>>,
+    hibernations: Mutex<Option<Hibernations>>,
     registry: Registry,
     /// by kind and outcome
     reconcile_seconds: HistogramVec,
@@ -51,6 +56,7 @@ pub struct Health {
     ready: IntGauge,
     resources: IntGaugeVec,
     waiting: IntGaugeVec,
+    hibernated: IntGaugeVec,
 }
 
 impl Default for Health {
@@ -77,13 +83,18 @@ impl Default for Health {
             gauges("weir_operator_reconciles_running", "Reconciliations in progress", &["kind"]);
         let resources = gauges(
             "weir_operator_resources",
-            "Resources by their condition Ready, at the leader",
+            "Resources by their condition Ready, at the leader, except hibernated ones",
             &["kind", "ready"],
         );
         let waiting = gauges(
             "weir_operator_resources_waiting",
             "Resources whose latest version has not been reconciled yet, at the leader",
             &["kind"],
+        );
+        let hibernated = gauges(
+            "weir_operator_cluster_hibernated",
+            "1 for a StreamCluster that is hibernated, at the leader",
+            &["cluster_namespace", "cluster"],
         );
         let leader = IntGauge::new("weir_operator_leader", "1 at the replica that leads")
             .expect("a valid name");
@@ -102,12 +113,14 @@ impl Default for Health {
         register(Box::new(reconciles.clone()));
         register(Box::new(resources.clone()));
         register(Box::new(waiting.clone()));
+        register(Box::new(hibernated.clone()));
         Self {
             descriptions,
             reached: Mutex::default(),
             leads: AtomicBool::default(),
             has_seen_all: AtomicBool::default(),
             counts: Mutex::default(),
+            hibernations: Mutex::default(),
             registry,
             reconcile_seconds,
             reconciles,
@@ -116,6 +129,7 @@ impl Default for Health {
             ready,
             resources,
             waiting,
+            hibernated,
         }
     }
 }
@@ -128,6 +142,7 @@ impl Drop for Leading<'_> {
         self.0.leads.store(false, Ordering::Relaxed);
         self.0.has_seen_all.store(false, Ordering::Relaxed);
         self.0.counts.lock().clear();
+        self.0.hibernations.lock().take();
         self.0.leader.set(0);
     }
 }
@@ -172,6 +187,11 @@ impl Health {
         Leading(self)
     }
 
+    /// Reports which clusters are hibernated, for as long as this replica leads.
+    pub fn report_hibernations(&self, hibernations: Hibernations) {
+        *self.hibernations.lock() = Some(hibernations);
+    }
+
     /// Records that the caches of the leader hold all resources.
     pub fn has_seen_all(&self) {
         self.has_seen_all.store(true, Ordering::Relaxed);
@@ -205,17 +225,25 @@ impl Health {
             self.resources.with_label_values(&[*kind, "false"]).set(others);
             self.waiting.with_label_values(&[kind]).set(waiting);
         }
+        self.hibernated.reset();
+        for (labels, holds) in self.hibernations.lock().iter().flat_map(|list| list()) {
+            self.hibernated.with_label_values(&labels).set(i64::from(holds));
+        }
         prometheus::TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default()
     }
 }
 
-/// Counts resources by their condition `Ready`.
+/// Counts resources by their condition `Ready`. A hibernation is no fault, so its resources are
+/// left out.
 pub fn by_ready<'a>(conditions: impl Iterator<Item = &'a [Condition]>, waiting: i64) -> Count {
-    conditions.fold(Count { waiting, ..Count::default() }, |count, list| {
-        match crate::conditions::holds(list, "Ready") {
-            true => Count { ready: count.ready + 1, ..count },
-            false => Count { others: count.others + 1, ..count },
-        }
+    let asleep = [Reason::Hibernating, Reason::Hibernated, Reason::ClusterHibernated];
+    let is_asleep = |c: &Condition| asleep.iter().any(|reason| reason.name() == c.reason);
+    let awake = conditions.filter(|list| !list.iter().any(is_asleep));
+    awake.fold(Count { waiting, ..Count::default() }, |count, list| match crate::conditions::holds(
+        list, "Ready",
+    ) {
+        true => Count { ready: count.ready + 1, ..count },
+        false => Count { others: count.others + 1, ..count },
     })
 }
 

@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod conditions;
 pub mod context;
 pub mod declared;
+mod deferred;
 pub mod definitions;
 pub mod fence;
 pub mod health;

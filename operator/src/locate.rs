@@ -1,5 +1,6 @@
 //! Finds the cluster of a declared resource and checks that the resource may use it.
 
+use crate::cluster::hibernation;
 use crate::cluster::names::Names;
 use crate::context::Context;
 pub use crate::reason::Blocked;
@@ -40,6 +41,20 @@ pub fn locate_to_delete(
         }
         Err(waiting) => Err(waiting),
     }
+}
+
+/// Returns the cluster of a resource in `namespace` if it is hibernated.
+pub fn hibernated(
+    context: &Context,
+    namespace: &str,
+    wanted: Option<&ClusterRef>,
+) -> Option<Arc<StreamCluster>> {
+    let home = wanted.and_then(|r| r.namespace.as_deref()).unwrap_or(namespace);
+    let cluster = context.cluster(home, wanted.map_or("default", |r| &r.name))?;
+    let is_deleted = cluster.metadata.deletion_timestamp.is_some();
+    // a namespace that may not use the cluster must not fill its list of deletions
+    let is_admitted = check_admitted(&cluster, home, namespace).is_ok();
+    (hibernation::is_in_force(&cluster) && is_admitted && !is_deleted).then_some(cluster)
 }
 
 /// Returns the message of a resource whose deletion is blocked.
@@ -92,9 +107,9 @@ pub fn admin_address(context: &Context, cluster: &StreamCluster) -> String {
         .admin_address(&context.settings.domain)
 }
 
-/// The remedy for a resource that names the wrong cluster, because `spec.clusterRef` cannot change.
-const OTHER_CLUSTER: &str = "delete this resource and create it with a spec.clusterRef that has \
-    the name and the namespace of another one";
+/// The remedy for a resource that names the wrong cluster, whose `spec.clusterRef` may not change.
+const OTHER_CLUSTER: &str = "name another one and its namespace in spec.clusterRef; if that \
+    change is refused, delete this resource and create it again";
 
 /// Returns the cluster of a resource in `namespace`. Without `needs_partitions`, a cluster in which
 /// partitions have no leader counts as ready.
@@ -122,6 +137,10 @@ pub fn locate(
         return Err(Blocked { reason: Reason::ClusterNotFound, message });
     }
     check_admitted(&cluster, home, namespace)?;
+    if hibernation::is_in_force(&cluster) {
+        let message = format!("StreamCluster {home}/{name} is hibernated");
+        return Err(Blocked { reason: Reason::ClusterHibernated, message });
+    }
     let ready =
         cluster.status.as_ref().and_then(|s| s.conditions.iter().find(|c| c.type_ == "Ready"));
     let is_enough = |reason: &str| !needs_partitions && reason == Reason::Leaderless.name();

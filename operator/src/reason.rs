@@ -46,6 +46,16 @@ reasons! {
     Draining,
     /// Pods are replaced, one at a time.
     Rolling,
+    /// A broker is replaced by one with a new volume.
+    Replacing,
+    /// A pod is deleted, because an administrator has asked for a restart.
+    Restarting,
+    /// The brokers are being stopped, because `spec.hibernated` is true.
+    Hibernating,
+    /// All brokers are stopped, because `spec.hibernated` is true.
+    Hibernated,
+    /// The StreamCluster of a resource is hibernated.
+    ClusterHibernated,
     /// A new operator replaces the pods of another cluster first.
     RollQueued,
     /// A pod is not ready yet, or does not have the newest template.
@@ -64,7 +74,7 @@ reasons! {
     Creating,
     /// A policy is in force on all brokers that respond.
     Enforced,
-    /// Event: a policy or user was deleted in the brokers because its resource no longer exists.
+    /// Event: an object was deleted in the brokers because its resource no longer exists.
     Withdrawn,
     /// The resource has changed since it was read; it is reconciled again at once.
     Outdated,
@@ -80,7 +90,7 @@ reasons! {
     Formed,
     /// A volume is smaller than its claim. Event: a larger volume was requested.
     VolumeGrows,
-    /// Event: the volume claim of a broker that has left the cluster was deleted.
+    /// Event: the volume claim of a broker that has left, or of a lost volume, was deleted.
     VolumeDeleted,
     /// Event: the StatefulSet, or a claim without a volume, is replaced for a new `spec.storage`.
     StorageChanged,
@@ -108,6 +118,14 @@ reasons! {
     VolumeCannotGrow => "VolumeCannotGrow",
     /// A broker's claim has no volume.
     VolumeUnbound => "VolumeUnbound",
+    /// The volume of a broker is bound to a node that no longer exists.
+    VolumeLost => "VolumeLost",
+    /// A broker's pod is being deleted, and does not end.
+    PodTerminating => "PodTerminating",
+    /// A restart, a replacement or the rebuild of a lost volume is not safe now.
+    RepairWaits => "RepairWaits",
+    /// The records of a broker would not fit on a volume of `spec.storage.size`.
+    DataDoesNotFit => "DataDoesNotFit",
     /// No node fits a broker's pod.
     Unschedulable => "Unschedulable",
     /// A quota or an admission rule refuses a broker's pod or claim.

@@ -203,6 +203,12 @@ pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
         measured_policies.counted(conditions),
         measured_users.counted(conditions),
     ]);
+    let all = cluster_store.clone();
+    let hibernation = |c: Arc<StreamCluster>| {
+        ([c.namespace().unwrap_or_default(), c.name_any()], cluster::hibernation::is_in_force(&c))
+    };
+    health
+        .report_hibernations(Box::new(move || all.state().into_iter().map(hibernation).collect()));
     let seen_all = async {
         let all = tokio::try_join!(
             cluster_store.wait_until_ready(),

@@ -1,6 +1,7 @@
 //! Ends access that no resource declares any more: deleted ServiceAccounts, policies and users.
 //! Each cluster has its own loops, so that an unreachable one does not delay the others.
 
+use crate::cluster::hibernation;
 use crate::context::Context;
 use crate::declared::ReconcileError;
 use crate::locate::admin_address;
@@ -62,7 +63,16 @@ impl Upkeep<'_> {
         let address = admin_address(self.context, &first);
         let rounds = async {
             let _ = tokio::join!(self.policies.wait_until_ready(), self.users.wait_until_ready());
+            let mut has_slept = false;
             while let Some(cluster) = current() {
+                has_slept |= hibernation::is_in_force(&cluster);
+                // what was deleted during a hibernation is withdrawn as soon as brokers respond
+                let responds = cluster.status.as_ref().is_some_and(|s| s.partitions.is_some());
+                if has_slept && (hibernation::is_in_force(&cluster) || !responds) {
+                    tokio::time::sleep(DISCOVER_EVERY).await;
+                    continue;
+                }
+                has_slept = false;
                 let round = tokio::time::timeout(ROUND, self.round(&cluster, &address)).await;
                 if let Err(error) = round.unwrap_or(Err(ReconcileError::TooLong)) {
                     tracing::info!(address, %error, "cannot check policies and users; retrying");

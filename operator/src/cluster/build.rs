@@ -149,7 +149,7 @@ fn stateful_set(
     };
     StatefulSetSpec {
         service_name: Some(names.headless()),
-        replicas: Some(wanted.pods),
+        replicas: Some(wanted.running.unwrap_or(wanted.pods)),
         selector: names.label_selector(),
         // a cluster forms when all its brokers respond, so they must start in parallel
         pod_management_policy: Some("Parallel".to_owned()),
@@ -436,6 +436,7 @@ pub(super) mod tests {
         let disruption = Disruption { pods_max: 1, unready_may_go: pods == 1 };
         let wanted = Wanted {
             pods,
+            running: None,
             peers: pods,
             cluster_id: "c1".to_owned(),
             template_storage,

@@ -4,6 +4,7 @@ use super::names::Names;
 use super::pod_cause::cause;
 use super::seen::{ClaimSeen, PodSeen, Seen};
 use crate::reason::{Blocked, Reason};
+use k8s_openapi::jiff::Timestamp;
 
 /// Returns the uids of the objects whose events may have a cause: at most one of each kind, and
 /// none in a healthy cluster.
@@ -23,6 +24,15 @@ pub(super) fn first(names: &Names, seen: &Seen, pods: i32) -> Option<Blocked> {
     (0..pods).find_map(|ordinal| of_broker(names, seen, ordinal))
 }
 
+/// Returns the cause of a pod that is being deleted and does not end.
+pub(super) fn terminating(seen: &Seen, now: Timestamp) -> Option<Blocked> {
+    let pod = seen.pods.iter().find(|pod| pod.is_overdue(now))?;
+    let node = pod.node.as_ref().map(|node| format!("its node {node} does not respond, or "));
+    let node = node.unwrap_or_default();
+    let text = format!("pod {} stays Terminating: {node}a finalizer keeps it", pod.name);
+    cause(Reason::PodTerminating, text)
+}
+
 fn of_broker(names: &Names, seen: &Seen, ordinal: i32) -> Option<Blocked> {
     let name = names.broker(ordinal);
     let pod = seen.pods.iter().find(|pod| pod.name == name);
@@ -37,6 +47,10 @@ fn of_broker(names: &Names, seen: &Seen, ordinal: i32) -> Option<Blocked> {
         return cause(Reason::PodRefused, event.message.clone());
     }
     let pod = pod?;
+    if let Some(node) = claim.and_then(|claim| claim.lost_node.as_ref()) {
+        let text = format!("the volume of {name} is on node {node}, which no longer exists");
+        return cause(Reason::VolumeLost, text);
+    }
     if let Some(claim) = claim.filter(|claim| waits_for_claim(pod, claim)) {
         return cause(Reason::VolumeUnbound, unbound(names, seen, claim));
     }

@@ -3,22 +3,29 @@
 //! A scale-down first marks the claims of its brokers with the id of their cluster. Only a marked
 //! claim is deleted, once its broker has left the metadata. So a claim that was kept from another
 //! cluster stays, and so does that of a broker which a restored metadata does not know.
+//! The record of a replacement counts as such a mark.
 
-use super::names::Names;
+use super::names::{Names, REMOVED_ANNOTATION};
 use super::seen::{ClaimSeen, PodSeen, Seen};
 use weir_proto::v1;
 
 /// A change of a volume claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Records that the broker of the claim is removed from the cluster with this id.
-    Mark { claim: ClaimSeen, cluster_id: String },
-    /// Withdraws that record, because the broker stays.
-    Unmark(ClaimSeen),
+    /// Records a decision in an annotation of the claim; `None` withdraws it.
+    Annotate { claim: ClaimSeen, key: &'static str, value: Option<String> },
+    /// Deletes the claim of a member whose volume is lost.
+    Discard(ClaimSeen),
     /// Deletes the claim. Kubernetes keeps it until no pod uses it.
     Delete(ClaimSeen),
     /// Deletes the pod that keeps a deleted claim in use.
     Release(PodSeen),
+}
+
+impl Step {
+    pub(super) fn annotate(claim: &ClaimSeen, key: &'static str, value: Option<String>) -> Self {
+        Self::Annotate { claim: claim.clone(), key, value }
+    }
 }
 
 /// Next steps for the claims of a cluster.
@@ -42,21 +49,21 @@ pub fn plan(brokers: i32, names: &Names, seen: &Seen) -> Claims {
         let is_member = entries().next().is_some();
         let is_wanted = claim.ordinal < brokers;
         let is_marked = claim.removed_from.as_ref() == Some(cluster_id);
-        if !is_marked {
+        let is_replaced = claim.replacement.as_ref().is_some_and(|r| r.cluster_id == *cluster_id);
+        if !is_member && (is_marked || is_replaced) {
+            claims.steps.extend(remove(claim, seen.pod(&name), is_wanted));
+            claims.occupied.extend(is_wanted.then_some(claim.ordinal));
+        } else if !is_marked {
             // the claim of a broker that never joined may hold the data of another cluster
             if !is_wanted && entries().any(|b| b.phase != "expected") {
-                let mark = Step::Mark { claim: claim.clone(), cluster_id: cluster_id.clone() };
+                let mark = Step::annotate(claim, REMOVED_ANNOTATION, Some(cluster_id.clone()));
                 claims.steps.push(mark);
             }
-        } else if is_member {
+        } else {
             let stays = |b: &v1::Broker| b.phase == "active" || b.phase == "expected";
             if is_wanted && entries().any(stays) {
-                claims.steps.push(Step::Unmark(claim.clone()));
+                claims.steps.push(Step::annotate(claim, REMOVED_ANNOTATION, None));
             }
-        } else {
-            let pod = seen.pods.iter().find(|pod| pod.name == name);
-            claims.steps.extend(remove(claim, pod, is_wanted));
-            claims.occupied.extend(is_wanted.then_some(claim.ordinal));
         }
     }
     claims

@@ -43,8 +43,9 @@ pub(super) fn summary(
         Some((found.reason.as_str(), found.message.as_str()))
     };
     let cause = outlook.cause.as_ref().map(|c| (c.reason.name(), c.message.as_str()));
-    let refusal = find("Progressing", "False").filter(|(r, _)| !is(r, &[Reason::Settled]));
-    let faults = || [cause, refusal, find("Ready", "False")].into_iter().flatten();
+    let intended = [Reason::Settled, Reason::Hibernating, Reason::Hibernated];
+    let found = [cause, find("Progressing", "False"), find("Ready", "False")];
+    let faults = || found.into_iter().flatten().filter(|(reason, _)| !is(reason, &intended));
     let lasting = faults().find(|(reason, _)| is(reason, &LASTING));
     let fault = lasting.or_else(|| faults().next());
     // these go on in the background, and may take hours

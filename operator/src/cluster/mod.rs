@@ -7,7 +7,9 @@ mod cause;
 pub mod claims;
 mod config;
 mod error;
+pub mod hibernation;
 pub mod kstatus;
+mod lost;
 pub mod names;
 mod network;
 mod observe;
@@ -15,6 +17,8 @@ mod owned;
 pub mod plan;
 mod pod_cause;
 mod queue;
+mod redundancy;
+mod repair;
 pub mod security;
 pub mod seen;
 pub mod status;
@@ -27,6 +31,7 @@ use crate::apply;
 use crate::brokers::BrokerError;
 use crate::conditions::{ConditionUpdate, merge, merge_known, own};
 use crate::context::Context;
+use crate::deferred;
 use crate::reason::{Blocked, Reason};
 use crate::tokens::issuers;
 use build::Children;
@@ -111,9 +116,17 @@ async fn reconcile_once(
     let snapshot = seen.snapshot.as_deref();
     issuers::reconcile(&context, &cluster, &address, snapshot, &mut plan.conditions).await;
     let progresses = plan.conditions.iter().any(|c| c.kind == "Progressing" && c.holds);
-    let unwell = plan.conditions.iter().any(|c| c.kind == "Ready" && !c.holds);
+    let is_unwell = |c: &ConditionUpdate| !c.holds && c.reason != Reason::Hibernated;
+    let unwell = plan.conditions.iter().any(|c| c.kind == "Ready" && is_unwell(c));
     report(&context, &cluster, plan).await?;
-    let busy = executed? || progresses || unwell;
+    let mut deletes = false;
+    if let Some(snapshot) = snapshot.filter(|_| !cluster.spec.is_hibernated()) {
+        deletes = deferred::carry_out(&context, &cluster, snapshot).await.unwrap_or_else(|error| {
+            tracing::info!(%error, "cannot carry out the deletions of a hibernation; retrying");
+            true
+        });
+    }
+    let busy = executed? || progresses || unwell || deletes;
     Ok(Action::requeue(if busy { BUSY } else { IDLE }))
 }
 

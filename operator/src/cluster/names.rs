@@ -32,6 +32,12 @@ pub(super) const SETTINGS_FILE: &str = "broker.yaml";
 pub(super) const FILES_ANNOTATION: &str = "weir.dev/files";
 /// Annotation of a volume claim whose broker a scale-down removes, with the id of its cluster.
 pub(super) const REMOVED_ANNOTATION: &str = "weir.dev/removed-from";
+/// Annotation of a volume claim whose broker is being replaced.
+pub(super) const REPLACEMENT_ANNOTATION: &str = "weir.dev/replacement";
+/// Annotation of a volume claim whose node no longer exists.
+pub(super) const LOST_ANNOTATION: &str = "weir.dev/lost";
+/// Annotation of a volume claim that is older than a change of the class or a smaller size.
+pub(super) const OUTDATED_ANNOTATION: &str = "weir.dev/outdated";
 /// Label with the name of an exposed listener on the Services of single brokers.
 pub(super) const LISTENER_LABEL: &str = "weir.dev/listener";
 /// Annotation of the StatefulSet with the `spec.storage` for which it was created. Its template may
@@ -72,6 +78,11 @@ impl Names {
     /// ConfigMap with the CAs that clients trust.
     pub(super) fn ca_bundle(&self) -> String {
         format!("weir-{}-ca", self.name)
+    }
+
+    /// ConfigMap with the deletions that wait for the end of a hibernation.
+    pub(crate) fn deletions(&self) -> String {
+        format!("{}-deletions", self.name)
     }
 
     /// Certificate of cert-manager for a listener, and its Secret.
@@ -173,7 +184,7 @@ impl Names {
 }
 
 /// Returns the metadata of an object that a cluster owns.
-pub(super) fn metadata(cluster: &StreamCluster, names: &Names, name: String) -> ObjectMeta {
+pub(crate) fn metadata(cluster: &StreamCluster, names: &Names, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: Some(names.namespace.clone()),

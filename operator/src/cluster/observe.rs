@@ -2,11 +2,13 @@
 
 use super::names::{ADMIN_PORT, Names};
 use super::seen::{self, ClaimSeen, EventSeen, PodSeen, Seen};
-use super::{ClusterError, build, cause, kube, queue};
+use super::{ClusterError, build, cause, kube, lost, queue};
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::context::Context;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Event, Node, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::core::v1::{
+    Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, Service,
+};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use std::sync::Arc;
@@ -50,13 +52,24 @@ pub(super) async fn observe(
         (name, format!("{host}:{ADMIN_PORT}"))
     };
     let started = started.map(|pod| with_address(pod.name_any())).collect();
+    let may_respond = !seen_pods.is_empty() || set.is_some() && !cluster.spec.is_hibernated();
     let ((snapshot, rolled_back, unreachable), reports) = tokio::join!(
-        snapshot(context, &address, set.is_some() || !seen_pods.is_empty()),
+        snapshot(context, &address, may_respond),
         context.brokers.reports(&address, started)
     );
     let spec = set.as_ref().and_then(|s| s.spec.as_ref());
     let mut claims = Vec::from_iter(claims.iter().filter_map(|c| ClaimSeen::new(c, names)));
     claims.sort_by_key(|claim| claim.ordinal);
+    for claim in &mut claims {
+        let name = names.broker(claim.ordinal);
+        let is_unscheduled = seen_pods.iter().any(|p| p.name == name && p.node.is_none());
+        if let Some(volume) = claim.volume.as_ref().filter(|_| is_unscheduled) {
+            claim.lost_node = match lost_node(context, volume).await {
+                Err(kube::Error::Api(e)) if e.code == 403 => None,
+                other => other.map_err(kube("looking for the node of a volume"))?,
+            };
+        }
+    }
     context.wait_for_clusters().await;
     let clusters = context.clusters.get().map(|cache| cache.state()).unwrap_or_default();
     let image = build::image(cluster, &context.settings);
@@ -115,6 +128,18 @@ async fn zone(context: &Context, pod: &Pod, label: &str) -> Result<Option<String
         Err(kube::Error::Api(e)) if e.code == 403 => Ok(None),
         Err(error) => Err(kube("reading a node")(error)),
     }
+}
+
+/// Returns the node to which a volume is bound, if no node has that label or that name.
+async fn lost_node(context: &Context, volume: &str) -> kube::Result<Option<String>> {
+    let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
+    let volume = volumes.get_opt(volume).await?;
+    let Some((label, node)) = volume.as_ref().and_then(lost::node_of) else { return Ok(None) };
+    let nodes: Api<Node> = Api::all(context.client.clone());
+    let labelled = ListParams::default().labels(&format!("{label}={node}"));
+    let exists = !nodes.list_metadata(&labelled).await?.items.is_empty()
+        || nodes.get_metadata_opt(&node).await?.is_some();
+    Ok((!exists).then_some(node))
 }
 
 /// Returns the last event of an object. Events only explain, so a failure is only logged.

@@ -5,10 +5,12 @@ use super::claims::{self, Claims};
 use super::kstatus::Outlook;
 use super::names::Names;
 use super::network::external_addresses;
+use super::redundancy::fully_replicated_without;
+use super::repair::{self, Repair};
 use super::seen::{PodSeen, Seen};
 use super::status::{colocated, members, moves, rebuilt, rolled_back};
 use super::storage::{self, SetStep};
-use super::{cause, upgrade};
+use super::{cause, hibernation, lost, upgrade};
 use crate::brokers::ClusterSnapshot;
 use crate::conditions::{ConditionUpdate, last_known};
 use crate::reason::{Blocked, Reason};
@@ -33,8 +35,10 @@ pub const BROKEN_AFTER_SECONDS: i64 = 30;
 /// Decisions that determine the child objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// Replicas of the StatefulSet.
+    /// Brokers that have a pod, unless the cluster is hibernated.
     pub pods: i32,
+    /// Replicas of the StatefulSet during a hibernation.
+    pub running: Option<i32>,
     /// Number of brokers that a broker with an empty disk tries to reach.
     pub peers: i32,
     /// Id of the cluster that brokers join; empty before it is formed.
@@ -131,9 +135,11 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let snapshot = seen.snapshot.as_deref();
     let cluster_id = snapshot.map_or(known_id, |s| s.metadata.cluster_id.clone());
     let had = seen.pods_wanted.unwrap_or(spec.brokers);
+    let mut repair = repair::plan(spec, names, seen);
+    let brokers = spec.brokers + i32::from(repair.has_spare);
     let mut calls = Vec::new();
     let pods = match snapshot {
-        Some(snapshot) => scale(spec.brokers, had, names, snapshot, &mut calls),
+        Some(snapshot) => scale(brokers, had, names, snapshot, &mut calls),
         // no cluster is known, but one may have been formed: pods may be added, but not removed
         None if cluster_id.is_empty() => spec.brokers.max(had),
         None => had.max(known_brokers(&before, names)),
@@ -141,15 +147,21 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     if let Some(snapshot) = snapshot {
         calls.extend(racks(seen, snapshot));
     }
-    let claims = claims::plan(spec.brokers, names, seen);
+    let mut claims = claims::plan(brokers, names, seen);
+    let lost = lost::plan(&spec.storage, names, seen, now);
+    claims.steps.extend(storage::marks(&spec.storage, seen));
+    claims.steps.extend(lost.steps);
+    claims.steps.append(&mut repair.steps);
     for ordinal in &claims.occupied {
         calls.retain(|call| *call != AdminCall::Add(names.broker(*ordinal)));
     }
+    let volumes = Storage { replace_lost_volumes: None, ..spec.storage.clone() };
     let wanted = Wanted {
         pods,
+        running: None,
         peers: pods.max(spec.brokers),
         cluster_id: cluster_id.clone(),
-        template_storage: seen.template_storage.clone().unwrap_or_else(|| spec.storage.clone()),
+        template_storage: seen.template_storage.clone().unwrap_or(volumes),
         set: storage::plan(&spec.storage, seen),
         disruption: Disruption::default(),
     };
@@ -157,12 +169,14 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let deletion = |ordinal: &i32| format!("the deletion of the claim {}", names.claim(*ordinal));
     health.joining.extend(claims.occupied.iter().map(deletion));
     let (replace, roll) = roll(seen, &health, pods, now);
+    let replace = replace.or(repair.restart.take());
+    drain_replaced(&repair, replace.is_some(), &mut calls);
     let disruption = disruption(names, seen, pods, &wanted.cluster_id, replace.is_some(), now);
     let wanted = Wanted { disruption, ..wanted };
     let rebuilt = snapshot.map(|s| rebuilt(&before.members, s)).unwrap_or_default();
     let moving = snapshot.map(|s| moves(s, names)).unwrap_or_default();
     let mut conditions = conditions(&health, spec.brokers, seen, &moving, &roll);
-    let cause = cause::first(names, seen, pods);
+    let cause = cause::first(names, seen, pods).or_else(|| cause::terminating(seen, now));
     cause.iter().for_each(|cause| explain(&mut conditions, cause));
     conditions.extend(colocated(seen, pods, &before.conditions));
     conditions.extend(rolled_back(seen, &before.conditions));
@@ -209,7 +223,40 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         rebuilt,
     };
     storage::growth(names, seen).into_iter().for_each(|growth| report_growth(&mut plan, growth));
+    let (running, refused): (Vec<_>, Vec<_>) = repair.progress.into_iter().partition(|c| c.holds);
+    running.into_iter().for_each(|update| plan.set_condition(update));
+    refused.iter().for_each(|update| plan.report_blocked(update.reason, &update.message));
+    lost.refusal.iter().for_each(|why| plan.report_blocked(Reason::RepairWaits, why));
+    if spec.is_hibernated() {
+        hibernate(&mut plan, &spec.storage, names, seen, now);
+    }
     plan
+}
+
+/// Drains the broker that is being replaced, unless another one stops now.
+fn drain_replaced(repair: &Repair, replaces_pod: bool, calls: &mut Vec<AdminCall>) {
+    let Some(v1::Broker { id, name, .. }) = repair.leaving.clone() else { return };
+    calls.retain(|call| !matches!(call, AdminCall::Keep { id: kept, .. } if *kept == id));
+    if repair.drains && !replaces_pod {
+        calls.push(AdminCall::Drain { id, name });
+    }
+}
+
+/// Leaves of a plan only the steps that need no broker, and stops the brokers. The number of `pods`
+/// stays, and with it their Services and certificates.
+fn hibernate(plan: &mut Plan, volumes: &Storage, names: &Names, seen: &Seen, now: Timestamp) {
+    let hibernation = hibernation::plan(names, seen, now);
+    plan.wanted.running = Some(hibernation.running);
+    plan.wanted.disruption = Disruption::default();
+    plan.calls.clear();
+    plan.claims = Claims { steps: storage::marks(volumes, seen), occupied: Vec::new() };
+    plan.replace = None;
+    plan.finalizes_upgrade = false;
+    plan.is_rolled_out = false;
+    hibernation.conditions.into_iter().for_each(|update| plan.set_condition(update));
+    let cause = cause::terminating(seen, now);
+    cause.iter().for_each(|cause| explain(&mut plan.conditions, cause));
+    plan.outlook = Outlook { cause, has_all_pods: seen.pods.is_empty() };
 }
 
 /// Adds to the conditions why a broker does not run. It is the reason if no broker responds.
@@ -237,10 +284,6 @@ fn known_brokers(status: &StreamClusterStatus, names: &Names) -> i32 {
     ordinals.max().map_or(0, |highest| highest + 1)
 }
 
-fn broker_named<'a>(snapshot: &'a ClusterSnapshot, name: &str) -> Option<&'a v1::Broker> {
-    snapshot.metadata.brokers.iter().find(|b| b.name == name && b.phase != "lost")
-}
-
 /// Returns the number of pods for now, and adds the calls that lead to the wanted number. A pod is
 /// removed only after its broker was removed from the metadata.
 fn scale(
@@ -252,12 +295,15 @@ fn scale(
 ) -> i32 {
     for ordinal in 0..wanted {
         let name = names.broker(ordinal);
-        match broker_named(snapshot, &name) {
+        match snapshot.broker(&name) {
             None => calls.push(AdminCall::Add(name)),
             Some(b) if b.phase == "draining" => calls.push(AdminCall::Keep { id: b.id, name }),
             Some(_) => {}
         }
     }
+    // the spare broker of a replacement stays until the successor has joined
+    let has_joined = |at| snapshot.broker(&names.broker(at)).is_some_and(|b| b.phase != "expected");
+    let have_joined = (0..wanted).all(has_joined);
     let mut keep = wanted;
     // brokers may exist beyond the StatefulSet if it was created again with fewer replicas
     let ordinals = snapshot.metadata.brokers.iter().filter_map(|b| names.ordinal(&b.name));
@@ -268,7 +314,7 @@ fn scale(
         // this includes lost brokers, whose replicas are still being replaced
         if let Some(b) = snapshot.metadata.brokers.iter().find(|b| b.name == name) {
             keep = keep.max(ordinal + 1);
-            if b.phase == "active" || b.phase == "expected" {
+            if b.phase == "active" && have_joined || b.phase == "expected" {
                 calls.push(AdminCall::Drain { id: b.id, name });
             }
         }
@@ -288,8 +334,8 @@ pub fn drain_refused(wanted: i32, names: &Names, broker: &str, why: &str) -> Str
 fn racks(seen: &Seen, snapshot: &ClusterSnapshot) -> Vec<AdminCall> {
     let set = |pod: &PodSeen| {
         let zone = pod.zone.clone().filter(|z| !z.is_empty())?;
-        let broker = broker_named(snapshot, &pod.name)
-            .filter(|b| b.rack != zone && b.phase != "expected")?;
+        let broker =
+            snapshot.broker(&pod.name).filter(|b| b.rack != zone && b.phase != "expected")?;
         Some(AdminCall::SetRack { id: broker.id, rack: zone })
     };
     seen.pods.iter().filter_map(set).collect()
@@ -325,9 +371,8 @@ impl Health {
             let brokers = snapshot.metadata.brokers.iter().filter(|b| b.phase == phase);
             brokers.map(|b| b.name.clone()).collect::<Vec<_>>()
         };
-        let active = (0..pods).filter(|o| {
-            broker_named(snapshot, &names.broker(*o)).is_some_and(|b| b.phase == "active")
-        });
+        let active = (0..pods)
+            .filter(|o| snapshot.broker(&names.broker(*o)).is_some_and(|b| b.phase == "active"));
         let leaderless = snapshot.leaderless(all());
         let under_replicated = snapshot.shown_under_replicated(all());
         let all_there =
@@ -426,12 +471,10 @@ fn disruption(
     }
     let Some(snapshot) = seen.snapshot.as_deref() else { return Disruption::default() };
     let all = || snapshot.partitions().chain(&snapshot.metadata.metadata_group);
-    let is_there =
-        |name: &str| seen.pods.iter().any(|p| p.name == name && p.ready && !p.terminating);
     let holds = |id: u64| all().any(|p| p.replicas.contains(&id));
     let ours =
         |b: &&v1::Broker| names.ordinal(&b.name).is_some() && b.phase != "expected" && holds(b.id);
-    let away = snapshot.metadata.brokers.iter().filter(ours).filter(|b| !is_there(&b.name));
+    let away = snapshot.metadata.brokers.iter().filter(ours).filter(|b| !seen.serves(&b.name));
     // a broker whose disk was lost is listed twice: with its old and with its new replicas
     let away: BTreeSet<&str> = away.map(|b| b.name.as_str()).collect();
     let allows = match Vec::from_iter(away)[..] {
@@ -447,18 +490,6 @@ fn disruption(
         _ => false,
     };
     Disruption { pods_max: i32::from(allows && !replaces), unready_may_go: false }
-}
-
-/// Returns true if the replicas of a partition outside of a broker are all in sync and a majority.
-fn fully_replicated_without(
-    snapshot: &ClusterSnapshot,
-    partition: &v1::Partition,
-    name: &str,
-) -> bool {
-    let in_sync = snapshot.in_sync(partition);
-    let others: Vec<u64> =
-        partition.replicas.iter().copied().filter(|id| snapshot.name(*id) != Some(name)).collect();
-    others.iter().all(|id| in_sync.contains(id)) && others.len() > partition.replicas.len() / 2
 }
 
 /// Returns for how many seconds a pod has not been ready; 0 if it is ready.
@@ -540,6 +571,8 @@ fn degraded(health: &Health, seen: &Seen, roll: &Roll) -> ConditionUpdate {
         (Reason::UnderReplicated, text)
     } else if matches!(roll, Roll::Stuck { .. }) {
         (Reason::RollStuck, "a broker does not become ready".to_owned())
+    } else if !health.formed {
+        (Reason::Unreachable, "no broker reports its replicas".to_owned())
     } else {
         return ConditionUpdate::new("Degraded", false, Reason::FullyReplicated, "");
     };

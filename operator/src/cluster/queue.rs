@@ -25,6 +25,7 @@ fn is_queued(cluster: &StreamCluster, operator: &str) -> bool {
         && status.rolled_out_by.as_deref() != Some(operator)
         && cluster.metadata.deletion_timestamp.is_none()
         && !cluster.spec.paused
+        && !cluster.spec.is_hibernated()
         && !is_halted
 }
 
@@ -78,6 +79,7 @@ mod tests {
         };
         for (part, field, value) in [
             ("spec", "paused", json!(true)),
+            ("spec", "hibernated", json!(true)),
             ("status", "clusterId", Value::Null),
             ("status", "conditions", halted("NoSecretsAccess")),
             ("status", "conditions", halted("IssuerKindMissing")),

@@ -1,7 +1,8 @@
 //! Observed state of a cluster, from which its next steps are planned.
 
 use super::names::{
-    CONTAINER, FILES_ANNOTATION, FILES_VOLUME, Names, REMOVED_ANNOTATION, STORAGE_ANNOTATION,
+    CONTAINER, FILES_ANNOTATION, FILES_VOLUME, LOST_ANNOTATION, Names, OUTDATED_ANNOTATION,
+    REMOVED_ANNOTATION, REPLACEMENT_ANNOTATION, STORAGE_ANNOTATION,
 };
 use super::pod_cause;
 use crate::brokers::ClusterSnapshot;
@@ -9,17 +10,22 @@ use crate::reason::Blocked;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ContainerState, Event, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use weir_crds::cluster::Storage;
+use weir_crds::cluster::{REPLACE_ANNOTATION, RESTART_ANNOTATION, Storage};
 use weir_crds::quantity;
 use weir_proto::v1::SecurityReport;
 
 /// Exit code of a broker that is older than its data or the feature level of its cluster.
 pub const TOO_OLD: i32 = 76;
+
+/// Time after its grace period within which kubelet has removed a pod.
+const REMOVED_WITHIN_SECONDS: i64 = 15;
 
 /// Observed state of a broker's pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,6 +42,8 @@ pub struct PodSeen {
     pub current: bool,
     /// The pod is being deleted.
     pub terminating: bool,
+    /// End of its grace period, if it is being deleted.
+    pub ends_at: Option<Timestamp>,
     /// Its containers have not started yet.
     pub is_pending: bool,
     /// Why it is not ready, if its status says so.
@@ -52,6 +60,10 @@ pub struct PodSeen {
     pub too_old: Option<String>,
     /// Value of the annotation that refreshes its files.
     pub files: String,
+    /// An administrator asks for a restart.
+    pub asks_restart: bool,
+    /// An administrator asks to replace the broker with this id.
+    pub asks_replacement_of: Option<String>,
 }
 
 /// Observed state of a broker's volume claim.
@@ -83,6 +95,38 @@ pub struct ClaimSeen {
     pub resizing: Option<EventSeen>,
     /// Id of the cluster from which a scale-down removes its broker.
     pub removed_from: Option<String>,
+    /// The replacement of its broker, once that has begun.
+    pub replacement: Option<Replacement>,
+    /// It is older than a change of the class or a smaller size.
+    pub predates_change: bool,
+    /// Name of its volume.
+    pub volume: Option<String>,
+    /// The node to which its volume is bound, if that no longer exists.
+    pub lost_node: Option<String>,
+    /// What the operator has recorded about that.
+    pub loss: Option<Loss>,
+}
+
+/// Record of a replacement in the annotation of a claim.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Replacement {
+    /// Id of the cluster.
+    pub cluster_id: String,
+    /// Id of the broker that leaves.
+    pub broker_id: u64,
+    /// A further broker takes its replicas meanwhile.
+    pub has_spare: bool,
+}
+
+/// Record of a lost volume in the annotation of its claim.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Loss {
+    /// Id of the broker whose data the volume has.
+    pub broker_id: u64,
+    /// Time at which the operator has first missed the node.
+    pub since: Time,
 }
 
 /// What Kubernetes has last said about an object.
@@ -129,7 +173,24 @@ pub struct Seen {
     pub rolled_back: Vec<String>,
 }
 
+impl Seen {
+    /// Returns the pod of a broker.
+    pub fn pod(&self, name: &str) -> Option<&PodSeen> {
+        self.pods.iter().find(|pod| pod.name == name)
+    }
+
+    /// Returns true if the pod of a broker is ready, and is not being deleted.
+    pub fn serves(&self, name: &str) -> bool {
+        self.pod(name).is_some_and(|pod| pod.ready && !pod.terminating)
+    }
+}
+
 impl PodSeen {
+    /// Returns true if the pod is being deleted, and should have ended by now.
+    pub fn is_overdue(&self, now: Timestamp) -> bool {
+        self.ends_at.is_some_and(|end| now.as_second() - end.as_second() > REMOVED_WITHIN_SECONDS)
+    }
+
     /// Reads the state of a pod. `revision` is the newest one of the StatefulSet, and `zone` the
     /// failure domain of the pod's node.
     pub fn new(pod: &Pod, revision: Option<&str>, zone: Option<String>) -> Self {
@@ -147,6 +208,7 @@ impl PodSeen {
             current: revision.is_none()
                 || pod.labels().get("controller-revision-hash").map(String::as_str) == revision,
             terminating: pod.metadata.deletion_timestamp.is_some(),
+            ends_at: pod.metadata.deletion_timestamp.as_ref().map(|time| time.0),
             is_pending: pod.status.as_ref().is_some_and(|s| s.phase.as_deref() == Some("Pending")),
             fault: pod_cause::of_pod(pod, unready_since).filter(|_| !ready),
             node: pod.spec.as_ref().and_then(|s| s.node_name.clone()),
@@ -155,6 +217,8 @@ impl PodSeen {
             ready_since: changed.filter(|_| ready).map(|t| t.0),
             unready_since,
             too_old: too_old(pod).filter(|_| !ready),
+            asks_restart: pod.annotations().contains_key(RESTART_ANNOTATION),
+            asks_replacement_of: pod.annotations().get(REPLACE_ANNOTATION).cloned(),
         }
     }
 }
@@ -168,7 +232,9 @@ impl ClaimSeen {
             |all: Option<BTreeMap<String, Quantity>>| quantity::bytes(&all?.get("storage")?.0).ok();
         let is_pending = status.phase.as_deref() == Some("Pending")
             && !claim.annotations().contains_key("pv.kubernetes.io/bind-completed");
-        let has_source = spec.volume_name.is_some_and(|name| !name.is_empty())
+        let volume = spec.volume_name.filter(|name| !name.is_empty());
+        let annotation = |name: &str| claim.annotations().get(name);
+        let has_source = volume.is_some()
             || spec.selector.is_some()
             || spec.data_source.is_some()
             || spec.data_source_ref.is_some();
@@ -190,7 +256,13 @@ impl ClaimSeen {
             requested_bytes: bytes(spec.resources.and_then(|r| r.requests)),
             capacity_bytes: bytes(status.capacity),
             resizing: resizing.max_by_key(|condition| condition.is_warning),
-            removed_from: claim.annotations().get(REMOVED_ANNOTATION).cloned(),
+            removed_from: annotation(REMOVED_ANNOTATION).cloned(),
+            replacement: annotation(REPLACEMENT_ANNOTATION)
+                .and_then(|text| serde_json::from_str(text).ok()),
+            predates_change: annotation(OUTDATED_ANNOTATION).is_some(),
+            volume,
+            lost_node: None,
+            loss: annotation(LOST_ANNOTATION).and_then(|text| serde_json::from_str(text).ok()),
         })
     }
 
@@ -248,7 +320,11 @@ pub fn storage(set: &StatefulSet) -> Storage {
         let claims = set.spec.as_ref().and_then(|s| s.volume_claim_templates.as_ref());
         let claim = claims.and_then(|all| all.first()?.spec.clone()).unwrap_or_default();
         let size = claim.resources.and_then(|r| r.requests?.remove("storage"));
-        Storage { size: size.unwrap_or_default().0, class_name: claim.storage_class_name }
+        Storage {
+            size: size.unwrap_or_default().0,
+            class_name: claim.storage_class_name,
+            replace_lost_volumes: None,
+        }
     })
 }
 

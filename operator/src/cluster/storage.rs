@@ -4,8 +4,13 @@
 //! The template of a StatefulSet's claims cannot change. So the StatefulSet is deleted without its
 //! pods and claims, and a new one adopts them. In between, claims that never had a volume and that
 //! ask for another class or size are deleted, and the new StatefulSet creates them again.
+//!
+//! Before another class or a smaller size reaches the template, the claims are annotated. Only such
+//! claims are replaced with their brokers. One that was enlarged by hand, changed by a webhook or
+//! kept from an earlier cluster may differ from the spec, and stays.
 
-use super::names::Names;
+use super::claims::Step;
+use super::names::{Names, OUTDATED_ANNOTATION};
 use super::seen::{ClaimSeen, Seen};
 use super::status::human_bytes;
 use crate::reason::{Blocked, Reason};
@@ -51,6 +56,33 @@ pub(super) fn plan(wanted: &Storage, seen: &Seen) -> SetStep {
     }
 }
 
+/// Returns true if a volume of this class and size cannot become the `wanted` one by growing.
+/// Without a class in the spec, any class will do.
+fn differs(wanted: &Storage, class: &Option<String>, bytes: Option<u64>) -> bool {
+    let has_other_class = wanted.class_name.is_some() && *class != wanted.class_name;
+    has_other_class || quantity::bytes(&wanted.size).is_ok_and(|wanted| bytes > Some(wanted))
+}
+
+/// Returns true if a claim has to be replaced because `spec.storage` has changed.
+pub(super) fn is_outdated(wanted: &Storage, seen: &Seen, claim: &ClaimSeen) -> bool {
+    let changes = |template: &Storage| {
+        differs(wanted, &template.class_name, quantity::bytes(&template.size).ok())
+    };
+    let predates = claim.predates_change || seen.template_storage.as_ref().is_some_and(changes);
+    predates && !claim.is_blank && differs(wanted, &claim.class, claim.requested_bytes)
+}
+
+/// Returns the steps that annotate the outdated claims, and no others.
+pub(super) fn marks(wanted: &Storage, seen: &Seen) -> Vec<Step> {
+    let step = |claim: &ClaimSeen| {
+        let is_outdated = is_outdated(wanted, seen, claim);
+        let value = is_outdated.then(|| "true".to_owned());
+        (is_outdated != claim.predates_change)
+            .then(|| Step::annotate(claim, OUTDATED_ANNOTATION, value))
+    };
+    seen.claims.iter().filter(|claim| !claim.terminating).filter_map(step).collect()
+}
+
 /// Describes the first volume that is smaller than its claim. The reason is `VolumeCannotGrow` if
 /// its driver has failed.
 pub(super) fn growth(names: &Names, seen: &Seen) -> Option<Blocked> {
@@ -73,7 +105,11 @@ mod tests {
     use serde_json::{Value, json};
 
     fn storage(size: &str, class: Option<&str>) -> Storage {
-        Storage { size: size.to_owned(), class_name: class.map(str::to_owned) }
+        Storage {
+            size: size.to_owned(),
+            class_name: class.map(str::to_owned),
+            ..Default::default()
+        }
     }
 
     fn claim(change: impl FnOnce(&mut Value)) -> ClaimSeen {

@@ -2,7 +2,7 @@
 //! StatefulSet that has their template.
 
 use super::claims::Step;
-use super::names::{Names, REMOVED_ANNOTATION};
+use super::names::Names;
 use super::seen::{ClaimSeen, PodSeen, Seen};
 use super::storage::SetStep;
 use super::{ClusterError, kube};
@@ -34,6 +34,7 @@ pub(super) async fn grow(
     for claim in seen {
         if claim.terminating
             || !claim.is_bound
+            || claim.predates_change
             || claim.requested_bytes.is_none_or(|has| has >= wanted)
         {
             continue;
@@ -61,20 +62,16 @@ fn is_refusal(code: u16) -> bool {
     (400..500).contains(&code) && code != 409 && code != 429
 }
 
-/// Carries out the steps that mark and unmark claims. Fails if a claim has changed.
+/// Carries out the steps that annotate claims. Fails if a claim has changed.
 pub(super) async fn mark(
     context: &Context,
     names: &Names,
     steps: &[Step],
 ) -> Result<(), ClusterError> {
     for step in steps {
-        let (claim, value) = match step {
-            Step::Mark { claim, cluster_id } => (claim, Some(cluster_id)),
-            Step::Unmark(claim) => (claim, None),
-            Step::Delete(_) | Step::Release(_) => continue,
-        };
+        let Step::Annotate { claim, key, value } = step else { continue };
         let patch = Patch::Merge(json!({"metadata": {"resourceVersion": claim.resource_version,
-            "annotations": {REMOVED_ANNOTATION: value}}}));
+            "annotations": {*key: value}}}));
         let name = names.claim(claim.ordinal);
         match api(context, names).patch(&name, &PatchParams::default(), &patch).await {
             Ok(_) => {}
@@ -101,7 +98,11 @@ pub(super) async fn delete(
                 delete_claim(context, cluster, names, claim, Reason::VolumeDeleted, why).await?;
             }
             Step::Release(pod) => replace(context, cluster, pod).await?,
-            Step::Mark { .. } | Step::Unmark(_) => {}
+            Step::Discard(claim) => {
+                let why = "the node of its volume no longer exists";
+                delete_claim(context, cluster, names, claim, Reason::VolumeDeleted, why).await?;
+            }
+            Step::Annotate { .. } => {}
         }
     }
     Ok(())

@@ -23,6 +23,8 @@ pub(crate) struct State {
     pub(crate) deleted: Vec<v1::DeleteRequest>,
     /// reason with which drains are refused, if set
     pub(crate) refuses_drains: Option<&'static str>,
+    /// topics are released, but not deleted
+    pub(crate) refuses_deletions: bool,
     /// log levels are refused
     pub(crate) refuses_levels: bool,
     /// number of unacknowledged messages, and bytes of log, in each partition
@@ -277,6 +279,9 @@ impl v1::admin_server::Admin for Scripted {
 
     async fn delete_topic(&self, request: Request<v1::DeleteRequest>) -> Applied {
         let asked = request.into_inner();
+        if self.state().refuses_deletions && !asked.release {
+            return Err(Status::unavailable("not now"));
+        }
         let found = self.state().topics.contains_key(&asked.name);
         self.changed(found, |state| {
             match state.topics.get_mut(&asked.name) {

@@ -7,6 +7,7 @@ mod forward;
 mod objects;
 mod pod;
 mod redact;
+mod repair;
 mod status;
 mod trouble;
 
@@ -92,6 +93,12 @@ The exit code is 1 if the cluster needs attention.")]
         #[arg(last = true, required_unless_present = "listener")]
         arguments: Vec<String>,
     },
+    /// Moves all replicas off a broker, deletes its pod and its volume, and lets it join anew.
+    #[command(after_help = "Example: kubectl weir replace default-broker-1")]
+    Replace(repair::Target),
+    /// Restarts a broker with its volume, once the cluster can do without it.
+    #[command(after_help = "Example: kubectl weir restart default-broker-1 --yes")]
+    Restart(repair::Target),
 }
 
 #[derive(Subcommand)]
@@ -125,6 +132,8 @@ pub(crate) async fn run<C: Parser>(
             let permission = permission.within(&namespace);
             access::request(principal.to_string(), permission, flags.cluster, Output::Text)
         }
+        PluginCommand::Replace(target) => repair::replace(&account.flags, target).await,
+        PluginCommand::Restart(target) => repair::restart(&account.flags, target).await,
         PluginCommand::Run { arguments } => pod::run(&account, arguments).await,
         PluginCommand::Console { listen, allow_changes } => {
             let mut arguments = vec!["console".to_owned()];

@@ -25,11 +25,13 @@ groups:
         # brokers know it. Once no broker has reported it for ten minutes, the targets are counted.
         # Only the chart's PodMonitor adds the label weir_cluster. With other scrapers, the pod's name tells the cluster.
         expr: >-
-          (min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+          ((min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
           or count by (namespace, weir_cluster) (up{weir_cluster!=""}))
           - (sum by (namespace, weir_cluster) (up{weir_cluster!=""})
           or count by (namespace, weir_cluster) (label_replace(weir_cluster_brokers, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
-          or 0 * min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))) > 0
+          or 0 * min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+")))
+          unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1,
+          "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0
         for: 2m
         labels:
           severity: warning

@@ -607,3 +607,12 @@ tests:
               summary: "Weir consumer group is behind"
               description: "shop/billing has members and is 30m 0s behind in shop/orders; retention may remove records before it reads them."
               runbook_url: docs/runbook.md#weirconsumergroupbehind
+  # two clusters lose their pods, and one of them is hibernated
+  - interval: 1m
+    input_series:
+      - {series: 'weir_cluster_brokers{namespace="shop", pod="default-broker-0", weir_cluster="default"}', values: '2x9 stale'}
+      - {series: 'weir_cluster_brokers{namespace="bank", pod="default-broker-0", weir_cluster="default"}', values: '2x9 stale'}
+      - {series: 'weir_operator_cluster_hibernated{namespace="weir", cluster_namespace="shop", cluster="default"}', values: '0x30'}
+      - {series: 'weir_operator_cluster_hibernated{namespace="weir", cluster_namespace="bank", cluster="default"}', values: '0x9 1x20'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: WeirBrokerDown, exp_alerts: *all_down}

@@ -10,10 +10,14 @@ cluster:
   # Changing a number to null resets the cluster to three brokers. To keep more, set spec.paused of the StreamCluster until you have scaled it again.
   brokers: null
   storage:
-    # Size of each broker's volume.
+    # Size of each broker's volume. A smaller one replaces the brokers one at a time.
     size: 10Gi
-    # Storage class of the volumes. Empty: the default class.
+    # Storage class of the volumes. Empty: the default class. Another one replaces the brokers one at a time.
     className: ""
+    # Rebuild a broker whose volume is on a node that no longer exists, such as {after: 30m}. Empty: never.
+    replaceLostVolumes: {}
+  # Stop all brokers, and keep their volumes and Services.
+  hibernated: false
   # Namespaces whose Topics may use the cluster, besides its own; "*" for all.
   allowedNamespaces: ["*"]
   # Further APIs on the gRPC port 7420: pubsub (Google Pub/Sub) and rocketmq (RocketMQ 5). Cannot be combined with security.listeners.
@@ -84,6 +88,8 @@ security:
 secretNamespaces: []
 # Existing namespaces, besides the release's and secretNamespaces, whose resources the operator serves. It then has Roles in these instead of rights in all. Empty: all.
 watchNamespaces: []
+# Refuse to delete a StreamCluster, or a Topic with deletionPolicy Delete, unless it has the annotation weir.dev/allow-deletion=true.
+deletionProtection: false
 
 global:
   # Registry of all images, also set by a parent chart; it takes precedence over image.registry.

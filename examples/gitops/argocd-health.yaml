@@ -5,6 +5,9 @@ data:
     if obj.spec.paused then
       return {status = "Suspended", message = "spec.paused is true"}
     end
+    if obj.spec.hibernated then
+      return {status = "Suspended", message = "spec.hibernated is true"}
+    end
     if obj.status == nil or obj.status.observedGeneration ~= obj.metadata.generation then
       return {status = "Progressing", message = "waiting for the operator"}
     end

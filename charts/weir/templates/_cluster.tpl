@@ -15,6 +15,12 @@ storage:
   {{- with .Values.cluster.storage.className }}
   className: {{ . | quote }}
   {{- end }}
+  {{- with .Values.cluster.storage.replaceLostVolumes }}
+  replaceLostVolumes: {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- if .Values.cluster.hibernated }}
+hibernated: true
+{{- end }}
 allowedNamespaces: {{- toYaml .Values.cluster.allowedNamespaces | nindent 2 }}
 {{- with include "weir.listeners" . }}
 listeners: {{- . | nindent 2 }}

@@ -73,9 +73,12 @@ metadata:
   {{- include "weir.metadata" (dict "root" $) | nindent 2 }}
 rules:
   {{- if not $watched }}{{ include "weir.watchRules" . }}{{ end }}
-  # the zones of brokers
+  # the zones of brokers, and whether the node of a volume still exists
   - apiGroups: [""]
     resources: [nodes]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [persistentvolumes]
     verbs: [get]
   - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
     verbs: [get]

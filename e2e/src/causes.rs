@@ -78,8 +78,6 @@ pub async fn are_named_and_repaired(k: &Kubernetes) -> anyhow::Result<()> {
     shows(k, "Serving", "1 of 1 brokers are ready").await?;
     plugin::names(k, NAME, "is healthy", "").await?;
     assert_eq!(k.api::<Pod>().get(POD).await?.labels()["team"], "shop");
-    let refused = change(k, json!({"storage": {"className": "absent"}})).await;
-    assert!(refused.is_err_and(|error| error.to_string().contains("className cannot change")));
     growth_keeps_pod_and_claim(k).await?;
     quotas.delete(NAME, &DeleteParams::default()).await?;
     k.api::<StreamCluster>().delete(NAME, &DeleteParams::default()).await?;

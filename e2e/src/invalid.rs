@@ -34,8 +34,8 @@ pub const VALID: &str = "apiVersion: weir.dev/v1alpha1\nkind: Topic\nmetadata: {
 const EXPOSED: &str = "listeners: [{name: thirteen-long, exposure: {hosts: ['b{ordinal}.test']}}]";
 const ELSEWHERE: &str = "partitions: 6, replicas: 3, clusterRef: {name: other}";
 
-/// Checks the longest names, and that the storage of `default` may change until its status has a
-/// volume, which it has afterwards. No operator may run.
+/// Checks the longest names, and that the storage of `default` may change although it has volumes.
+/// No operator may run.
 pub async fn names_and_storage(client: &Client, namespace: &str) -> anyhow::Result<()> {
     let apply =
         async |name: &str, spec: &str| crate::apply(client, namespace, &cluster(name, spec)).await;
@@ -46,16 +46,10 @@ pub async fn names_and_storage(client: &Client, namespace: &str) -> anyhow::Resu
     let status = clusters.get("default").await?.status;
     assert_eq!(status.and_then(|s| s.observed_generation), Some(-1), "Helm waits for a status");
     apply("default", "brokers: 3, storage: {className: a}").await?;
-    for (id, bound, may_change) in [(None, 0, true), (Some("c1"), 0, false), (None, 1, false)] {
-        // the operator applies an absent id as null
-        let status = Patch::Apply(json!({"apiVersion": "weir.dev/v1alpha1",
-            "kind": "StreamCluster", "status": {"clusterId": id, "boundVolumes": bound}}));
-        clusters.patch_status("default", &PatchParams::apply("weir-operator"), &status).await?;
-        for storage in ["size: 5Gi", "className: b"] {
-            let changed = apply("default", &format!("brokers: 3, storage: {{{storage}}}")).await;
-            assert_eq!(changed.is_ok(), may_change, "{storage}, {id:?}, {bound}: {changed:?}");
-            apply("default", "brokers: 3").await?;
-        }
+    let status = Patch::Merge(json!({"status": {"clusterId": "c1", "boundVolumes": 3}}));
+    clusters.patch_status("default", &PatchParams::default(), &status).await?;
+    for storage in ["size: 5Gi", "className: b", ""] {
+        apply("default", &format!("brokers: 3, storage: {{{storage}}}")).await?;
     }
     Ok(())
 }
@@ -83,12 +77,13 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (topic("bad", "partitons: 3"), "partitons"),
         (topic("load", "partitions: 3, replicas: 3"), "partitions can grow, never shrink"),
         (topic("load", ELSEWHERE), "clusterRef cannot change"),
-        (cluster("default", "storage: {size: 1Mi}"), "storage can grow, never shrink"),
+        (cluster("default", "storage: {size: 1Mi}"), "storage must be at least 1Gi"),
         (
             cluster("default", "topicDefaults: {replicas: 5}"),
             "topicDefaults.replicas cannot be more than brokers",
         ),
-        (cluster("default", "storage: {className: other}"), "className cannot change"),
+        (cluster("other", "storage: {size: 10GB}"), "use a size such as 512Mi or 10Gi"),
+        (topic("bad", "retention: {bytes: 10GB}"), "use a size such as 512Mi or 10Gi"),
         (cluster("1st", ""), "begin with a letter"),
         (cluster("orders.eu", ""), "letters, digits and hyphens"),
         (cluster(&"b".repeat(46), ""), "at most 45"),

@@ -121,7 +121,7 @@ impl Kubernetes {
         let this = Self { client, home, lower_level_image, helm, image, values, credentials };
         this.mount_token();
         if let Some(home) = &this.home {
-            volumes::make_class(&this.client).await?;
+            volumes::make_class(&this.client, "folder", true).await?;
             tokio::spawn(volumes::look_after(this.client.clone(), home.clone()));
         }
         Ok(this)

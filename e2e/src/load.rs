@@ -33,6 +33,17 @@ impl Load {
     /// Stops publishing, prints the result and returns the number of acknowledged records. Fails if
     /// a guarantee was violated or a publish failed.
     pub async fn verify(self, k: &Kubernetes, what: &str) -> anyhow::Result<u64> {
+        let (acknowledged, failed) = self.verify_after_outage(k, what).await?;
+        ensure!(failed == 0, "{what}: {failed} publishes have failed");
+        Ok(acknowledged)
+    }
+
+    /// As [`Self::verify`], but publishes may have failed. Also returns their number.
+    pub async fn verify_after_outage(
+        self,
+        k: &Kubernetes,
+        what: &str,
+    ) -> anyhow::Result<(u64, u64)> {
         let log = k.stop(&self.job).await.with_context(|| what.to_owned())?;
         let line = log.lines().rev().find(|l| l.contains("\"acknowledged\""));
         let found: Value =
@@ -47,8 +58,8 @@ impl Load {
             found["out_of_order"],
             found["longest_pause_ms"]
         );
-        ensure!(found["failed"] == 0 && acknowledged > 0, "{what}: {log}");
-        Ok(acknowledged)
+        ensure!(acknowledged > 0, "{what}: {log}");
+        Ok((acknowledged, found["failed"].as_u64().context("a number of failures")?))
     }
 }
 

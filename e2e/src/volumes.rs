@@ -11,17 +11,17 @@ use std::time::Duration;
 
 const PROVISIONER: &str = "e2e.weir.dev/folder";
 
-/// Creates the default storage class.
-pub async fn make_class(client: &Client) -> Result<(), kube::Error> {
+/// Creates a storage class.
+pub async fn make_class(client: &Client, name: &str, is_default: bool) -> Result<(), kube::Error> {
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
-        "metadata": {"name": "folder",
-            "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+        "metadata": {"name": name,
+            "annotations": {"storageclass.kubernetes.io/is-default-class": is_default.to_string()}},
         "provisioner": PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer",
         "allowVolumeExpansion": true,
     });
     let api: Api<StorageClass> = Api::all(client.clone());
-    api.patch("folder", &PatchParams::apply("weir-e2e").force(), &Patch::Apply(class)).await?;
+    api.patch(name, &PatchParams::apply("weir-e2e").force(), &Patch::Apply(class)).await?;
     Ok(())
 }
 

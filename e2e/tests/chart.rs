@@ -59,6 +59,25 @@ fn the_number_of_brokers_is_left_to_others_unless_it_is_set() {
 
 #[test]
 #[ignore = "needs Helm: make e2e"]
+fn hibernation_lost_volumes_and_deletion_protection_are_rendered_only_if_they_are_set() {
+    for text in rendered("cluster.hibernated=false", &[]) {
+        assert!(cluster(&text)["hibernated"].is_null(), "an earlier operator would refuse it");
+        assert_eq!(cluster(&text)["storage"], json!({"size": "10Gi"}));
+        assert!(documents(&text, "ValidatingAdmissionPolicy").is_empty());
+    }
+    let all = "cluster.hibernated=true,cluster.storage.replaceLostVolumes.after=30m,\
+        deletionProtection=true,watchNamespaces={shop}";
+    for text in rendered(all, &[]) {
+        assert_eq!(cluster(&text)["hibernated"], true);
+        assert_eq!(cluster(&text)["storage"]["replaceLostVolumes"]["after"], "30m");
+        let binding = documents(&text, "ValidatingAdmissionPolicyBinding").remove(0);
+        let selector = &binding["spec"]["matchResources"]["namespaceSelector"];
+        assert_eq!(selector["matchExpressions"][0]["values"], json!(["weir", "shop"]));
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
 fn secrets_of_a_private_registry_are_in_every_pod() {
     for text in with(&json!({"pullSecrets": [{"name": "registry"}]})) {
         let specs = pods(&text).into_iter().map(|pod| pod["spec"].clone());
@@ -323,7 +342,8 @@ fn the_chart_renders_as_recorded_and_lint_is_content() {
 fn a_wrong_value_is_refused_with_its_path() {
     for (bad, path) in [
         ("cluster.brokers=0", "cluster.brokers"),
-        ("cluster.storage.size=lots", "cluster.storage.size"),
+        ("cluster.storage.size=10GB", "such as `10Gi`"),
+        ("cluster.storage.replaceLostVolumes.after=soon", "replaceLostVolumes.after: "),
         ("cluster.storage.size=100Mi", "cluster.storage.size: 100Mi is too small"),
         ("cluster.spec.storage.size=1G", "cluster.spec.storage.size: 1G is too small"),
         ("monitoring.podMonitor.enabled=true,monitoring.podMonitor.interval=often", ".interval:"),

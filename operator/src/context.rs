@@ -64,7 +64,9 @@ impl Context {
     /// Waits until the cache holds all StreamClusters. Before that, an absent one may still exist.
     pub async fn wait_for_clusters(&self) {
         if let Some(store) = self.clusters.get() {
-            let _ = store.wait_until_ready().await;
+            // A store wakes only the last of several tasks that wait for it.
+            let pause = std::time::Duration::from_millis(100);
+            while tokio::time::timeout(pause, store.wait_until_ready()).await.is_err() {}
         }
     }
 

@@ -26,6 +26,8 @@ pub use weir_records::now_ms;
 pub mod levels {
     /// Brokers store policies, users, issuers and revocations.
     pub const SECURITY: u32 = 3;
+    /// Brokers restore backups.
+    pub const RESTORE: u32 = 7;
     /// Brokers serve further protocols, and know the settings that came with them.
     pub const REACH: u32 = 4;
     /// Brokers serve Kafka's protocol and coordinate consumer groups.

@@ -5,7 +5,7 @@ use tonic_prost_build::{Builder, configure};
 
 #[test]
 fn the_generated_code_is_current() {
-    let files = ["weir/v1/weir.proto", "weir/v1/security.proto"];
+    let files = ["weir/v1/weir.proto", "weir/v1/security.proto", "weir/v1/backup.proto"];
     check(
         ".".as_ref(),
         &files,

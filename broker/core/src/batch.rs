@@ -127,17 +127,33 @@ fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     out
 }
 
+#[inline(always)] // called for each batch
+fn check_checksum(batch: &[u8]) -> Result<(), BatchError> {
+    let declared = u32::from_be_bytes(array(batch, 17));
+    let found = crc32c::crc32c(&batch[21..]);
+    if declared == found { Ok(()) } else { Err(BatchError::Checksum { declared, found }) }
+}
+
+fn with_checksum(mut batch: Vec<u8>) -> Bytes {
+    let crc = crc32c::crc32c(&batch[21..]);
+    batch[17..21].copy_from_slice(&crc.to_be_bytes());
+    batch.into()
+}
+
 impl BatchHeader {
     /// Reads and checks a batch as it came from a publisher: lengths, magic, checksum, counts,
     /// codec, producer fields.
     pub fn validate(bytes: &[u8]) -> Result<Self, BatchError> {
         let header = Self::read(bytes, Writer::Publisher)?;
         header.check_count(bytes.len() - HEADER_BYTES)?;
-        let declared = u32::from_be_bytes(array(bytes, 17));
-        let found = crc32c::crc32c(&bytes[21..]);
-        if declared != found {
-            return Err(BatchError::Checksum { declared, found });
-        }
+        check_checksum(bytes)?;
+        Ok(header)
+    }
+
+    /// As [`Self::check_stored`], for a batch of another log, whose checksum is verified.
+    pub fn validate_stored(bytes: &[u8]) -> Result<Self, BatchError> {
+        let header = Self::check_stored(bytes)?;
+        check_checksum(bytes)?;
         Ok(header)
     }
 
@@ -224,9 +240,24 @@ pub fn with_append_time(batch: &[u8], time_ms: u64) -> Bytes {
     let mut out = batch.to_vec();
     out[22] |= APPEND_TIME as u8;
     out[35..43].copy_from_slice(&time_ms.to_be_bytes());
-    let crc = crc32c::crc32c(&out[21..]);
-    out[17..21].copy_from_slice(&crc.to_be_bytes());
-    out.into()
+    with_checksum(out)
+}
+
+/// Returns a copy of a valid batch that names no producer.
+pub fn without_producer(batch: &[u8]) -> Bytes {
+    let mut out = batch.to_vec();
+    out[43..57].fill(0xff);
+    with_checksum(out)
+}
+
+/// Returns a batch of 1 to [`RECORDS_MAX`] offsets whose records compaction has removed.
+pub fn emptied(count: u32) -> Bytes {
+    let mut out = vec![0; HEADER_BYTES];
+    out[8..12].copy_from_slice(&(HEADER_BYTES as i32 - 12).to_be_bytes());
+    out[16] = 2;
+    out[23..27].copy_from_slice(&(count - 1).to_be_bytes());
+    out[27..57].fill(0xff); // no timestamps and no producer
+    with_checksum(out)
 }
 
 /// Writes the base offset and leader epoch into a batch's first bytes, for a reader that wants

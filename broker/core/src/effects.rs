@@ -190,6 +190,18 @@ pub enum Refusal {
          seek or delete it first"
     )]
     Unacknowledged { offset: u64 },
+    /// A restore is about to replace the partition.
+    #[error(
+        "a backup is being restored into the topic; retry when that has ended, \
+         or end a restore that was interrupted with `weir restore --abort`"
+    )]
+    Sealed,
+    /// A restore would replace records.
+    #[error("the partition has records")]
+    HasRecords,
+    /// A restored batch does not continue the log.
+    #[error("the restored batch begins at offset {offset}, and the log ends at {end}")]
+    Misplaced { offset: u64, end: u64 },
     /// No such group here.
     #[error("this broker holds no replica of the partition")]
     UnknownGroup,

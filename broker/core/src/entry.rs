@@ -11,7 +11,8 @@
 //! | 13..21 | append time, ms since the epoch by the leader's clock |
 
 use crate::features::{
-    FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, UnknownRecord,
+    FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_RESTORE,
+    UnknownRecord,
 };
 use bytes::Bytes;
 use prost::Message as _;
@@ -40,7 +41,8 @@ pub struct EntryContext {
     pub kind: EntryKind,
     /// Offset of the first record (for control entries: the next offset at that point).
     pub base_offset: u64,
-    /// Offsets of the payload: its records before any compaction, or 0 for control entries.
+    /// Offsets of the payload: its records before any compaction, or those that a control entry
+    /// skips.
     pub count: u32,
     /// When the leader appended it, ms since the epoch.
     pub append_time_ms: u64,
@@ -281,6 +283,12 @@ pub struct Control {
     /// Forgets the clients' producers whose last batch begins before this offset; feature level 6.
     #[prost(uint64, tag = "35")]
     pub forget_producers_before: u64,
+    /// Moves the end of the log by this many offsets, and its start there; feature level 7.
+    #[prost(uint32, tag = "60")]
+    pub skip: u32,
+    /// Id of the restore for which publishes are refused, or 0 to accept them; feature level 7.
+    #[prost(uint64, optional, tag = "61")]
+    pub seal: Option<u64>,
     /// Feature level of the record; omitted for the first one.
     #[prost(uint32, tag = "15")]
     pub level: u32,
@@ -295,6 +303,8 @@ impl Control {
             cut: None | Some(Cut { index: _, offset: _ }),
             compaction,
             forget_producers_before,
+            skip,
+            seal,
             level,
         } = self;
         let compaction =
@@ -302,7 +312,8 @@ impl Control {
         let forgetting = (*forget_producers_before > 0).then_some(LEVEL_ADMINISTRATION);
         let levels =
             cursors.iter().map(CursorUpdate::required_level).chain(compaction).chain(forgetting);
-        levels.fold(FeatureLevel::new(*level), Ord::max)
+        let restore = (*skip > 0 || seal.is_some()).then_some(LEVEL_RESTORE);
+        levels.chain(restore).fold(FeatureLevel::new(*level), Ord::max)
     }
 
     /// Decodes a record that brokers of `supported` levels can apply.

@@ -40,11 +40,14 @@ pub const LEVEL_ASSIGNORS: FeatureLevel = FeatureLevel(6);
 /// record which replicas are joining.
 pub const LEVEL_ADMINISTRATION: FeatureLevel = FeatureLevel(6);
 
+/// Backups are restored through staged topics, and partitions can be sealed for that.
+pub const LEVEL_RESTORE: FeatureLevel = FeatureLevel(7);
+
 /// Subscriptions adopt consumer groups.
 pub const LEVEL_ADOPTION: FeatureLevel = FeatureLevel(6);
 
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = FeatureLevel(6);
+pub const LEVEL_MAX: FeatureLevel = FeatureLevel(7);
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

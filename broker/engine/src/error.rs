@@ -125,6 +125,8 @@ kinds! {
     UnderWay = "UNDER_WAY",
     /// Messages could not be read.
     NotRead = "NOT_READ",
+    /// A backup is being restored into the topic.
+    Restoring = "RESTORING",
     /// The subscription is restarting.
     Busy = "BUSY",
     /// The subscription was restarted; its streams must be opened again.
@@ -415,7 +417,9 @@ impl From<Refusal> for Error {
             Refusal::LeadershipLost => ErrorKind::LeadershipLost,
             Refusal::Overloaded => ErrorKind::Overloaded,
             Refusal::BacklogFull => ErrorKind::BacklogFull,
-            Refusal::Unacknowledged { .. } => ErrorKind::Conflict,
+            Refusal::Unacknowledged { .. } | Refusal::HasRecords => ErrorKind::Conflict,
+            Refusal::Sealed => ErrorKind::Restoring,
+            Refusal::Misplaced { .. } => ErrorKind::UnderWay,
             Refusal::DiskFull => ErrorKind::DiskFull,
             Refusal::Sequence(SequenceError::OutOfOrder { .. }) => ErrorKind::OutOfOrder,
             Refusal::Sequence(SequenceError::Fenced { .. }) => ErrorKind::Fenced,

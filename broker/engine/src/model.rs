@@ -5,7 +5,7 @@ pub use weir_core::batch::{BatchError, BatchHeader};
 pub use weir_core::delivery::{Lease, Outstanding, Stall};
 pub use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId};
 pub use weir_core::machine::metadata::command::{
-    ApplySubscription, ApplyTopic, Delete, TakeSnapshot,
+    ApplySubscription, ApplyTopic, Delete, RestoreCommit, TakeSnapshot,
 };
 pub use weir_core::machine::metadata::security::{Issuer, Policy, Revoked, Security, User};
 pub use weir_core::machine::metadata::state::{

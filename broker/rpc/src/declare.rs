@@ -7,7 +7,9 @@ pub use crate::bounds::owner_uid;
 use crate::bounds::{self, at_most};
 use crate::names::full_name;
 use weir_core::delivery::Mode;
-use weir_core::machine::metadata::command::{ApplyTopic, Command, CommandKind};
+use weir_core::machine::metadata::command::{
+    ApplySubscription, ApplyTopic, Command, CommandKind, RestoreStep,
+};
 use weir_core::machine::metadata::coordinators::COORDINATORS_COUNT;
 use weir_core::machine::metadata::names::COORDINATORS;
 use weir_core::machine::metadata::security::ClusterKey;
@@ -249,15 +251,18 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
     match &command.kind {
         Some(CommandKind::ApplyTopic(change)) => check_forwarded_topic(change),
         Some(CommandKind::ApplySubscription(change)) => {
-            full_name(&change.name)?;
-            owner_uid(change.owner_uid.clone())?;
-            filters.get(&change.spec.filter).await?;
-            Selector::parse(&change.spec.selector)?;
-            let mut declared = subscription(Some(subscription_declared(&change.spec)))?;
-            declared.annotation = annotation(change.spec.annotation.clone())?;
-            declared.outlives_topic = change.spec.outlives_topic;
-            spec_of(&change.name, declared == change.spec)
+            check_forwarded_subscription(change, filters).await
         }
+        Some(CommandKind::Restore(change)) => match &change.step {
+            Some(RestoreStep::Stage(stage)) => check_forwarded_topic(&stage.topic),
+            Some(RestoreStep::Commit(commit)) => {
+                for change in &commit.subscriptions {
+                    check_forwarded_subscription(change, filters).await?;
+                }
+                Ok(())
+            }
+            Some(RestoreStep::Begin(()) | RestoreStep::Abort(())) | None => Ok(()),
+        },
         Some(CommandKind::CreateCoordinators(change)) => {
             spec_of(COORDINATORS, change.placements.len() == COORDINATORS_COUNT as usize)
         }
@@ -311,6 +316,20 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
             "this command is never forwarded between brokers",
         )),
     }
+}
+
+async fn check_forwarded_subscription(
+    change: &ApplySubscription,
+    filters: &Filters,
+) -> Result<(), Error> {
+    full_name(&change.name)?;
+    owner_uid(change.owner_uid.clone())?;
+    filters.get(&change.spec.filter).await?;
+    Selector::parse(&change.spec.selector)?;
+    let mut declared = subscription(Some(subscription_declared(&change.spec)))?;
+    declared.annotation = annotation(change.spec.annotation.clone())?;
+    declared.outlives_topic = change.spec.outlives_topic;
+    spec_of(&change.name, declared == change.spec)
 }
 
 fn check_forwarded_topic(change: &ApplyTopic) -> Result<(), Error> {

@@ -17,6 +17,7 @@ use weir_core::features::{LEVEL_ASSIGNORS, LEVEL_KAFKA, LEVEL_REACH, LEVEL_SECUR
 use weir_proto::levels;
 
 const _: () = assert!(levels::SECURITY == LEVEL_SECURITY.number());
+const _: () = assert!(levels::RESTORE == weir_core::features::LEVEL_RESTORE.number());
 const _: () = assert!(levels::REACH == LEVEL_REACH.number());
 const _: () = assert!(levels::KAFKA == LEVEL_KAFKA.number());
 const _: () = assert!(levels::ASSIGNORS == LEVEL_ASSIGNORS.number());

@@ -98,6 +98,7 @@ class Contents:
         self.store_topics()
         self.store_repetitions()
         self.store_removals()
+        self.store_restored()
         self.store_scheduled()
         self.store_subscriptions()
         self.store_dead_letters()
@@ -256,6 +257,21 @@ class Contents:
         self.wait_for_count(expired, 0)
         self.reads.append(f"weir topic get {compacted} k1 -o json")
         self.reads.append(refusal(f"weir topic get {compacted} k4"))
+
+    def store_restored(self) -> None:
+        """A restored log that starts after offset 0, in place of an empty topic."""
+        name = self.topic(self.named("restored"))
+        for count in [3, 4]:
+            self.publish(name, numbered(count))
+        kafka = AdminClient({"bootstrap.servers": self.brokers.kafka})
+        for deleted in kafka.delete_records([TopicPartition(name, 0, 3)]).values():
+            deleted.result()
+        self.subscription(name, name)
+        self.brokers.run(f"weir backup {name}.backup --topic {name} -o json")
+        self.brokers.admin.DeleteTopic(v1.DeleteRequest(name=name))
+        self.topic(name)
+        self.brokers.run(f"weir restore {name}.backup -o json && rm {name}.backup")
+        self.uses.append(backlog(name))
 
     def store_scheduled(self) -> None:
         """One message that is published, one that is cancelled, and one that waits."""

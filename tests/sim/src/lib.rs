@@ -24,6 +24,7 @@ mod inspect;
 mod network;
 mod oracle;
 mod policies;
+pub mod restores;
 pub mod single;
 pub mod specs;
 mod state;

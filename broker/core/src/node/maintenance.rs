@@ -7,7 +7,7 @@ use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId, Ticket, 
 use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::state::{Assignment, MetadataState, Start, Subscription, Topic};
 use crate::machine::partition::PartitionState;
-use crate::machine::partition::cursor::CursorUpdate;
+use crate::machine::partition::cursor::{CursorUpdate, STAGED_IDS, staged_id};
 use crate::node::Node;
 use crate::node::catch_up::Lag;
 use crate::node::incarnation::members;
@@ -248,6 +248,7 @@ impl Node {
         if group.has_work() {
             self.dirty.insert(id);
         }
+        self.lift_seal(id);
         self.reconcile_cursors(id, TopicId(assignment.topic));
         if is_reached && !assignment.is_settled() && self.membership_is_on_disk(id) {
             let epoch = assignment.epoch;
@@ -291,8 +292,14 @@ impl Node {
         let Some(group) = self.groups.get(&id).filter(|g| g.knows_cursors()) else { return };
         let Some(state) = group.machine().partition() else { return };
         let meta = self.meta.clone();
+        let Some(found) = meta.topic(topic).filter(|found| found.staged.is_none()) else { return };
         let tail = group.log().tail();
         let begin = |s: &Subscription| {
+            let restored = staged_id(if found.spec.schedule_for.is_empty() { &s.name } else { "" });
+            if state.cursors.get(restored).is_some() {
+                let snapshot_of = restored;
+                return CursorUpdate { subscription: s.id, snapshot_of, ..Default::default() };
+            }
             // A subscription misses nothing of a partition that was created after it. A snapshot
             // counts as old as its subscription.
             let since = if s.snapshot_of == 0 { s.id } else { s.snapshot_of };
@@ -313,7 +320,8 @@ impl Node {
         let mut cursors: Vec<CursorUpdate> =
             new.filter_map(|s| meta.subscription_by_id(s)).map(begin).collect();
         // An earlier leader may have known subscriptions that the metadata here lacks yet.
-        let ids = state.cursors.iter().map(|(id, _)| id).filter(|id| *id <= meta.last_id);
+        let is_known = |id: &u64| *id <= meta.last_id || *id >= STAGED_IDS;
+        let ids = state.cursors.iter().map(|(id, _)| id).filter(is_known);
         let deleted = ids.filter(|id| meta.subscription_by_id(SubscriptionId(*id)).is_none());
         cursors.extend(deleted.map(|subscription| CursorUpdate {
             subscription,

@@ -35,6 +35,7 @@ mod progress;
 mod quiescence;
 mod replicas;
 mod requests;
+mod restore;
 mod rounds;
 pub mod status;
 mod sync_times;

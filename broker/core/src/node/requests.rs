@@ -38,7 +38,7 @@ impl Node {
     }
 
     /// The reason for which a group that this broker leads accepts no batch.
-    fn refuse_for_space(&self, id: RaftGroupId) -> Option<Refusal> {
+    pub(super) fn refuse_for_space(&self, id: RaftGroupId) -> Option<Refusal> {
         if !self.disk.is_low_anywhere() {
             return None;
         }

@@ -48,6 +48,8 @@ pub(super) struct PartitionLeader {
     /// Last index at which a change of a cursor may have been proposed. The cursors are complete
     /// once it is applied.
     pub(super) cursors_from: u64,
+    /// Id of the restore for which publishes are refused; 0 for none.
+    pub(super) sealed_by: u64,
     /// End offset, index and bytes of each batch that is proposed and not applied yet.
     pub(super) in_flight: VecDeque<(u64, u64, u64)>,
 }

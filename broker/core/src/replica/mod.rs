@@ -26,6 +26,7 @@ pub mod log;
 pub mod membership;
 mod partition;
 pub mod quiescence;
+pub mod restore;
 pub mod retention;
 pub mod tail;
 pub(crate) mod timers;

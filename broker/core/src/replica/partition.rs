@@ -42,6 +42,9 @@ impl Replica {
         if let Some(refusal) = space_refusal {
             return Err(refusal);
         }
+        if partition.sealed_by != 0 {
+            return Err(Refusal::Sealed);
+        }
         let context = lead.context(EntryKind::Batch, header.count, now_ms);
         let EntryContext { base_offset, append_time_ms, .. } = context;
         let bytes = data.len() as u64;
@@ -127,7 +130,8 @@ impl Replica {
         let Some(applied) = self.machine().partition() else { return Ok(None) };
         let producers = applied.producers.clone();
         let next_offset = applied.next_offset;
-        let mut end = PartitionState { producers, next_offset, ..Default::default() };
+        let sealed_by = applied.sealed_by;
+        let mut end = PartitionState { producers, next_offset, sealed_by, ..Default::default() };
         let mut in_flight = VecDeque::new();
         for entry in pending {
             end.apply(entry, self.limits.feature_level_max)
@@ -138,6 +142,7 @@ impl Replica {
             next_offset: self.log().tail().end_offset(),
             producers: end.producers,
             cut: 0,
+            sealed_by: end.sealed_by,
             cursors_from: self.last_index(),
             in_flight,
         }))

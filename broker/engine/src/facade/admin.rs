@@ -2,6 +2,7 @@
 //! full names, and specs are valid. Unless they return something else, requests return the version
 //! of the metadata that contains the change. Each authorized request has a line in the audit log.
 
+pub(super) mod backup;
 mod declare;
 mod security;
 

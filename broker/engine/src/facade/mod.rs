@@ -10,7 +10,7 @@
 //! | `routes` | the partitions of a topic, and their leaders |
 //! | `lookup` | one topic or subscription, if the session may see it |
 //! | `cluster` | `cluster`: listings, leaders and status; `render_metrics` |
-//! | `admin` | changes of topics, subscriptions, snapshots, brokers, policies and users |
+//! | `admin` | changes of topics, subscriptions, snapshots, brokers, policies and users; restores |
 //! | `grants` | `check_access`, `who_can`, `denials` |
 //! | `broker` | memory budget, quotas, metrics, settings and readiness |
 //!
@@ -32,3 +32,5 @@ pub(crate) mod lookup;
 pub(crate) mod messages;
 mod publish;
 pub(crate) mod routes;
+
+pub use admin::backup::{SavedPart, SavedPosition};

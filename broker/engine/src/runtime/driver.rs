@@ -32,6 +32,7 @@ use weir_core::machine::metadata::command::{Answer, Command};
 use weir_core::node::Node;
 use weir_core::node::incarnation::Startup;
 use weir_core::replica::Replica;
+use weir_core::replica::restore::RestoredPart;
 use weir_core::storage::{Store, StoreError, WriteOp};
 
 /// A batch to append to a partition.
@@ -133,6 +134,8 @@ enum Event {
     Append(Append),
     Control(Leadership, Control, ReplyTo<()>),
     DeleteRecords(RaftGroupId, u64, ReplyTo<()>),
+    Restore(RaftGroupId, Box<(RestoredPart, Permit)>, ReplyTo<Committed>),
+    Seal(RaftGroupId, u64, ReplyTo<()>),
     Command(Box<Command>, ReplyTo<Applied>),
     /// A coordinator, and a request with the full name of its consumer group and with its turn.
     Coordinate(RaftGroupId, Box<(String, GroupRequest, Option<Turn>)>, ReplyTo<GroupOutcome>),
@@ -188,6 +191,21 @@ impl Driver {
     /// Moves the start of a partition's log; see [`Node::delete_records`].
     pub fn delete_records(&self, group: RaftGroupId, offset: u64) -> Promise<()> {
         self.request(|to| Event::DeleteRecords(group, offset, to))
+    }
+
+    /// Appends to a staged partition; see [`Node::restore`].
+    pub(crate) fn restore(
+        &self,
+        group: RaftGroupId,
+        part: RestoredPart,
+        permit: Permit,
+    ) -> Promise<Committed> {
+        self.request(|to| Event::Restore(group, Box::new((part, permit)), to))
+    }
+
+    /// Seals a partition for a restore; see [`Node::seal`].
+    pub(crate) fn seal(&self, group: RaftGroupId, restore: u64) -> Promise<()> {
+        self.request(|to| Event::Seal(group, restore, to))
     }
 
     /// Proposes a metadata command. Returns once it is applied here; this broker must lead the
@@ -505,6 +523,16 @@ impl CoreLoop {
                 self.waiting.insert(ticket, PendingRequest::Control(group, to));
                 node.delete_records(ticket, group, offset);
             }
+            Event::Restore(group, part, to) => {
+                let (part, permit) = *part;
+                let pending = PendingRequest::Append(group, AckTo::Promise(to), permit);
+                self.waiting.insert(ticket, pending);
+                node.restore(ticket, group, part);
+            }
+            Event::Seal(group, restore, to) => {
+                self.waiting.insert(ticket, PendingRequest::Control(group, to));
+                node.seal(ticket, group, restore);
+            }
             Event::Command(command, to) => {
                 self.waiting.insert(ticket, PendingRequest::Command(to));
                 node.command(ticket, &command);
@@ -633,7 +661,7 @@ impl CoreLoop {
                 Reply::Metadata(Ok(answer)) => {
                     let number = match answer {
                         Answer::Done => 0,
-                        Answer::Broker(id) | Answer::Producers(id) => id,
+                        Answer::Broker(id) | Answer::Producers(id) | Answer::Restore(id) => id,
                     };
                     Ok(Applied { number, version: self.view.metadata().version })
                 }

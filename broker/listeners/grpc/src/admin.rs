@@ -33,7 +33,7 @@ fn topic(names: Names<'_>, request: v1::ApplyTopicRequest) -> Result<ApplyTopic,
     })
 }
 
-fn subscription(
+pub(crate) fn subscription(
     names: Names<'_>,
     request: v1::ApplySubscriptionRequest,
 ) -> Result<ApplySubscription, Error> {

@@ -19,7 +19,7 @@ use weir_security::Session;
 /// Size at which a page of groups ends, in bytes.
 const PAGE_BYTES: usize = 512 << 10;
 
-fn group_name(session: &Session, name: &str) -> Result<GroupName, Error> {
+pub(crate) fn group_name(session: &Session, name: &str) -> Result<GroupName, Error> {
     let full = Names(&session.namespace).full(name)?;
     GroupName::new(full.split('/').next().unwrap_or_default(), &GroupName::id_of(&full))
 }
@@ -89,7 +89,37 @@ impl GrpcContext {
         })
     }
 
-    async fn charged<T, R: prost::Message + Default>(
+    pub(crate) async fn page_of_groups(
+        &self,
+        session: &Session,
+        request: &v1::ListGroupsRequest,
+    ) -> Result<v1::ListGroupsResponse, Error> {
+        let groups = &self.broker.groups;
+        let v1::ListGroupsRequest { coordinator, page_token } = request;
+        let mut page =
+            v1::ListGroupsResponse { coordinators: groups.coordinators(), ..Default::default() };
+        let listed = groups.list_of(session, *coordinator).await?;
+        let mut bytes = 0;
+        for found in listed.into_iter().filter(|group| group.name >= *page_token) {
+            if bytes >= PAGE_BYTES {
+                page.next_page_token = found.name;
+                break;
+            }
+            let topics = found.stored.map(|stored| groups.visible_offsets(session, &stored));
+            let group = v1::Group {
+                group_type: found.group_type.name().to_owned(),
+                name: found.name,
+                state: found.phase.name().to_owned(),
+                members: found.members as u32,
+                topics: to_wire(topics.unwrap_or_default()),
+            };
+            bytes += group.encoded_len();
+            page.groups.push(group);
+        }
+        Ok(page)
+    }
+
+    pub(crate) async fn charged<T, R: prost::Message + Default>(
         &self,
         request: &Request<T>,
         response: R,
@@ -107,29 +137,7 @@ impl Groups for GrpcContext {
         request: Request<v1::ListGroupsRequest>,
     ) -> RpcResult<v1::ListGroupsResponse> {
         let session = self.session(&request);
-        let groups = &self.broker.groups;
-        let v1::ListGroupsRequest { coordinator, page_token } = request.get_ref();
-        let mut page =
-            v1::ListGroupsResponse { coordinators: groups.coordinators(), ..Default::default() };
-        let listed =
-            groups.list_of(&session, *coordinator).await.map_err(Error::from).or_status()?;
-        let mut bytes = 0;
-        for found in listed.into_iter().filter(|group| group.name >= *page_token) {
-            if bytes >= PAGE_BYTES {
-                page.next_page_token = found.name;
-                break;
-            }
-            let topics = found.stored.map(|stored| groups.visible_offsets(&session, &stored));
-            let group = v1::Group {
-                group_type: found.group_type.name().to_owned(),
-                name: found.name,
-                state: found.phase.name().to_owned(),
-                members: found.members as u32,
-                topics: to_wire(topics.unwrap_or_default()),
-            };
-            bytes += group.encoded_len();
-            page.groups.push(group);
-        }
+        let page = self.page_of_groups(&session, request.get_ref()).await.or_status()?;
         Ok(self.charged(&request, page).await)
     }
 

@@ -4,6 +4,7 @@ mod access;
 mod admin;
 mod apis;
 mod authentication;
+mod backup;
 mod forwarded;
 mod groups;
 mod leases;

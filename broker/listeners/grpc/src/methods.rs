@@ -45,6 +45,8 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         | ("weir.v1.Admin", "ApplyTopic" | "DeleteTopic" | "ApplySubscription"
             | "DeleteSubscription" | "TakeSnapshot" | "DeleteSnapshot" | "OpenRedrive" | "AddBroker"
             | "DrainBroker" | "SetBrokerRack" | "FinalizeUpgrade" | "SetLogLevel")
+        | ("weir.v1.Backup", "ReadPositions" | "ReadGroups" | "BeginRestore" | "StageTopic"
+            | "RestorePart" | "RestoreGroup" | "SealPartition" | "CommitRestore" | "AbortRestore")
         | ("weir.v1.Session", "WhoAmI" | "Renew")
         | ("weir.v1.Security", "ApplyPolicy" | "DeletePolicy" | "ApplyUser" | "DeleteUser"
             | "ApplyIssuer" | "DeleteIssuer" | "Revoke" | "GetPolicy" | "GetUser" | "ListObjects"

@@ -6,10 +6,11 @@ use tonic::service::Routes;
 use tonic_reflection::server::Error;
 use weir_engine::memory::budget::Requests;
 use weir_proto::v1::{
-    access_server::AccessServer, admin_server::AdminServer, groups_server::GroupsServer,
-    log_server::LogServer, metadata_server::MetadataServer, publisher_server::PublisherServer,
-    requester_server::RequesterServer, security_server::SecurityServer,
-    session_server::SessionServer, subscriber_server::SubscriberServer,
+    access_server::AccessServer, admin_server::AdminServer, backup_server::BackupServer,
+    groups_server::GroupsServer, log_server::LogServer, metadata_server::MetadataServer,
+    publisher_server::PublisherServer, requester_server::RequesterServer,
+    security_server::SecurityServer, session_server::SessionServer,
+    subscriber_server::SubscriberServer,
 };
 use weir_rpc::call_layer::CallLayer;
 use weir_rpc::response::Reserving;
@@ -27,15 +28,16 @@ impl GrpcContext {
         let publisher = PublisherServer::new(self.clone()).max_decoding_message_size(limit);
         let subscriber = SubscriberServer::new(self.clone()).max_decoding_message_size(limit);
         let requester = RequesterServer::new(self.clone()).max_decoding_message_size(limit);
+        let backup = BackupServer::new(self.clone()).max_decoding_message_size(limit);
         let requests = &self.budget().client_requests();
-        let listed =
-            "Publisher Subscriber Requester Log Groups Session Metadata Admin Security Access";
+        let listed = "Publisher Subscriber Requester Log Groups Session Metadata Admin Security Access Backup";
         let services = self
             .common_services(listed, requests)?
             .add_service(self.layered(self.relaying(publisher), requests))
             .add_service(self.layered(self.relaying(subscriber), requests))
             .add_service(self.layered(self.relaying(LogServer::new(self.clone())), requests))
             .add_service(self.layered(requester, requests))
+            .add_service(self.layered(backup, requests))
             .add_service(self.layered(GroupsServer::new(self.clone()), requests))
             .add_service(self.layered(SessionServer::new(self.clone()), requests));
         Ok(self.authenticated(self.with_sasl(services)))

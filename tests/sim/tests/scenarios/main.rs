@@ -9,9 +9,11 @@ mod elections;
 mod metadata;
 mod publishing;
 mod quiescence;
+mod restore;
 mod retention;
 mod rollback;
 mod specs;
+mod staging;
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

@@ -51,6 +51,7 @@ impl MetadataState {
             CommandKind::SetPhase(c) => self.set_phase(c),
             CommandKind::ApplyTopic(c) => self.apply_topic(c),
             CommandKind::CreateCoordinators(c) => self.create_coordinators(c),
+            CommandKind::Restore(c) => self.restore(c),
             CommandKind::DeleteTopic(c) => self.delete_topic(c),
             CommandKind::ApplySubscription(c) => self.apply_subscription(c),
             CommandKind::DeleteSubscription(c) => self.delete_subscription(c),

@@ -183,6 +183,64 @@ pub struct RaiseFeatureLevel {
     pub to: u32,
 }
 
+/// A step of the restore of a backup; feature level 7.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Restore {
+    /// Id of the restore; 0 to begin one.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The step.
+    #[prost(oneof = "RestoreStep", tags = "2, 3, 4, 5")]
+    pub step: Option<RestoreStep>,
+}
+
+/// Steps of a restore.
+#[derive(Clone, PartialEq, prost::Oneof)]
+#[allow(clippy::large_enum_variant)] // as in `CommandKind`
+pub enum RestoreStep {
+    /// Opens a restore, and aborts the one that is open.
+    #[prost(message, tag = "2")]
+    Begin(()),
+    /// See [`RestoreStage`].
+    #[prost(message, tag = "3")]
+    Stage(RestoreStage),
+    /// See [`RestoreCommit`].
+    #[prost(message, tag = "4")]
+    Commit(RestoreCommit),
+    /// Deletes the staged topics, if the restore is open.
+    #[prost(message, tag = "5")]
+    Abort(()),
+}
+
+/// Creates a staged topic, unless it exists.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct RestoreStage {
+    /// Identifies the topic within its restore.
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    /// The topic that it becomes, with the brokers of all its partitions.
+    #[prost(message, required, tag = "2")]
+    pub topic: ApplyTopic,
+    /// Brokers of the partitions for its scheduled messages.
+    #[prost(message, repeated, tag = "3")]
+    pub schedule: Vec<Placement>,
+}
+
+/// Gives staged topics their names, and creates their subscriptions.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct RestoreCommit {
+    /// Numbers of the topics. Other staged topics are deleted.
+    #[prost(uint32, repeated, tag = "1")]
+    pub topics: Vec<u32>,
+    /// Subscriptions to create, unless they exist.
+    #[prost(message, repeated, tag = "2")]
+    pub subscriptions: Vec<ApplySubscription>,
+    /// Raft groups that are sealed for this restore. The command is stale if it would replace
+    /// another one.
+    #[prost(uint64, repeated, tag = "3")]
+    pub sealed: Vec<u64>,
+}
+
 /// A command with its feature level.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Command {
@@ -190,7 +248,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
-                25, 26, 27, 28, 35, 50"
+                25, 26, 27, 28, 35, 50, 60"
     )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
@@ -297,6 +355,9 @@ pub enum CommandKind {
     /// See [`CreateCoordinators`].
     #[prost(message, tag = "50")]
     CreateCoordinators(CreateCoordinators),
+    /// See [`Restore`].
+    #[prost(message, tag = "60")]
+    Restore(Restore),
 }
 
 impl Command {
@@ -338,6 +399,8 @@ pub enum Answer {
     Broker(u64),
     /// First of the allocated producer ids.
     Producers(u64),
+    /// Id of the restore.
+    Restore(u64),
 }
 
 /// Reason for which a command changed nothing.

@@ -1,7 +1,7 @@
 //! Encoding of the metadata in checkpoints: a protobuf message, so tags are stable.
 
 use super::security::{Security, StoredSecurity};
-use super::state::{Assignment, Broker, Expired, MetadataState, Subscription, Topic};
+use super::state::{Assignment, Broker, Expired, MetadataState, Restores, Subscription, Topic};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 
@@ -35,6 +35,8 @@ struct Stored {
     expired: BTreeMap<String, Expired>,
     #[prost(uint64, tag = "20")]
     first_term: u64,
+    #[prost(message, optional, tag = "60")]
+    restores: Option<Restores>,
 }
 
 impl MetadataState {
@@ -56,6 +58,7 @@ impl MetadataState {
             deleted_groups: stored.deleted_groups.into(),
             expired: stored.expired.into(),
             first_term: stored.first_term,
+            restores: stored.restores.unwrap_or_default(),
             feature_level: stored.feature_level,
             security: stored.security.unwrap_or_default().into(),
         })
@@ -78,6 +81,7 @@ impl MetadataState {
             deleted_groups: entries(&self.deleted_groups),
             expired: entries(&self.expired),
             first_term: self.first_term,
+            restores: Some(self.restores).filter(|ids| *ids != Restores::default()),
             feature_level: self.feature_level,
             security: (self.security != Security::default()).then(|| (&self.security).into()),
         };

@@ -5,7 +5,9 @@ use super::command::*;
 use super::security::*;
 use super::state::Broker;
 use super::state::specs::{of_name, of_subscription, of_topic, of_topic_name};
-use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_SECURITY};
+use crate::features::{
+    FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_RESTORE, LEVEL_SECURITY,
+};
 
 impl CommandKind {
     /// The lowest feature level at which brokers apply this command as meant.
@@ -41,6 +43,7 @@ impl CommandKind {
             }) => LEVEL_BASE,
             Self::RecordUse(RecordUse { names: _, at_ms: _ })
             | Self::ExpireSubscription(ExpireSubscription { name: _, at_ms: _ }) => LEVEL_REACH,
+            Self::Restore(Restore { id: _, step }) => step.as_ref().map_or(LEVEL_RESTORE, of_step),
             Self::RaiseFirstTerm(_) => LEVEL_KAFKA,
             Self::CreateCoordinators(CreateCoordinators { placements: _ }) => LEVEL_KAFKA,
             Self::ApplyPolicy(policy) => of_policy(policy),
@@ -59,6 +62,18 @@ impl CommandKind {
                 until_ms: _,
                 at_ms: _,
             }) => LEVEL_SECURITY,
+        }
+    }
+}
+
+fn of_step(step: &RestoreStep) -> FeatureLevel {
+    match step {
+        RestoreStep::Begin(()) | RestoreStep::Abort(()) => LEVEL_RESTORE,
+        RestoreStep::Stage(RestoreStage { number: _, topic, schedule: _ }) => {
+            of_topic(&topic.spec).max(LEVEL_RESTORE)
+        }
+        RestoreStep::Commit(RestoreCommit { topics: _, subscriptions, sealed: _ }) => {
+            subscriptions.iter().map(|s| of_subscription(&s.spec)).fold(LEVEL_RESTORE, Ord::max)
         }
     }
 }

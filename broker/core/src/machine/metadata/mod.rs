@@ -10,6 +10,7 @@
 //! | `levels.rs` | the feature level of each command |
 //! | `brokers.rs`, `topics.rs`, `subscriptions.rs`, `access.rs` | the effects of commands |
 //! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
+//! | `restore.rs` | the staged topics of a restore, and its commit |
 //! | `placement.rs` | the choice of brokers for replicas |
 //! | `plan.rs` | commands that the metadata leader proposes on its own |
 //! | `legacy.rs` | the effects of commands that a build before 0.1.0 has logged |
@@ -30,6 +31,7 @@ mod machine;
 pub mod names;
 pub mod placement;
 pub mod plan;
+mod restore;
 pub mod security;
 pub mod state;
 mod subscriptions;

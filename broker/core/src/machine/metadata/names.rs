@@ -33,6 +33,16 @@ pub fn snapshot(subscription_id: u64, snapshot: &str) -> String {
     format!("{INTERNAL_NAMESPACE}/snapshot-{subscription_id}-{snapshot}")
 }
 
+/// Topic in which a restore stages the records of its topic with a number.
+pub fn staged(restore: u64, number: u32) -> String {
+    format!("{INTERNAL_NAMESPACE}/restore-{restore}-{number}")
+}
+
+/// Topic for the scheduled messages of a staged topic.
+pub fn staged_schedule(staged: &str) -> String {
+    format!("{staged}-scheduled")
+}
+
 /// Legacy name of the topic for the scheduled messages of a topic, and of its subscription.
 pub fn legacy_scheduled(topic: &str) -> String {
     format!("{topic}.scheduled")

@@ -6,12 +6,14 @@ mod assignment;
 mod backlog;
 mod cleanup;
 pub(super) mod specs;
+mod staged;
 
 pub use adoption::AdoptedGroup;
 pub use assignment::{Assignment, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
 pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
 pub use specs::{Mode, Push, Start, SubscriptionSpec, TopicSpec};
+pub use staged::{Restores, Staged};
 
 use crate::features::FeatureLevel;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
@@ -114,6 +116,9 @@ pub struct Topic {
     /// Generation of that resource.
     #[prost(uint64, tag = "6")]
     pub generation: u64,
+    /// Set while a restore writes the topic; feature level 7.
+    #[prost(message, optional, boxed, tag = "60")]
+    pub staged: Option<Box<Staged>>,
 }
 
 impl Topic {
@@ -219,6 +224,8 @@ pub struct MetadataState {
     /// deleted, because Kafka's clients ignore a leader whose epoch is lower than an earlier one
     /// for the same name.
     pub first_term: u64,
+    /// The latest restores; feature level 7.
+    pub restores: Restores,
 }
 
 impl MetadataState {

@@ -116,7 +116,7 @@ impl MetadataState {
     }
 
     /// Adds the subscription that records which scheduled messages were published.
-    fn add_schedule_position(&mut self, schedule: &Topic) {
+    pub(super) fn add_schedule_position(&mut self, schedule: &Topic) {
         if self.subscriptions.contains_key(&schedule.name) {
             return;
         }

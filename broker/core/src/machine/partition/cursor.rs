@@ -11,6 +11,15 @@ use std::collections::BTreeMap;
 /// ones lose their text if the leader changes before they are moved.
 pub(crate) const REASONS_MAX: usize = 1_024;
 
+/// First id of the cursors that a restore writes. No subscription has one of them.
+pub(crate) const STAGED_IDS: u64 = 1 << 63;
+
+/// Id under which a restore writes the cursor of the subscription with a full name, which may not
+/// exist yet. That subscription begins with a copy. The result must be the same in all versions.
+pub fn staged_id(subscription: &str) -> u64 {
+    STAGED_IDS | subscription.bytes().fold(0, |hash, byte| crate::hash::mix(hash ^ u64::from(byte)))
+}
+
 /// Cursor of one subscription in one partition.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Cursor {
@@ -180,6 +189,17 @@ impl Cursor {
     /// Number of acknowledged messages above the position.
     pub fn acked_above(&self) -> u64 {
         self.acked.len()
+    }
+
+    /// The acknowledged ranges above the position, in order.
+    pub fn acked_ranges(&self) -> impl Iterator<Item = OffsetRange> {
+        let mut offsets = self.acked.iter();
+        std::iter::from_fn(move || {
+            let start = offsets.next()?;
+            let end = self.next_unacked(start);
+            offsets.advance_to(end);
+            Some(OffsetRange { start, end })
+        })
     }
 
     /// The position in a log that starts at `start`, and the number of acknowledged messages from

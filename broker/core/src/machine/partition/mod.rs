@@ -29,6 +29,8 @@ pub struct PartitionState {
     pub cut: Cut,
     /// Offsets before which compaction may remove records.
     pub compaction: CompactionLimits,
+    /// Id of the restore for which publishes are refused; 0 for none.
+    pub sealed_by: u64,
     /// Highest feature level of the records applied; 0 for the first level.
     pub level: u32,
 }
@@ -45,6 +47,8 @@ struct Encoded {
     compaction: Option<CompactionLimits>,
     #[prost(message, repeated, tag = "50")]
     message_ids: Vec<message_ids::Remembered>,
+    #[prost(uint64, tag = "60")]
+    sealed_by: u64,
     #[prost(uint32, tag = "15")]
     level: u32,
 }
@@ -64,6 +68,11 @@ impl StateMachine for PartitionState {
             EntryKind::Control => {
                 let control = Control::read(&entry.data, supported)?;
                 self.level = self.level.max(control.required_level().stored());
+                if control.skip > 0 {
+                    self.next_offset = self.next_offset.saturating_add(control.skip.into());
+                    self.cut.offset = self.next_offset;
+                }
+                self.sealed_by = control.seal.unwrap_or(self.sealed_by);
                 control.cursors.iter().for_each(|update| self.cursors.apply(update));
                 control.cut.iter().for_each(|cut| self.move_start(cut, entry.index));
                 self.producers.forget_before(control.forget_producers_before);
@@ -87,6 +96,7 @@ impl StateMachine for PartitionState {
             cursors: self.cursors.to_records(),
             cut: Some(self.cut),
             compaction: Some(self.compaction).filter(|c| *c != CompactionLimits::default()),
+            sealed_by: self.sealed_by,
             level: self.level,
         };
         encoded.encode_to_vec().into()
@@ -102,6 +112,7 @@ impl StateMachine for PartitionState {
             cursors: Cursors::from_records(&encoded.cursors),
             cut: encoded.cut.unwrap_or_default(),
             compaction: encoded.compaction.unwrap_or_default(),
+            sealed_by: encoded.sealed_by,
             level: encoded.level,
         })
     }

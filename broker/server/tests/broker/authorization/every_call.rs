@@ -191,7 +191,7 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     denied!(access.who_can(on_topic(Read, "a")));
     denied!(access.list_denials(ListDenialsRequest {}));
 
-    let (mut security, full) = (SecurityClient::new(channel), || "a/a".to_owned());
+    let (mut security, full) = (SecurityClient::new(channel.clone()), || "a/a".to_owned());
     denied!(security.apply_policy(ApplyPolicyRequest { name: full() }));
     denied!(security.delete_policy(DeleteRequest { name: full() }));
     denied!(security.get_policy(GetRequest { name: full() }));
@@ -217,5 +217,16 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     denied!(security.list_objects(ListObjectsRequest {}));
     denied!(security.list_issuers(ListIssuersRequest {}));
     denied!(security.get_security(GetSecurityRequest {}));
+
+    let mut backup = v1::backup_client::BackupClient::new(channel.clone());
+    denied!(backup.read_positions(ReadPositionsRequest {}));
+    denied!(backup.read_groups(ReadGroupsRequest {}));
+    denied!(backup.begin_restore(BeginRestoreRequest {}));
+    denied!(backup.stage_topic(StageTopicRequest {}));
+    denied!(backup.restore_part(RestorePartRequest {}));
+    denied!(backup.restore_group(ResetGroupRequest { name: name() }));
+    denied!(backup.seal_partition(SealPartitionRequest {}));
+    denied!(backup.commit_restore(CommitRestoreRequest {}));
+    denied!(backup.abort_restore(AbortRestoreRequest {}));
     called
 }

@@ -190,6 +190,10 @@ fuzz: deps rocksdb ## fuzz each decoder of untrusted bytes with libFuzzer, from 
 soak: build ## run load, faults and checks for MINUTES (2); draw memory, open files and disk usage into OUT (soak/)
 	OUT=$(abspath $(or $(OUT),soak)) $(LONG_TEST) soak::
 
+backup: build ## test backups with S3, and of BACKUP_MIB (1024) under load
+	@./.ci/tool weed 4.18 $(TOOLS)
+	$(LONG_TEST) backup::
+
 memory: build ## run a broker in a cgroup of 512 MiB with slow readers and large batches; fail if it is killed (needs root)
 	MEMORY_LIMIT_MIB=512 LOAD_SECONDS=10 $(TEST) --test system -- --nocapture --test-threads 1 memory::
 

@@ -1,6 +1,7 @@
 //! The program behind `make bench`. Each measurement prints a table. Those that
 //! docs/performance.md shows are also recorded in `bench/figures.yaml`.
 
+mod backup;
 mod costs;
 mod kafka_tools;
 mod listener;
@@ -54,6 +55,8 @@ enum Measurement {
     Topics,
     /// Start of a broker with 10 GiB of data
     Restart,
+    /// Backup and restore, beside reading and publishing
+    Backup,
     /// Memory, processor time and disk space of compaction
     Compaction,
     /// A cluster with TLS, tokens and grants, and an open one
@@ -94,6 +97,7 @@ fn main() -> anyhow::Result<()> {
         Measurement::Partitions => costs::of_busy_partitions(&load),
         Measurement::Idle => costs::of_idle_partitions(),
         Measurement::Topics => topics::scrape(&load),
+        Measurement::Backup => table::in_turns(load.rounds, &["Weir"], |_| backup::figures(&load)),
         Measurement::Restart => costs::of_restart(),
         Measurement::Compaction => of_test(
             "only_the_last_value_of_each_key_remains",

@@ -171,7 +171,7 @@ fn past(text: &str, now: SystemTime, why: &str) -> Result<From, String> {
 }
 
 /// Parses a position in a partition.
-fn position(text: &str) -> Result<From, String> {
+pub(crate) fn position(text: &str) -> Result<From, String> {
     match (text, text.parse::<u64>()) {
         ("earliest", _) => Ok(From::Earliest),
         ("latest", _) => Ok(From::Latest),

@@ -83,6 +83,17 @@ The exit code is 1 if the cluster needs attention.")]
         #[arg(long)]
         allow_changes: bool,
     },
+    /// Runs `weir backup` on this machine, through forwarded ports. The ServiceAccount must be an
+    /// administrator.
+    #[command(
+        after_help = "Example: kubectl weir -n weir --service-account ops backup > monday.backup"
+    )]
+    Backup(Passed),
+    /// Runs `weir restore` in the same way.
+    #[command(
+        after_help = "Example: kubectl weir -n weir --service-account ops restore monday.backup"
+    )]
+    Restore(Passed),
     /// Runs `weir` on this machine, through a forwarded port to each broker.
     PortForward {
         /// Runs no command, but forwards the ports of this listener for other clients, such as
@@ -99,6 +110,19 @@ The exit code is 1 if the cluster needs attention.")]
     /// Restarts a broker with its volume, once the cluster can do without it.
     #[command(after_help = "Example: kubectl weir restart default-broker-1 --yes")]
     Restart(repair::Target),
+}
+
+#[derive(clap::Args)]
+struct Passed {
+    /// Arguments of that command.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<String>,
+}
+
+impl Passed {
+    fn after(self, command: &str) -> Vec<String> {
+        [command.to_owned()].into_iter().chain(self.arguments).collect()
+    }
 }
 
 #[derive(Subcommand)]
@@ -140,6 +164,10 @@ pub(crate) async fn run<C: Parser>(
             arguments.extend(listen.map(|address| format!("--listen={address}")));
             arguments.extend(allow_changes.then(|| "--allow-changes".to_owned()));
             forward::run(&account, arguments, weir).await
+        }
+        PluginCommand::Backup(passed) => forward::run(&account, passed.after("backup"), weir).await,
+        PluginCommand::Restore(passed) => {
+            forward::run(&account, passed.after("restore"), weir).await
         }
         PluginCommand::PortForward { listener: Some(name), .. } => {
             forward::keep_open(&account.flags, &name).await

@@ -7,6 +7,7 @@
 mod access;
 mod admin;
 mod args;
+mod backup;
 mod bench;
 mod certificates;
 mod cluster;
@@ -135,6 +136,10 @@ The exit code is 1 if a check fails or the cluster is unhealthy.")]
     Request(request::Request),
     /// Answers the requests of a topic.
     Reply(request::Reply),
+    /// Writes topics with their records, subscriptions and groups to a file or to S3.
+    Backup(backup::Backup),
+    /// Restores a backup into topics that do not exist or are empty, completely or not at all.
+    Restore(backup::Restore),
     /// Measures throughput and latency, and checks for lost messages.
     #[command(subcommand)]
     Bench(bench::Bench),
@@ -295,6 +300,8 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Consume(consume) => consume::consume(&client.await?, consume, cli.output).await,
         Command::Request(request) => request::request(&client.await?, request, cli.output).await,
         Command::Reply(reply) => request::reply(&client.await?, reply, cli.output).await,
+        Command::Backup(command) => backup::backup(client, command, cli.output).await,
+        Command::Restore(command) => backup::restore(&client.await?, command, cli.output).await,
         Command::Bench(bench) => bench::run(&client.await?, bench, cli.output).await,
         Command::Completions { shell } => {
             let mut script = Vec::new();

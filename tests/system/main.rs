@@ -2,6 +2,7 @@
 
 mod away;
 mod backlogs;
+mod backup;
 mod clients;
 mod cluster;
 mod commands;

@@ -62,6 +62,17 @@ pub async fn at_coordinator<T, R>(
 where
     R: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
 {
+    at_any_coordinator(client, |channel| call(GroupsClient::new(channel))).await
+}
+
+/// As [`at_coordinator`], for a call of any service.
+pub async fn at_any_coordinator<T, R>(
+    client: &Client,
+    call: impl Fn(Transport) -> R,
+) -> Result<T, Error>
+where
+    R: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+{
     let end = Instant::now() + WITHIN;
     let cluster = client.cluster();
     let mut last = "no broker has answered".to_owned();
@@ -69,7 +80,7 @@ where
         for address in
             cluster.metadata.brokers.iter().filter_map(|broker| cluster.address(broker.id))
         {
-            match timeout(ANSWER_WITHIN, call(GroupsClient::new(client.channel(&address)?))).await {
+            match timeout(ANSWER_WITHIN, call(client.channel(&address)?)).await {
                 Ok(Ok(answer)) => return Ok(answer.into_inner()),
                 Ok(Err(status)) if is_transient(&status) => status.message().clone_into(&mut last),
                 Ok(Err(status)) => return Err(status.into()),

@@ -2,12 +2,14 @@
 //! than its size justifies, and an accepted value must survive another encoding. `fuzz_targets`
 //! runs them with libFuzzer, `tests/corpus.rs` with the stored corpus.
 
+mod backup;
 mod credential;
 mod kafka_request;
 mod pubsub_filter;
 mod rocketmq;
 mod selector;
 
+pub use backup::backup;
 pub use credential::credential;
 pub use kafka_request::kafka_request;
 pub use pubsub_filter::pubsub_filter;
@@ -47,7 +49,8 @@ use weir_store::keys::{log, offsets, state};
 pub type Target = fn(&[u8]);
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 13] = [
+pub const TARGETS: [(&str, Target); 14] = [
+    ("backup", backup),
     ("batch", batch),
     ("record", record),
     ("http", weir_http::api::decode_all),

@@ -49,6 +49,10 @@ fn every_target_accepts_the_data_that_weir_encodes() {
 
 fn written(target: &str) -> Vec<Vec<u8>> {
     match target {
+        "backup" => {
+            let file = include_bytes!("../../../cli/backup/tests/format-1.backup");
+            vec![file.to_vec(), zstd::decode_all(&file[20..]).unwrap()]
+        }
         "batch" => batches().iter().map(|b| b.to_vec()).collect(),
         "record" => batches().iter().map(|b| [&b[22..23], &[2], &b[61..]].concat()).collect(),
         "http" => http_requests(),

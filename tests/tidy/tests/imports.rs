@@ -47,7 +47,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("operator", "crds proto security stderr tls"),
     ("client", "proto records security tls"),
     ("stories", "client"),
-    ("backup", "client proto"),
+    ("backup", "admin client pattern proto records"),
     ("admin", "client filter pattern proto records"),
     ("console", "admin client crds proto"),
     ("cli", "admin backup broker checker client console crds proto records security stderr tls"),
@@ -55,7 +55,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("sim", "checker core records store"),
     (
         "fuzz",
-        "core crds engine filter gateway http kafka proto pubsub records rocketmq rpc security \
+        "backup core crds engine filter gateway http kafka proto pubsub records rocketmq rpc security \
          sim store webhook",
     ),
     ("bench", "broker client core engine harness kafka proto records security store tls"),

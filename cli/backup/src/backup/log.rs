@@ -1,0 +1,240 @@
+//! Copies logs, several at once, while retention and compaction continue.
+
+use crate::SharedObserver;
+use crate::calls::{self, has_reason};
+use crate::format::{Batch, Item, LogId, Mark, Writer};
+use crate::location::Output;
+use anyhow::{Context as _, ensure};
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use weir_client::{Client, Error};
+use weir_proto::v1;
+use weir_proto::v1::log_client::LogClient;
+
+/// Size of one response, unless a batch is larger.
+const FETCH_BYTES: u32 = 2 << 20;
+/// Limit of the responses that are requested and not written yet, in bytes. A larger one is alone.
+const BUFFERED_BYTES_MAX: u32 = 16 << 20;
+
+/// A log to copy.
+#[derive(Clone)]
+pub(super) struct Source {
+    pub(super) log: LogId,
+    pub(super) at: v1::BackupPartition,
+    /// end of the log in the previous backup, or 0
+    pub(super) from: u64,
+    /// limit of its topic; 0 for the default
+    pub(super) batch_bytes_max: u32,
+}
+
+impl Source {
+    /// Returns true if the error is due to the deletion of the topic. A broker whose metadata is
+    /// behind gives the same answer for a new topic.
+    pub(super) async fn is_deleted(&self, client: &Client, error: &Error) -> Result<bool, Error> {
+        if !has_reason(error, "NO_TOPIC") && !has_reason(error, "TOPIC_RECREATED") {
+            return Ok(false);
+        }
+        let cluster = client.connect(calls::WITHIN).await?;
+        Ok(cluster.metadata.topics.iter().all(|topic| topic.id != self.log.topic))
+    }
+
+    pub(super) fn unread(&self) -> String {
+        format!("cannot read partition {} of {}", self.at.partition, self.at.topic)
+    }
+}
+
+/// How far the copy of a log has come.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Copied {
+    pub(super) start: u64,
+    pub(super) end: u64,
+    /// whether compaction has removed records of the copied offsets
+    pub(super) is_compacted: bool,
+    /// the copy is complete at this offset
+    goal: u64,
+}
+
+impl Copied {
+    /// Continues at the start of the log. What was removed may have been written again at the end,
+    /// as scheduled messages are, so the copy must reach the present end.
+    fn restart(&mut self, log: &v1::ListOffsetsResponse) {
+        self.start = log.start_offset;
+        self.end = self.end.max(log.start_offset);
+        self.goal = log.high_watermark;
+    }
+
+    /// Adds a response. Returns false if retention has overtaken the read.
+    fn add(&mut self, response: &v1::FetchResponse) -> bool {
+        if response.start_offset > self.end {
+            return false;
+        }
+        for batch in &response.batches {
+            if batch.base_offset > self.end || weir_records::is_compacted(&batch.batch) {
+                // The records that supersede the removed ones may be beyond the goal.
+                self.goal = response.high_watermark;
+                self.is_compacted = true;
+            }
+            self.end = batch.base_offset + u64::from(batch.count);
+        }
+        true
+    }
+}
+
+/// What a task passes to the writer.
+enum Piece {
+    Start(Mark),
+    Batches(LogId, Vec<v1::Batch>, OwnedSemaphorePermit),
+}
+
+#[derive(Clone)]
+pub(super) struct Copier {
+    client: Client,
+    budget: Arc<Semaphore>,
+    pieces: mpsc::Sender<Piece>,
+}
+
+impl Copier {
+    /// Writes the starts and the batches of logs. The result is `None` for a deleted topic.
+    pub(super) async fn copy(
+        client: &Client,
+        sources: Vec<Source>,
+        writer: &mut Writer<'_, Output>,
+        observer: &SharedObserver,
+    ) -> anyhow::Result<Vec<(LogId, Option<Copied>)>> {
+        let (pieces, mut received) = mpsc::channel(16);
+        let budget = Arc::new(Semaphore::new(BUFFERED_BYTES_MAX as usize));
+        let copier = Self { client: client.clone(), budget, pieces };
+        let read = calls::for_each(sources, move |source| copier.clone().copy_log(source));
+        let write = async {
+            while let Some(piece) = received.recv().await {
+                write(piece, writer, observer).await.context("cannot write the backup")?;
+            }
+            anyhow::Ok(())
+        };
+        Ok(tokio::try_join!(read, write)?.0)
+    }
+
+    async fn copy_log(self, source: Source) -> anyhow::Result<(LogId, Option<Copied>)> {
+        match self.read_log(&source).await {
+            Ok(copied) => Ok((source.log, Some(copied))),
+            Err(error) => match error.downcast_ref() {
+                Some(refusal) if source.is_deleted(&self.client, refusal).await? => {
+                    Ok((source.log, None))
+                }
+                _ => Err(error.context(source.unread())),
+            },
+        }
+    }
+
+    async fn read_log(&self, source: &Source) -> anyhow::Result<Copied> {
+        let mut copied = Copied { start: 0, end: source.from, is_compacted: false, goal: 0 };
+        self.restart(source, &mut copied).await?;
+        while copied.end < copied.goal {
+            let bytes = source.batch_bytes_max.clamp(FETCH_BYTES, BUFFERED_BYTES_MAX);
+            let permit = self.budget.clone().acquire_many_owned(bytes).await?;
+            match self.fetch(&source.at, copied.end).await {
+                Ok(response) if copied.add(&response) => {
+                    self.pieces.send(Piece::Batches(source.log, response.batches, permit)).await?;
+                }
+                Err(error) if !has_reason(&error, "OFFSET") && !has_reason(&error, "STORE") => {
+                    return Err(error.into());
+                }
+                overtaken => {
+                    let before = copied.end;
+                    self.restart(source, &mut copied).await?;
+                    if copied.end == before {
+                        overtaken?;
+                    }
+                }
+            }
+        }
+        Ok(copied)
+    }
+
+    async fn restart(&self, source: &Source, copied: &mut Copied) -> anyhow::Result<()> {
+        let v1::BackupPartition { topic, topic_id, partition } = source.at.clone();
+        let request =
+            v1::ListOffsetsRequest { topic, topic_id, partition: Some(partition), time_ms: None };
+        let log = calls::at_leader(&self.client, &source.at, |channel| {
+            let request = request.clone();
+            async move { LogClient::new(channel).list_offsets(request).await }
+        });
+        let log = log.await?;
+        ensure!(
+            log.high_watermark >= source.from,
+            "its log ends before that in the backup of --since; take a full backup"
+        );
+        copied.restart(&log);
+        Ok(self.pieces.send(Piece::Start(Mark { log: source.log, offset: copied.start })).await?)
+    }
+
+    async fn fetch(
+        &self,
+        at: &v1::BackupPartition,
+        offset: u64,
+    ) -> Result<v1::FetchResponse, Error> {
+        let request = v1::FetchRequest {
+            topic: at.topic.clone(),
+            topic_id: at.topic_id,
+            partition: Some(at.partition),
+            offset,
+            bytes_max: Some(FETCH_BYTES),
+            wait_ms: 1_000,
+        };
+        let fetch = calls::at_leader(&self.client, at, |channel| {
+            let request = request.clone();
+            let mut log =
+                LogClient::new(channel).max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
+            async move { log.fetch(request).await }
+        });
+        fetch.await
+    }
+}
+
+async fn write(
+    piece: Piece,
+    writer: &mut Writer<'_, Output>,
+    observer: &SharedObserver,
+) -> std::io::Result<()> {
+    let (log, batches, _permit) = match piece {
+        Piece::Start(mark) => return writer.item(Item::Start(mark), &[]).await,
+        Piece::Batches(log, batches, permit) => (log, batches, permit),
+    };
+    let mut copied = 0;
+    for v1::Batch { base_offset, count, append_time_ms, batch, .. } in batches {
+        // the number of records in the header of a batch
+        let records = batch.get(57..61).map_or(0, |mut field| bytes::Buf::get_u32(&mut field));
+        let bytes = batch.len() as u32;
+        let item = Batch { log, base_offset, count, records, append_time_ms, bytes };
+        writer.item(Item::Batch(item), &batch).await?;
+        copied += u64::from(bytes);
+    }
+    observer.copied(copied);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn response(start_offset: u64, base_offset: u64, high_watermark: u64) -> v1::FetchResponse {
+        let batches = vec![v1::Batch { base_offset, count: 5, ..Default::default() }];
+        v1::FetchResponse { start_offset, high_watermark, batches, topic_id: 1 }
+    }
+
+    #[test]
+    fn a_copy_follows_the_end_of_its_log_only_after_records_were_removed() {
+        let mut copied = Copied { start: 0, end: 0, is_compacted: false, goal: 20 };
+        assert!(copied.add(&response(0, 0, 30)));
+        assert_eq!((copied.end, copied.goal, copied.is_compacted), (5, 20, false));
+        assert!(copied.add(&response(0, 10, 40)));
+        assert_eq!((copied.end, copied.goal, copied.is_compacted), (15, 40, true));
+        assert!(!copied.add(&response(25, 25, 50)), "a gap of retention moves the start");
+        copied.restart(&v1::ListOffsetsResponse {
+            start_offset: 25,
+            high_watermark: 60,
+            ..Default::default()
+        });
+        assert_eq!((copied.start, copied.end, copied.goal), (25, 25, 60));
+    }
+}

@@ -1,0 +1,243 @@
+//! Takes a backup of a running cluster. It reads all positions before any record, so a message that
+//! is acknowledged meanwhile is repeated after a restore, and none is skipped.
+
+mod log;
+mod positions;
+
+use crate::format::{Catalog, Header, Item, LogId, Mark, Subscription, Topic, Writer};
+use crate::inspect::{Contents, inspect};
+use crate::location::{Location, Output};
+use crate::{SharedObserver, Summary, calls};
+use anyhow::{Context as _, anyhow, ensure};
+use log::{Copied, Copier, Source};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use weir_client::Client;
+use weir_proto::v1;
+
+/// Default of a topic's `deleteRetention`, in ms.
+const DELETE_RETENTION_MS: u64 = weir_proto::limits::DELETE_RETENTION.default;
+
+/// What a backup contains.
+#[derive(Clone, Debug, Default)]
+pub struct BackupOptions {
+    /// Names or patterns of topics; empty for all.
+    pub topics: Vec<String>,
+    /// An earlier backup, whose records are left out.
+    pub since: Option<Location>,
+}
+
+/// Writes a backup, unless `stop` ends first. After an error, no file or object has changed.
+pub async fn backup(
+    client: &Client,
+    to: &Location,
+    options: &BackupOptions,
+    observer: SharedObserver,
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<Summary> {
+    let unwritten = || format!("cannot write the backup to {to}");
+    let mut output = to.create().await.with_context(unwritten)?;
+    let written = tokio::select! {
+        written = write(client, &mut output, options, observer) => written,
+        () = stop => Err(anyhow!("interrupted; the backup is incomplete")),
+    };
+    match written {
+        Ok(_) => output.finish().await.with_context(unwritten)?,
+        Err(_) => output.discard().await,
+    }
+    written
+}
+
+async fn write(
+    client: &Client,
+    output: &mut Output,
+    options: &BackupOptions,
+    observer: SharedObserver,
+) -> anyhow::Result<Summary> {
+    let previous = match &options.since {
+        Some(location) => Some(inspect(location).await?),
+        None => None,
+    };
+    let is_supported = positions::is_supported(client).await?;
+    let cluster = client.connect(calls::WITHIN).await?;
+    let mut catalog = catalog(&cluster.metadata, previous.as_ref())?;
+    let wanted: Vec<String> = options.topics.iter().map(|name| client.full_name(name)).collect();
+    catalog
+        .select(&wanted)
+        .map_err(|idle| anyhow!("no topic matches {idle}; see `weir topic list`"))?;
+    let sources = sources(&cluster.metadata, &catalog, previous.as_ref())?;
+    catalog.groups = positions::groups(client, &catalog, is_supported, &observer).await?;
+    catalog.retain(|_| true);
+    let positions =
+        positions::read(client, &cluster.metadata, &sources, is_supported, &observer).await?;
+
+    let mut writer = Writer::open(output, &catalog).await?;
+    let mut copied = BTreeMap::new();
+    for sources in in_order(sources, &catalog) {
+        copied.extend(Copier::copy(client, sources, &mut writer, &observer).await?);
+    }
+    let deleted: BTreeSet<u64> =
+        copied.iter().filter(|(_, log)| log.is_none()).map(|(id, _)| id.topic).collect();
+    let copied: BTreeMap<LogId, Copied> =
+        copied.into_iter().filter_map(|(id, log)| Some((id, log?))).collect();
+    for topic in
+        catalog.topics.iter().filter(|topic| deleted.contains(&topic.id)).collect::<Vec<_>>()
+    {
+        observer.note(format!("topic {} was deleted meanwhile, and is left out", topic.name));
+        writer.item(Item::Deleted(topic.id), &[]).await?;
+    }
+    catalog.retain(|topic| !deleted.contains(&topic.id));
+    check_tombstones(&catalog, &copied, previous.as_ref(), &observer)?;
+    for (log, Copied { end, .. }) in &copied {
+        writer.item(Item::End(Mark { log: *log, offset: *end }), &[]).await?;
+    }
+    for mut position in positions {
+        let Some(log) = copied.get(&position.log) else { continue };
+        position.clamp(log.start, log.end);
+        writer.item(Item::Position(position), &[]).await?;
+    }
+    let counts = writer.finish().await?;
+    Ok(Summary {
+        topics: catalog.topics.len() as u64,
+        subscriptions: catalog.subscriptions.len() as u64,
+        groups: catalog.groups.len() as u64,
+        records: counts.records,
+        bytes: counts.bytes,
+    })
+}
+
+/// The topics with the scheduled messages of a topic. A topic from before 0.1.0 may have two.
+fn schedules(metadata: &v1::GetMetadataResponse) -> HashMap<&str, Vec<&v1::Topic>> {
+    let mut schedules = HashMap::<&str, Vec<_>>::new();
+    for schedule in metadata.topics.iter().filter(|topic| !topic.scheduled_for.is_empty()) {
+        schedules.entry(&schedule.scheduled_for).or_default().push(schedule);
+    }
+    schedules
+}
+
+fn catalog(
+    metadata: &v1::GetMetadataResponse,
+    previous: Option<&Contents>,
+) -> anyhow::Result<Catalog> {
+    let previous = previous.map(|contents| &contents.catalog.header);
+    ensure!(
+        previous.is_none_or(|header| header.cluster_id == metadata.cluster_id),
+        "the backup of --since is of another cluster; take a full backup"
+    );
+    let header = Header {
+        id: fastrand::u64(1..),
+        previous: previous.map_or(0, |header| header.id),
+        cluster_id: metadata.cluster_id.clone(),
+        started_ms: weir_proto::now_ms(),
+        program: env!("CARGO_PKG_VERSION").to_owned(),
+        objects: 0,
+    };
+    let schedules = schedules(metadata);
+    let topic = |topic: &v1::Topic| {
+        let schedule = schedules.get(&*topic.name).into_iter().flatten().find(|s| s.id > topic.id);
+        Topic {
+            id: topic.id,
+            name: topic.name.clone(),
+            spec: topic.spec.unwrap_or_default(),
+            schedule_partitions: schedule.map_or(0, |schedule| schedule.partitions.len() as u32),
+        }
+    };
+    let subscription = |subscription: &v1::Subscription| {
+        let mut spec = subscription.spec.clone().unwrap_or_default();
+        let headers = spec.push.iter_mut().flat_map(|push| &mut push.headers);
+        headers.for_each(|header| header.value.clear());
+        Subscription { name: subscription.name.clone(), spec }
+    };
+    Ok(Catalog {
+        header,
+        topics: metadata.topics.iter().filter(|t| !t.internal).map(topic).collect(),
+        subscriptions: metadata
+            .subscriptions
+            .iter()
+            .filter(|s| !s.internal)
+            .map(subscription)
+            .collect(),
+        groups: Vec::new(),
+    })
+}
+
+fn sources(
+    metadata: &v1::GetMetadataResponse,
+    catalog: &Catalog,
+    previous: Option<&Contents>,
+) -> anyhow::Result<Vec<Source>> {
+    let schedules = schedules(metadata);
+    let mut sources = Vec::new();
+    for topic in &catalog.topics {
+        let mut own = schedules.get(&*topic.name).into_iter().flatten().filter(|s| s.id > topic.id);
+        let schedule = own.next();
+        ensure!(
+            own.next().is_none(),
+            "topic {0} has two logs of scheduled messages; delete the topic {0}.scheduled once its \
+             messages are published",
+            topic.name
+        );
+        for log in topic.logs() {
+            let (name, topic_id) = match schedule.filter(|_| log.is_schedule) {
+                Some(schedule) => (&schedule.name, schedule.id),
+                None => (&topic.name, topic.id),
+            };
+            sources.push(Source {
+                log,
+                at: v1::BackupPartition { topic: name.clone(), topic_id, partition: log.partition },
+                from: previous
+                    .and_then(|contents| contents.logs.get(&log))
+                    .map_or(0, |log| log.end),
+                batch_bytes_max: topic.spec.message_bytes_max.unwrap_or(0),
+            });
+        }
+    }
+    Ok(sources)
+}
+
+/// Divides the logs into those that are copied one after the other. Brokers move messages from a
+/// schedule to its topic, and from there to a dead-letter topic, and then retention may remove them.
+/// In this order, such a message is found in at least one of its places.
+fn in_order(sources: Vec<Source>, catalog: &Catalog) -> [Vec<Source>; 3] {
+    let dead: BTreeSet<&String> =
+        catalog.subscriptions.iter().map(|s| &s.spec.dead_letter_topic).collect();
+    let (schedules, topics): (Vec<_>, Vec<_>) =
+        sources.into_iter().partition(|s| s.log.is_schedule);
+    let (dead, ordinary) = topics.into_iter().partition(|source| dead.contains(&source.at.topic));
+    [schedules, ordinary, dead]
+}
+
+/// A tombstone remains for `deleteRetention`. If the copy of a compacted log spans more time, it may
+/// have the value of a key and lack its deletion.
+fn check_tombstones(
+    catalog: &Catalog,
+    copied: &BTreeMap<LogId, Copied>,
+    previous: Option<&Contents>,
+    observer: &SharedObserver,
+) -> anyhow::Result<()> {
+    for topic in &catalog.topics {
+        let kept_ms =
+            topic.spec.cleanup.and_then(|c| c.delete_retention_ms).unwrap_or(DELETE_RETENTION_MS);
+        let is_late =
+            |header: &Header| weir_proto::now_ms().saturating_sub(header.started_ms) > kept_ms;
+        let compacted: Vec<LogId> = topic
+            .logs()
+            .filter(|log| copied.get(log).is_some_and(|log| log.is_compacted))
+            .collect();
+        let continued =
+            previous.filter(|before| compacted.iter().any(|log| before.logs.contains_key(log)));
+        ensure!(
+            continued.is_none_or(|before| !is_late(&before.catalog.header)),
+            "the backup of --since is older than the deleteRetention of topic {}, so deleted keys \
+             could return; take a full backup",
+            topic.name
+        );
+        if !compacted.is_empty() && is_late(&catalog.header) {
+            observer.note(format!(
+                "the backup took longer than the deleteRetention of topic {}; a key that was deleted \
+                 meanwhile may have its value in the backup",
+                topic.name
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,158 @@
+//! Reads the positions of subscriptions and the offsets of consumer groups.
+
+use super::log::Source;
+use crate::format::{Catalog, LogId, Position};
+use crate::{SharedObserver, calls};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use weir_client::{Client, Error};
+use weir_proto::v1;
+
+/// Limit of the acknowledged ranges of all positions, which are held in memory.
+const RANGES_MAX: usize = 500_000;
+
+/// Returns true if all brokers have the service Backup. Fails unless the caller may use it.
+pub(super) async fn is_supported(client: &Client) -> Result<bool, Error> {
+    let cluster = client.connect(calls::WITHIN).await?;
+    let level = weir_proto::common_feature_level(&cluster.metadata);
+    let page = Some(v1::ListGroupsRequest { coordinator: u32::MAX, ..Default::default() });
+    let request = v1::ReadGroupsRequest { namespace: "default".to_owned(), page };
+    let asked = calls::anywhere(client, |channel| {
+        let request = request.clone();
+        async move { calls::service(channel).read_groups(request).await }
+    });
+    match asked.await {
+        Err(error) if !calls::is_unknown_call(&error) => Err(error),
+        _ => Ok(level >= weir_proto::levels::RESTORE),
+    }
+}
+
+/// Returns the groups in the namespaces of the topics, with their names and offsets only.
+pub(super) async fn groups(
+    client: &Client,
+    catalog: &Catalog,
+    is_supported: bool,
+    observer: &SharedObserver,
+) -> Result<Vec<v1::Group>, Error> {
+    let mut groups = Vec::new();
+    if is_supported {
+        for namespace in calls::namespaces(catalog.topics.iter().map(|topic| &topic.name)) {
+            groups.extend(calls::groups(client, &namespace).await?);
+        }
+    } else {
+        observer.note(
+            "brokers of version 0.1.0 report no acknowledgements after a position, the groups of the \
+             caller's namespace only, and only the topics that the caller may see"
+                .to_owned(),
+        );
+        groups = weir_admin::groups::list(client).await?;
+    }
+    let offsets = |v1::Group { name, topics, .. }| v1::Group { name, topics, ..Default::default() };
+    Ok(groups.into_iter().map(offsets).collect())
+}
+
+/// Returns a position for each subscription in each log that it reads, ordered by log. One that is
+/// not known is the beginning.
+pub(super) async fn read(
+    client: &Client,
+    metadata: &v1::GetMetadataResponse,
+    sources: &[Source],
+    is_supported: bool,
+    observer: &SharedObserver,
+) -> anyhow::Result<Vec<Position>> {
+    let mut readers = HashMap::<&str, Vec<&str>>::new();
+    for subscription in metadata.subscriptions.iter().filter(|s| !s.internal) {
+        for topic in &subscription.topics {
+            readers.entry(topic).or_default().push(&subscription.name);
+        }
+    }
+    let names_of = |source: &Source| match source.log.is_schedule {
+        true => vec![""],
+        false => readers.get(&*source.at.topic).cloned().unwrap_or_default(),
+    };
+    let read: Vec<Source> = sources.iter().filter(|s| !names_of(s).is_empty()).cloned().collect();
+    let mut found = match is_supported {
+        true => with_ranges(client, read.clone(), observer).await?,
+        false => without_ranges(client, &read).await?,
+    };
+    let mut positions = Vec::new();
+    for source in &read {
+        let known = found.remove(&source.log).unwrap_or_default().into_iter();
+        let mut known: HashMap<_, _> = known.map(|p| (p.subscription.clone(), p)).collect();
+        for name in names_of(source) {
+            let beginning =
+                || v1::SavedPosition { subscription: name.to_owned(), ..Default::default() };
+            positions.push(Position {
+                log: source.log,
+                saved: known.remove(name).unwrap_or_else(beginning),
+            });
+        }
+    }
+    Ok(positions)
+}
+
+type Found = HashMap<LogId, Vec<v1::SavedPosition>>;
+
+async fn with_ranges(
+    client: &Client,
+    sources: Vec<Source>,
+    observer: &SharedObserver,
+) -> anyhow::Result<Found> {
+    let ranges = Arc::new(AtomicUsize::new(0));
+    let found =
+        calls::for_each(sources, |source| of_log(client.clone(), source, ranges.clone())).await?;
+    if ranges.load(Ordering::Relaxed) > RANGES_MAX {
+        observer.note(format!(
+            "subscriptions have more than {RANGES_MAX} acknowledged ranges after their positions; \
+             the messages of the others are delivered again after a restore"
+        ));
+    }
+    Ok(found.into_iter().collect())
+}
+
+async fn of_log(
+    client: Client,
+    source: Source,
+    ranges: Arc<AtomicUsize>,
+) -> anyhow::Result<(LogId, Vec<v1::SavedPosition>)> {
+    let mut positions = Vec::new();
+    let mut request = v1::ReadPositionsRequest { of: Some(source.at.clone()), page: 0 };
+    loop {
+        let page = calls::at_leader(&client, &source.at, |channel| {
+            let request = request.clone();
+            async move { calls::service(channel).read_positions(request).await }
+        });
+        let page = match page.await {
+            Ok(page) => page,
+            Err(error) if source.is_deleted(&client, &error).await? => Default::default(),
+            Err(error) => return Err(anyhow::Error::from(error).context(source.unread())),
+        };
+        for mut position in page.positions {
+            let before = ranges.fetch_add(position.acked.len(), Ordering::Relaxed);
+            position.acked.truncate(RANGES_MAX.saturating_sub(before));
+            position.acked.shrink_to_fit();
+            positions.push(position);
+        }
+        if page.next_page == 0 {
+            return Ok((source.log, positions));
+        }
+        request.page = page.next_page;
+    }
+}
+
+async fn without_ranges(client: &Client, sources: &[Source]) -> anyhow::Result<Found> {
+    let described = client.describe(&[]).await?;
+    let logs: HashMap<_, _> =
+        sources.iter().map(|s| ((&*s.at.topic, s.at.partition), s.log)).collect();
+    let of_partition = |status: v1::PartitionStatus| {
+        let log = *logs.get(&(&*status.topic, status.partition))?;
+        let saved = |of: v1::SubscriptionStatus| v1::SavedPosition {
+            subscription: if log.is_schedule { String::new() } else { of.subscription },
+            offset: of.position,
+            acked: Vec::new(),
+        };
+        Some((log, status.subscriptions.into_iter().map(saved).collect()))
+    };
+    Ok(described.into_iter().filter_map(of_partition).collect())
+}

@@ -1,0 +1,228 @@
+//! The items of a backup. They are protobuf messages, so tags are stable.
+
+use weir_proto::v1;
+
+/// One item.
+#[derive(Clone, PartialEq, prost::Oneof)]
+#[allow(clippy::large_enum_variant)] // items are handled one at a time
+pub enum Item {
+    #[prost(message, tag = "1")]
+    Header(Header),
+    #[prost(message, tag = "2")]
+    Topic(Topic),
+    #[prost(message, tag = "3")]
+    Subscription(Subscription),
+    /// A consumer group with its offsets. A restore clamps them to its logs.
+    #[prost(message, tag = "4")]
+    Group(v1::Group),
+    /// The log has no records before this offset. It is repeated if retention moves the start.
+    #[prost(message, tag = "5")]
+    Start(Mark),
+    #[prost(message, tag = "6")]
+    Batch(Batch),
+    /// The log was copied up to this offset, at which an increment continues.
+    #[prost(message, tag = "7")]
+    End(Mark),
+    #[prost(message, tag = "8")]
+    Position(Position),
+    /// Id of a topic that was deleted during the backup, and is not restored.
+    #[prost(uint64, tag = "9")]
+    Deleted(u64),
+    #[prost(message, tag = "10")]
+    Counts(Counts),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Envelope {
+    #[prost(oneof = "Item", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    pub(super) item: Option<Item>,
+}
+
+/// The first item.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Header {
+    /// Random, and not 0.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// Id of the backup that this one continues; 0 for a full backup.
+    #[prost(fixed64, tag = "2")]
+    pub previous: u64,
+    #[prost(string, tag = "3")]
+    pub cluster_id: String,
+    /// Time at which the backup began, ms since the epoch.
+    #[prost(uint64, tag = "4")]
+    pub started_ms: u64,
+    /// Version of the program that wrote it.
+    #[prost(string, tag = "5")]
+    pub program: String,
+    /// Number of the items of the catalog.
+    #[prost(uint64, tag = "6")]
+    pub objects: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Topic {
+    /// Id in the cluster of the backup.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Full name.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    #[prost(message, required, tag = "3")]
+    pub spec: v1::TopicSpec,
+    /// Number of its logs of scheduled messages.
+    #[prost(uint32, tag = "4")]
+    pub schedule_partitions: u32,
+}
+
+impl Topic {
+    /// The logs of its scheduled messages, and then those of its records.
+    pub fn logs(&self) -> impl Iterator<Item = LogId> + use<> {
+        let topic = self.id;
+        let of = move |is_schedule, count| {
+            (0..count).map(move |partition| LogId { topic, is_schedule, partition })
+        };
+        of(true, self.schedule_partitions).chain(of(false, self.spec.partitions))
+    }
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Subscription {
+    /// Full name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The values of push headers are empty.
+    #[prost(message, required, tag = "2")]
+    pub spec: v1::SubscriptionSpec,
+}
+
+/// The records or the scheduled messages of one partition.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Message)]
+pub struct LogId {
+    /// Id of the topic.
+    #[prost(uint64, tag = "1")]
+    pub topic: u64,
+    #[prost(bool, tag = "2")]
+    pub is_schedule: bool,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+}
+
+/// An offset in a log.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct Mark {
+    #[prost(message, required, tag = "1")]
+    pub log: LogId,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+}
+
+/// Describes the record batch whose bytes follow. Offsets between batches have no records.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct Batch {
+    #[prost(message, required, tag = "1")]
+    pub log: LogId,
+    #[prost(uint64, tag = "2")]
+    pub base_offset: u64,
+    /// Number of its offsets.
+    #[prost(uint32, tag = "3")]
+    pub count: u32,
+    /// Number of its records, which is lower after compaction.
+    #[prost(uint32, tag = "4")]
+    pub records: u32,
+    #[prost(uint64, tag = "5")]
+    pub append_time_ms: u64,
+    #[prost(uint32, tag = "6")]
+    pub bytes: u32,
+}
+
+impl Batch {
+    /// One past its last offset.
+    pub fn end_offset(&self) -> u64 {
+        self.base_offset.saturating_add(self.count.into())
+    }
+}
+
+/// What a subscription had acknowledged in a log before that was copied.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Position {
+    #[prost(message, required, tag = "1")]
+    pub log: LogId,
+    #[prost(message, required, tag = "2")]
+    pub saved: v1::SavedPosition,
+}
+
+impl Position {
+    /// Limits the position to a log from `start` to `end`. A position beyond the end would skip the
+    /// records that are published there later.
+    pub fn clamp(&mut self, start: u64, end: u64) {
+        let saved = &mut self.saved;
+        saved.offset = saved.offset.max(start).min(end);
+        saved.acked.iter_mut().for_each(|range| range.end = range.end.min(end));
+        saved.acked.retain(|range| range.start.max(saved.offset) < range.end);
+    }
+}
+
+/// The last item: what the ones before it contain.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct Counts {
+    #[prost(uint64, tag = "1")]
+    pub items: u64,
+    #[prost(uint64, tag = "2")]
+    pub records: u64,
+    /// Size of the batches.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+}
+
+impl Counts {
+    pub(super) fn add(&mut self, item: &Item) {
+        self.items += 1;
+        if let Item::Batch(batch) = item {
+            self.records += u64::from(batch.records);
+            self.bytes += u64::from(batch.bytes);
+        }
+    }
+}
+
+/// The header and the objects of a backup.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Catalog {
+    pub header: Header,
+    pub topics: Vec<Topic>,
+    pub subscriptions: Vec<Subscription>,
+    pub groups: Vec<v1::Group>,
+}
+
+impl Catalog {
+    /// Keeps the topics that match one of these full names or patterns, with their subscriptions
+    /// and offsets. An empty list selects all.
+    ///
+    /// # Errors
+    /// The first entry that matches no topic.
+    pub fn select(&mut self, wanted: &[String]) -> Result<(), String> {
+        let matches =
+            |pattern: &String, topic: &Topic| weir_pattern::matches_topic(pattern, &topic.name);
+        if let Some(idle) = wanted.iter().find(|p| !self.topics.iter().any(|t| matches(p, t))) {
+            return Err(idle.clone());
+        }
+        if !wanted.is_empty() {
+            self.retain(|topic| wanted.iter().any(|pattern| matches(pattern, topic)));
+            let reads = |s: &Subscription| self.topics.iter().any(|t| matches(&s.spec.topic, t));
+            self.subscriptions.retain(reads);
+        }
+        Ok(())
+    }
+
+    /// Removes topics, and the subscriptions and offsets that belong to them alone.
+    pub fn retain(&mut self, keeps: impl Fn(&Topic) -> bool) {
+        self.topics.retain(keeps);
+        let names: std::collections::HashSet<&str> = self.topics.iter().map(|t| &*t.name).collect();
+        self.subscriptions
+            .retain(|s| weir_pattern::is_pattern(&s.spec.topic) || names.contains(&*s.spec.topic));
+        for group in &mut self.groups {
+            group.topics.retain(|topic| names.contains(&*topic.name));
+        }
+        self.groups.retain(|group| !group.topics.is_empty());
+    }
+}

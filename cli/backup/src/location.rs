@@ -1,0 +1,178 @@
+//! Where a backup is: a file, an object in S3, or a standard stream.
+
+use crate::format::{Catalog, Reader, Sink};
+use crate::s3::{Download, Upload};
+use anyhow::Context as _;
+use std::fs::File;
+use std::io::{self, Read, Write as _};
+use std::os::fd::AsFd as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
+
+/// The place of a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Location {
+    /// Standard input or output.
+    Standard,
+    File(PathBuf),
+    S3 {
+        bucket: String,
+        key: String,
+    },
+}
+
+impl std::str::FromStr for Location {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let remedy = "use a file, s3://BUCKET/KEY, or - for the standard stream";
+        match text.split_once("://") {
+            Some(("s3", rest)) => {
+                let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
+                let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+                if bucket.is_empty() || !bucket.bytes().all(is_valid) {
+                    return Err(remedy);
+                }
+                Ok(Self::S3 { bucket: bucket.to_owned(), key: key.to_owned() })
+            }
+            None if text == "-" => Ok(Self::Standard),
+            None if !text.is_empty() => Ok(Self::File(text.into())),
+            _ => Err(remedy),
+        }
+    }
+}
+
+impl std::fmt::Display for Location {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Standard => f.write_str("-"),
+            Self::File(path) => path.display().fmt(f),
+            Self::S3 { bucket, key } => write!(f, "s3://{bucket}/{key}"),
+        }
+    }
+}
+
+pub(crate) type Input = Reader<Box<dyn Read + Send>>;
+
+impl Location {
+    /// Adds a name if this is a folder, or a prefix of keys that ends with a slash.
+    pub fn or_within(self, name: &str) -> Self {
+        match self {
+            Self::File(folder) if folder.is_dir() => Self::File(folder.join(name)),
+            Self::S3 { bucket, key } if key.is_empty() || key.ends_with('/') => {
+                Self::S3 { bucket, key: key + name }
+            }
+            other => other,
+        }
+    }
+
+    /// The context of an error while the backup is read.
+    pub(crate) fn unreadable(&self) -> String {
+        match self {
+            Self::Standard => "cannot use the standard input".to_owned(),
+            other => format!("cannot use {other}"),
+        }
+    }
+
+    /// Reads the beginning of the backup, within [`on_thread`].
+    pub(crate) fn open(&self, runtime: &Handle) -> anyhow::Result<(Catalog, Input)> {
+        let open = || {
+            let input: Box<dyn Read + Send> = match self {
+                Self::Standard => Box::new(io::stdin()),
+                Self::File(path) => Box::new(File::open(path)?),
+                Self::S3 { bucket, key } => Box::new(Download::begin(runtime, bucket, key)?),
+            };
+            anyhow::Ok(Reader::open(input)?)
+        };
+        open().with_context(|| self.unreadable())
+    }
+
+    pub(crate) async fn create(&self) -> anyhow::Result<Output> {
+        Ok(match self {
+            Self::Standard => {
+                let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+                Output::Stream(Arc::new(file))
+            }
+            // a pipe or a device cannot be replaced
+            Self::File(path) if path.exists() && !path.is_file() => {
+                Output::Stream(Arc::new(File::options().write(true).open(path)?))
+            }
+            Self::File(path) => {
+                let named =
+                    tempfile::Builder::new().prefix(".weir-").tempfile_in(folder_of(path))?;
+                let (file, temporary) = named.into_parts();
+                Output::File { file: Arc::new(file), temporary, path: path.clone() }
+            }
+            Self::S3 { bucket, key } => Output::S3(Upload::begin(bucket, key).await?),
+        })
+    }
+}
+
+fn folder_of(file: &Path) -> &Path {
+    file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Starts work that blocks on its input. Unlike a task of the runtime, its thread does not delay
+/// the end of the process.
+pub(crate) fn on_thread<T: Send + 'static>(
+    work: impl FnOnce(&Handle) -> anyhow::Result<T> + Send + 'static,
+) -> impl Future<Output = anyhow::Result<T>> + Send + 'static {
+    let runtime = Handle::current();
+    let (sender, result) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || sender.send(work(&runtime)).is_ok());
+    async move { result.await? }
+}
+
+/// A backup that is being written. A file or an object replaces an earlier one once it is complete.
+pub(crate) enum Output {
+    Stream(Arc<File>),
+    File { file: Arc<File>, temporary: tempfile::TempPath, path: PathBuf },
+    S3(Upload),
+}
+
+impl Sink for Output {
+    async fn append(&mut self, bytes: Vec<u8>) -> io::Result<()> {
+        match self {
+            Self::Stream(file) | Self::File { file, .. } => {
+                let file = file.clone();
+                spawn_blocking(move || (&*file).write_all(&bytes)).await?
+            }
+            Self::S3(upload) => upload.append(bytes.into()).await,
+        }
+    }
+}
+
+impl Output {
+    /// Makes the backup durable.
+    pub(crate) async fn finish(self) -> io::Result<()> {
+        match self {
+            Self::Stream(file) if file.metadata()?.is_file() => {
+                spawn_blocking(move || file.sync_all()).await?
+            }
+            Self::Stream(_) => Ok(()),
+            Self::File { file, temporary, path } => {
+                let persist = move || {
+                    file.sync_all()?;
+                    temporary.persist(&path)?;
+                    File::open(folder_of(&path))?.sync_all()
+                };
+                spawn_blocking(persist).await?
+            }
+            Self::S3(mut upload) => {
+                let finished = upload.finish().await;
+                if finished.is_err() {
+                    upload.abort().await;
+                }
+                finished
+            }
+        }
+    }
+
+    pub(crate) async fn discard(self) {
+        if let Self::S3(mut upload) = self {
+            upload.abort().await;
+        }
+    }
+}

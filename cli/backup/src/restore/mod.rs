@@ -1,0 +1,364 @@
+//! Restores a backup and its increments. The records go to staged topics while they are read. These
+//! are committed only after the last checksum, and deleted after any error.
+
+mod parts;
+mod seal;
+
+use crate::calls::{self, has_reason, service};
+use crate::format::{Catalog, LogId, Subscription};
+use crate::location::{Input, Location, on_thread};
+use crate::{SharedObserver, Summary};
+use anyhow::{Context as _, anyhow, bail, ensure};
+use parts::{Outcome, Part};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+use weir_client::{Client, Error};
+use weir_proto::v1;
+
+/// Limit of the parts of one log in flight. A leader holds each until the earlier ones are written.
+const PIPELINED_MAX: usize = 3;
+/// Limit of the attempts to commit while topics with restored names are being created.
+const COMMITS_MAX: usize = 5;
+
+/// What is restored.
+#[derive(Clone, Debug, Default)]
+pub struct RestoreOptions {
+    /// Names or patterns of topics; empty for all.
+    pub topics: Vec<String>,
+    /// Records that were appended after this time are left out; ms since the epoch.
+    pub until_ms: Option<u64>,
+    /// Replaces the number of replicas of the topics that the restore creates.
+    pub replicas: Option<u32>,
+}
+
+/// Restores a full backup and its increments, in their order, unless `stop` ends first.
+pub async fn restore(
+    client: &Client,
+    backups: &[Location],
+    options: &RestoreOptions,
+    observer: SharedObserver,
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<Summary> {
+    let mut stop = std::pin::pin!(stop);
+    let interrupted = || anyhow!("interrupted; nothing was restored");
+    let last = backups.last().context("name a backup")?.clone();
+    let (mut catalog, input) = tokio::select! {
+        opened = on_thread(move |runtime| last.open(runtime)) => opened?,
+        () = &mut stop => return Err(interrupted()),
+    };
+    let wanted: Vec<String> = options.topics.iter().map(|name| client.full_name(name)).collect();
+    let unmatched = |idle| anyhow!("the backup has no topic {idle}; see `weir backup inspect`");
+    catalog.select(&wanted).map_err(unmatched)?;
+    if backups.len() == 1 {
+        parts::check_chain(0, &catalog.header)?;
+    }
+    let begin =
+        |channel| async move { service(channel).begin_restore(v1::BeginRestoreRequest {}).await };
+    let id = match calls::anywhere(client, begin).await {
+        Err(error) if calls::is_unknown_call(&error) => {
+            bail!("brokers of version 0.1.0 cannot restore; upgrade them, and finalize the upgrade")
+        }
+        begun => begun?.restore,
+    };
+    let mut restore = Restore {
+        client,
+        id,
+        catalog,
+        staged: HashMap::new(),
+        staged_ids: HashMap::new(),
+        sealed: BTreeSet::new(),
+    };
+    let written = tokio::select! {
+        written = restore.write(backups, input, options, &observer) => written,
+        () = &mut stop => Err(interrupted()),
+    };
+    let committed = match written {
+        Ok(outcome) => restore.commit(&outcome, &observer).await,
+        Err(error) => Err(error),
+    };
+    if committed.is_err() && abort_restore(client, id).await.is_err() {
+        observer.note("the staged topics were not deleted; run `weir restore --abort`".to_owned());
+    }
+    committed
+}
+
+/// Deletes what a restore that was killed has staged. Returns false if there is none.
+pub async fn abort(client: &Client) -> Result<bool, Error> {
+    abort_restore(client, 0).await
+}
+
+async fn abort_restore(client: &Client, restore: u64) -> Result<bool, Error> {
+    let request = v1::AbortRestoreRequest { restore };
+    let abort = |channel| async move { service(channel).abort_restore(request).await };
+    Ok(calls::anywhere(client, abort).await?.restore != 0)
+}
+
+/// The staged topics of one topic of the backup.
+struct Staged {
+    number: u32,
+    topic: String,
+    schedule: String,
+}
+
+struct Restore<'a> {
+    client: &'a Client,
+    id: u64,
+    catalog: Catalog,
+    /// by the id of the topic in the backup
+    staged: HashMap<u64, Staged>,
+    /// their ids in the cluster, by their names
+    staged_ids: HashMap<String, u64>,
+    /// Raft groups of the empty topics that are replaced
+    sealed: BTreeSet<u64>,
+}
+
+impl Restore<'_> {
+    async fn write(
+        &mut self,
+        backups: &[Location],
+        last: Input,
+        options: &RestoreOptions,
+        observer: &SharedObserver,
+    ) -> anyhow::Result<Outcome> {
+        seal::seal(self.client, self.id, &self.catalog, &mut self.sealed).await?;
+        self.check_readers().await?;
+        self.stage(options.replicas).await?;
+        let (sender, parts) = mpsc::channel(1);
+        let plan = parts::Plan {
+            backups: backups.to_vec(),
+            last: (self.catalog.header.clone(), last),
+            topics: self.catalog.topics.clone(),
+            until_ms: options.until_ms,
+        };
+        let read = on_thread(move |runtime| parts::read(plan, runtime, sender));
+        let (outcome, ()) = tokio::try_join!(read, self.send(parts, observer))?;
+        self.catalog.retain(|topic| !outcome.deleted.contains(&topic.id));
+        self.write_groups(&outcome).await?;
+        Ok(outcome)
+    }
+
+    /// Refuses subscriptions and groups at once that would otherwise fail the restore at its end.
+    async fn check_readers(&self) -> anyhow::Result<()> {
+        let cluster = self.client.cluster();
+        for Subscription { name, spec } in &self.catalog.subscriptions {
+            let existing = cluster.subscription(name).and_then(|s| s.spec.as_ref());
+            let topic = existing.map_or("", |spec| &spec.topic);
+            ensure!(
+                topic.is_empty() || topic == spec.topic,
+                "subscription {name} reads {topic}, and in the backup {}; delete it first",
+                spec.topic
+            );
+        }
+        for namespace in calls::namespaces(self.catalog.groups.iter().map(|group| &group.name)) {
+            for group in calls::groups(self.client, &namespace).await? {
+                ensure!(
+                    group.members == 0 || self.catalog.groups.iter().all(|g| g.name != group.name),
+                    "group {} has members, so its offsets cannot be restored; stop them first",
+                    group.name
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn stage(&mut self, replicas: Option<u32>) -> anyhow::Result<()> {
+        let cluster = self.client.cluster();
+        let mut version = 0;
+        for (number, topic) in (0..).zip(&self.catalog.topics) {
+            let name = &topic.name;
+            let own =
+                v1::TopicSpec { replicas: replicas.unwrap_or(topic.spec.replicas), ..topic.spec };
+            let spec = cluster.topic(name).and_then(|empty| empty.spec).unwrap_or(own);
+            ensure!(
+                spec.partitions >= topic.spec.partitions,
+                "topic {name} has {} partitions, and in the backup {}; give it as many, or delete it",
+                spec.partitions,
+                topic.spec.partitions
+            );
+            let request = v1::StageTopicRequest {
+                restore: self.id,
+                number,
+                name: name.clone(),
+                spec: Some(spec),
+                schedule_partitions: topic.schedule_partitions,
+            };
+            let staged = calls::anywhere(self.client, |channel| {
+                let request = request.clone();
+                async move { service(channel).stage_topic(request).await }
+            });
+            let staged =
+                staged.await.map_err(|error| match has_reason(&error, "TOO_FEW_BROKERS") {
+                    true => anyhow::Error::from(error)
+                        .context(format!("cannot place {name}; see --replicas")),
+                    false => anyhow::Error::from(error).context(format!("cannot restore {name}")),
+                })?;
+            version = version.max(staged.version);
+            self.staged.insert(
+                topic.id,
+                Staged { number, topic: staged.topic, schedule: staged.schedule },
+            );
+        }
+        let cluster = self.client.refresh_to(version, calls::WITHIN).await?;
+        let own: BTreeSet<&String> =
+            self.staged.values().flat_map(|s| [&s.topic, &s.schedule]).collect();
+        let own = cluster.metadata.topics.iter().filter(|topic| own.contains(&topic.name));
+        self.staged_ids = own.map(|topic| (topic.name.clone(), topic.id)).collect();
+        Ok(())
+    }
+
+    /// Sends parts in their order, until the reader has no more and all are committed.
+    async fn send(
+        &self,
+        mut parts: mpsc::Receiver<Part>,
+        observer: &SharedObserver,
+    ) -> anyhow::Result<()> {
+        let mut windows = HashMap::<LogId, Arc<Semaphore>>::new();
+        let mut sending = JoinSet::<anyhow::Result<()>>::new();
+        loop {
+            let part = tokio::select! {
+                biased;
+                Some(sent) = sending.join_next() => {
+                    sent??;
+                    continue;
+                }
+                part = parts.recv() => part,
+            };
+            let Some(Part { log, mut request, memory }) = part else { break };
+            let window =
+                windows.entry(log).or_insert_with(|| Arc::new(Semaphore::new(PIPELINED_MAX)));
+            let place = window.clone().acquire_owned().await?;
+            let staged = &self.staged[&log.topic];
+            let topic = if log.is_schedule { &staged.schedule } else { &staged.topic };
+            let topic_id = self.staged_ids.get(topic).copied().unwrap_or(0);
+            let to =
+                v1::BackupPartition { topic: topic.clone(), topic_id, partition: log.partition };
+            request.restore = self.id;
+            request.to = Some(to.clone());
+            let client = self.client.clone();
+            let observer = observer.clone();
+            sending.spawn(async move {
+                let _held = (memory, place);
+                let sent = calls::at_leader(&client, &to, |channel| {
+                    let request = request.clone();
+                    async move { service(channel).restore_part(request).await }
+                });
+                sent.await.map_err(|error| match has_reason(&error, "NO_TOPIC") {
+                    true => anyhow!("the restore was aborted, or a later one has replaced it"),
+                    false => error.into(),
+                })?;
+                observer.copied(request.batches.iter().map(|b| b.batch.len() as u64).sum());
+                Ok(())
+            });
+        }
+        while let Some(sent) = sending.join_next().await {
+            sent??;
+        }
+        Ok(())
+    }
+
+    /// Sets the offsets of groups before the commit. They refer to the id of a topic, which stays.
+    async fn write_groups(&self, outcome: &Outcome) -> anyhow::Result<()> {
+        let ids: HashMap<&str, u64> =
+            self.catalog.topics.iter().map(|t| (&*t.name, t.id)).collect();
+        let clamped = |of: &v1::GroupTopic| {
+            let topic = ids[&*of.name];
+            let clamp = |&v1::GroupOffset { partition, offset }: &v1::GroupOffset| {
+                let end = outcome.ends.get(&LogId { topic, is_schedule: false, partition })?;
+                Some(v1::GroupOffset { partition, offset: offset.min(*end as i64) })
+            };
+            let offsets = of.offsets.iter().filter_map(clamp).collect();
+            v1::GroupTopic { name: self.staged[&topic].topic.clone(), offsets }
+        };
+        for group in &self.catalog.groups {
+            let topics = group.topics.iter().map(clamped).collect();
+            let request = v1::ResetGroupRequest { name: group.name.clone(), topics };
+            let written = weir_admin::groups::at_any_coordinator(self.client, |channel| {
+                let request = request.clone();
+                async move { service(channel).restore_group(request).await }
+            });
+            written.await.with_context(|| format!("cannot restore group {}", group.name))?;
+        }
+        Ok(())
+    }
+
+    async fn commit(
+        &mut self,
+        outcome: &Outcome,
+        observer: &SharedObserver,
+    ) -> anyhow::Result<Summary> {
+        let mut request = v1::CommitRestoreRequest {
+            restore: self.id,
+            topics: self.catalog.topics.iter().map(|topic| self.staged[&topic.id].number).collect(),
+            subscriptions: self
+                .catalog
+                .subscriptions
+                .iter()
+                .map(|s| self.declared(s, observer))
+                .collect(),
+            sealed: Vec::new(),
+        };
+        let mut attempts = 0;
+        let version = loop {
+            seal::seal(self.client, self.id, &self.catalog, &mut self.sealed).await?;
+            request.sealed = self.sealed.iter().copied().collect();
+            attempts += 1;
+            let committed = calls::anywhere(self.client, |channel| {
+                let request = request.clone();
+                async move { service(channel).commit_restore(request).await }
+            });
+            match committed.await {
+                Ok(applied) => break applied.version,
+                Err(error @ Error::Deadline { .. }) => {
+                    // The commit may have taken effect, and then its topics must not be sealed.
+                    if self.is_committed().await? {
+                        break 0;
+                    }
+                    if attempts == COMMITS_MAX {
+                        let unknown = "the restore is complete or absent; see `weir topic list`";
+                        return Err(anyhow::Error::from(error).context(unknown));
+                    }
+                }
+                Err(error) => return Err(error.into()),
+            }
+        };
+        // The restore is complete also if no broker answers now.
+        let _ = self.client.refresh_to(version, calls::WITHIN).await;
+        Ok(Summary {
+            topics: self.catalog.topics.len() as u64,
+            subscriptions: self.catalog.subscriptions.len() as u64,
+            groups: self.catalog.groups.len() as u64,
+            records: outcome.records,
+            bytes: outcome.bytes,
+        })
+    }
+
+    /// Returns true if a topic of the backup has an id that was allocated for this restore.
+    async fn is_committed(&self) -> Result<bool, Error> {
+        let cluster = self.client.connect(calls::WITHIN).await?;
+        let ids: BTreeSet<u64> = self.staged_ids.values().copied().collect();
+        Ok(cluster.metadata.topics.iter().any(|t| !t.internal && ids.contains(&t.id)))
+    }
+
+    /// Pauses a new subscription whose push requests would lack their secret headers. Otherwise its
+    /// messages could all become dead letters.
+    fn declared(
+        &self,
+        Subscription { name, spec }: &Subscription,
+        observer: &SharedObserver,
+    ) -> v1::ApplySubscriptionRequest {
+        let mut spec = spec.clone();
+        let headers = spec.push.as_mut().map(|push| std::mem::take(&mut push.headers));
+        if headers.is_some_and(|all| !all.is_empty())
+            && self.client.cluster().subscription(name).is_none()
+        {
+            // PAUSE
+            observer.note(format!(
+                "subscription {name} is paused, because a backup has no secret headers; \
+                 apply it with them to continue"
+            ));
+        }
+        v1::ApplySubscriptionRequest { name: name.clone(), spec: Some(spec), ..Default::default() }
+    }
+}

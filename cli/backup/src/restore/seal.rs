@@ -1,0 +1,58 @@
+//! Seals the empty topics that a restore replaces, so that they stay empty until its commit.
+
+use crate::calls::{self, has_reason, service};
+use crate::format::Catalog;
+use std::collections::{BTreeSet, HashSet};
+use weir_client::{Client, Error};
+use weir_proto::v1;
+
+/// Seals the partitions of all topics with the names of the backup, and adds their Raft groups.
+pub(super) async fn seal(
+    client: &Client,
+    restore: u64,
+    catalog: &Catalog,
+    sealed: &mut BTreeSet<u64>,
+) -> anyhow::Result<()> {
+    let cluster = client.connect(calls::WITHIN).await?;
+    let names: HashSet<&String> = catalog.topics.iter().map(|topic| &topic.name).collect();
+    let mut open = Vec::new();
+    for topic in &cluster.metadata.topics {
+        let name = if topic.scheduled_for.is_empty() { &topic.name } else { &topic.scheduled_for };
+        for found in
+            topic.partitions.iter().filter(|p| names.contains(name) && !sealed.contains(&p.group))
+        {
+            let of = v1::BackupPartition {
+                topic: topic.name.clone(),
+                topic_id: topic.id,
+                partition: found.partition,
+            };
+            open.push((name.clone(), found.group, of));
+        }
+    }
+    let seal = |(name, group, of): (String, u64, v1::BackupPartition)| {
+        let client = client.clone();
+        async move {
+            let request = v1::SealPartitionRequest { restore, of: Some(of.clone()) };
+            let sealed = calls::at_leader(&client, &of, |channel| {
+                let request = request.clone();
+                async move { service(channel).seal_partition(request).await }
+            });
+            match sealed.await {
+                Ok(_) => Ok(group),
+                Err(error) if has_reason(&error, "CONFLICT") => Err(has_records(&name, &of).into()),
+                Err(error) => Err(anyhow::Error::from(error)),
+            }
+        }
+    };
+    sealed.extend(calls::for_each(open, seal).await?);
+    Ok(())
+}
+
+fn has_records(topic: &str, found: &v1::BackupPartition) -> Error {
+    let what = if found.topic == topic { "records" } else { "scheduled messages" };
+    let message = format!(
+        "topic {topic} has {what}, and a restore replaces none; delete the topic, \
+         or select others with --topic"
+    );
+    Error::Refused { code: tonic::Code::FailedPrecondition, reason: "CONFLICT".to_owned(), message }
+}

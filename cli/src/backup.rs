@@ -1,0 +1,279 @@
+//! `weir backup` and `weir restore`.
+
+use crate::consume::Stop;
+use crate::{Output, args, counted, usage};
+use clap::{Args, Subcommand};
+use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use serde_json::{Value, json};
+use std::io::IsTerminal as _;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+use weir_backup::format::{LogId, Topic};
+use weir_backup::{BackupOptions, Contents, Extent, Location, Observer, RestoreOptions, Summary};
+use weir_client::Client;
+use weir_client::consumer::From;
+
+#[derive(Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "Examples:
+  weir backup > monday.backup
+  weir backup --since monday.backup tuesday.backup
+  weir backup --topic 'shop/orders.*' s3://backups/weir/"
+)]
+pub(crate) struct Backup {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+    #[command(flatten)]
+    take: Take,
+}
+
+#[derive(Args)]
+struct Take {
+    /// File or s3://BUCKET/KEY to write. In a folder, or under a key that ends with a slash, the
+    /// backup is named after the time. Default: standard output.
+    #[arg(default_value = "-", hide_default_value = true)]
+    target: Location,
+    /// Topic, or pattern of topics, to include with its subscriptions. Can be repeated. Default: all.
+    #[arg(long = "topic", value_name = "TOPIC", value_parser = topics)]
+    topics: Vec<String>,
+    /// Write an increment: leave out the records of this earlier backup and of those before it.
+    #[arg(long, value_name = "BACKUP")]
+    since: Option<Location>,
+}
+
+#[derive(Subcommand)]
+enum BackupCommand {
+    /// Verifies a backup and lists its contents. It calls no broker.
+    #[command(after_help = "Example: weir backup inspect monday.backup")]
+    Inspect {
+        /// File, s3://BUCKET/KEY, or - for standard input.
+        backup: Location,
+    },
+}
+
+#[derive(Args)]
+#[command(after_help = "Examples:
+  weir restore monday.backup
+  weir restore monday.backup tuesday.backup --until 2026-01-27T08:00:00Z
+  ssh vault cat monday.backup | weir restore - --topic orders")]
+pub(crate) struct Restore {
+    /// A full backup, and then its increments in order: files, s3://BUCKET/KEY, or - for standard
+    /// input.
+    #[arg(required_unless_present = "abort")]
+    backups: Vec<Location>,
+    /// Topic, or pattern of topics, to restore with its subscriptions. Can be repeated. Default: all.
+    #[arg(long = "topic", value_name = "TOPIC", value_parser = topics)]
+    topics: Vec<String>,
+    /// Leave out the records that were appended after this time, such as 2026-01-31T08:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<u64>,
+    /// Replicas of the topics that the restore creates. Default: as in the backup.
+    #[arg(long, value_parser = replicas)]
+    replicas: Option<u32>,
+    /// Restore nothing, but delete what a restore that was killed has left.
+    #[arg(long, conflicts_with_all = ["backups", "topics", "until", "replicas"])]
+    abort: bool,
+}
+
+fn topics(text: &str) -> Result<String, String> {
+    let word = |word| if matches!(word, "*" | "#") { "x" } else { word };
+    let (namespace, words) = text.split_at(text.find('/').map_or(0, |slash| slash + 1));
+    let example = words.split('.').map(word).collect::<Vec<_>>().join(".");
+    args::name(&format!("{namespace}{example}")).map(|_| text.to_owned())
+}
+
+fn time(text: &str) -> Result<u64, String> {
+    match args::position(text) {
+        Ok(From::Time(ms)) => Ok(ms),
+        _ => {
+            Err("use a time with its zone, such as 2026-01-31T08:00:00Z, or ms since the epoch"
+                .into())
+        }
+    }
+}
+
+fn replicas(text: &str) -> Result<u32, String> {
+    let valid = text.parse().ok().filter(|count| [1, 3, 5, 7].contains(count));
+    valid.ok_or_else(|| "use 1, 3, 5 or 7".to_owned())
+}
+
+/// Shows the progress on a terminal.
+struct Progress {
+    bar: ProgressBar,
+    output: Output,
+}
+
+impl Progress {
+    fn new(output: Output) -> Arc<Self> {
+        let style = ProgressStyle::with_template("{spinner} {bytes} {bytes_per_sec} {elapsed}");
+        let bar = ProgressBar::no_length().with_style(style.expect("a right template"));
+        Arc::new(Self { bar, output })
+    }
+}
+
+impl Observer for Progress {
+    fn copied(&self, bytes: u64) {
+        self.bar.inc(bytes);
+    }
+
+    fn note(&self, text: String) {
+        self.bar.suspend(|| self.output.note(text));
+    }
+}
+
+fn summary(
+    verb: &str,
+    Summary { topics, subscriptions, groups, records, bytes }: Summary,
+) -> (String, Value) {
+    let text = format!(
+        "{verb} {} with {} ({}), {} and {}",
+        counted(topics, "topic"),
+        counted(records, "record"),
+        HumanBytes(bytes),
+        counted(subscriptions, "subscription"),
+        counted(groups, "group"),
+    );
+    let json = json!({"topics": topics, "subscriptions": subscriptions, "groups": groups,
+        "records": records, "bytes": bytes});
+    (text, json)
+}
+
+fn shown(ms: u64) -> String {
+    // humantime fails after the year 9999
+    let time = UNIX_EPOCH + Duration::from_millis(ms.min(253_402_300_799_000));
+    humantime::format_rfc3339_seconds(time).to_string()
+}
+
+fn check_input<'a>(backups: impl IntoIterator<Item = &'a Location>) -> anyhow::Result<()> {
+    match backups.into_iter().filter(|backup| **backup == Location::Standard).count() {
+        2.. => Err(usage("only one backup can come from standard input; name the others as files")),
+        1 if std::io::stdin().is_terminal() => {
+            Err(usage("standard input is a terminal; pipe a backup into it, or name a file"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// `client` connects, which `inspect` does not need.
+pub(crate) async fn backup(
+    client: impl Future<Output = anyhow::Result<Client>>,
+    Backup { command, take: Take { target, topics, since } }: Backup,
+    output: Output,
+) -> anyhow::Result<()> {
+    if let Some(BackupCommand::Inspect { backup }) = command {
+        check_input([&backup])?;
+        let (text, json) = contents(&weir_backup::inspect(&backup).await?);
+        return Ok(output.done(text, json)?);
+    }
+    if target == Location::Standard && std::io::stdout().is_terminal() {
+        return Err(usage("a backup is not written to a terminal; use `weir backup > FILE`"));
+    }
+    let name = format!("weir-{}.backup", shown(weir_proto::now_ms()).replace(['-', ':'], ""));
+    let target = target.or_within(&name);
+    if since.as_ref().is_some_and(|since| *since == target && target != Location::Standard) {
+        return Err(usage(
+            "an increment cannot replace the backup that it continues; name another",
+        ));
+    }
+    check_input(&since)?;
+    let client = client.await?;
+    let mut stop = Stop::new()?;
+    let progress = Progress::new(output);
+    let options = BackupOptions { topics, since };
+    let taken =
+        weir_backup::backup(&client, &target, &options, progress.clone(), stop.requested()).await;
+    progress.bar.finish_and_clear();
+    let (text, mut json) = summary("backed up", taken?);
+    if target == Location::Standard {
+        output.note(text);
+        return Ok(());
+    }
+    json["backup"] = target.to_string().into();
+    Ok(output.done(format!("{text} to {target}"), json)?)
+}
+
+pub(crate) async fn restore(
+    client: &Client,
+    command: Restore,
+    output: Output,
+) -> anyhow::Result<()> {
+    let Restore { backups, topics, until, replicas, abort } = command;
+    if abort {
+        let aborted = weir_backup::abort(client).await?;
+        let text =
+            if aborted { "aborted the unfinished restore" } else { "no restore is unfinished" };
+        return Ok(output.done(text, json!({"aborted": aborted}))?);
+    }
+    check_input(&backups)?;
+    let mut stop = Stop::new()?;
+    let progress = Progress::new(output);
+    let options = RestoreOptions { topics, until_ms: until, replicas };
+    let restored =
+        weir_backup::restore(client, &backups, &options, progress.clone(), stop.requested()).await;
+    progress.bar.finish_and_clear();
+    let (text, json) = summary("restored", restored?);
+    Ok(output.done(text, json)?)
+}
+
+fn topic(contents: &Contents, topic: &Topic) -> (String, Value) {
+    let extent = |log: LogId| contents.logs.get(&log).copied().unwrap_or_default();
+    let logs: Vec<Extent> = topic.logs().filter(|log| !log.is_schedule).map(extent).collect();
+    let scheduled: u64 =
+        topic.logs().filter(|log| log.is_schedule).map(|log| extent(log).records).sum();
+    let records: u64 = logs.iter().map(|log| log.records).sum();
+    let bytes: u64 = logs.iter().map(|log| log.bytes).sum();
+    let times = logs.iter().filter_map(|log| log.times_ms);
+    let times = times.reduce(|(first, last), (other, end)| (first.min(other), last.max(end)));
+    let mut text = format!(
+        "topic {}\t{}\t{}\t{}",
+        topic.name,
+        counted(logs.len() as u64, "partition"),
+        counted(records, "record"),
+        HumanBytes(bytes)
+    );
+    if let Some((first, last)) = times {
+        text += &format!("\t{} to {}", shown(first), shown(last));
+    }
+    if scheduled > 0 {
+        text += &format!("\t{scheduled} scheduled");
+    }
+    let partition = |(log, partition): (&Extent, u32)| json!({"partition": partition, "start": log.start, "end": log.end, "records": log.records});
+    let (first_ms, last_ms) = times.unzip();
+    let json = json!({"name": topic.name, "records": records, "bytes": bytes, "scheduled": scheduled,
+        "firstMs": first_ms, "lastMs": last_ms,
+        "partitions": logs.iter().zip(0..).map(partition).collect::<Vec<_>>()});
+    (text, json)
+}
+
+fn contents(contents: &Contents) -> (String, Value) {
+    let catalog = &contents.catalog;
+    let header = &catalog.header;
+    let id = format!("{:016x}", header.id);
+    let previous = (header.previous != 0).then(|| format!("{:016x}", header.previous));
+    let kind =
+        previous.as_ref().map_or("full".to_owned(), |previous| format!("continues {previous}"));
+    let mut lines = vec![format!(
+        "backup {id}\t{kind}\t{}\t{}\tcluster {}\tweir {}",
+        shown(header.started_ms),
+        HumanBytes(contents.bytes),
+        header.cluster_id,
+        header.program
+    )];
+    let (texts, topics): (Vec<_>, Vec<_>) =
+        catalog.topics.iter().map(|of| topic(contents, of)).unzip();
+    lines.extend(texts);
+    let mut subscriptions = Vec::new();
+    for subscription in &catalog.subscriptions {
+        let (name, topic) = (&subscription.name, &subscription.spec.topic);
+        let backlog = contents.backlogs.get(name).copied().unwrap_or(0);
+        lines.push(format!("subscription {name}\t{topic}\tbacklog {backlog}"));
+        subscriptions.push(json!({"name": name, "topic": topic, "backlog": backlog}));
+    }
+    lines.extend(catalog.groups.iter().map(|group| format!("group {}", group.name)));
+    let groups: Vec<_> = catalog.groups.iter().map(|group| json!({"name": group.name})).collect();
+    let json = json!({"id": id, "previous": previous, "startedMs": header.started_ms,
+        "cluster": header.cluster_id, "version": header.program, "bytes": contents.bytes,
+        "topics": topics, "subscriptions": subscriptions, "groups": groups});
+    (lines.join("\n"), json)
+}

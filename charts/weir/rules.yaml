@@ -384,3 +384,12 @@ groups:
           summary: "Weir operator has no leader"
           description: "No replica of the operator has held the lease for five minutes. Changes of resources are not applied."
           runbook_url: docs/runbook.md#weiroperatornotreconciling
+      - alert: WeirBackupTooOld
+        expr: time() - max by (namespace) (kube_cronjob_status_last_successful_time{cronjob="weir-backup"} or kube_cronjob_created{cronjob="weir-backup"}) > 26 * 3600
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir has no recent backup"
+          description: "The CronJob weir-backup in {{ $labels.namespace }} has not succeeded for more than 26 hours."
+          runbook_url: docs/runbook.md#weirbackuptooold

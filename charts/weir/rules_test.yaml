@@ -616,3 +616,20 @@ tests:
       - {series: 'weir_operator_cluster_hibernated{namespace="weir", cluster_namespace="bank", cluster="default"}', values: '0x9 1x20'}
     alert_rule_test:
       - {eval_time: 15m, alertname: WeirBrokerDown, exp_alerts: *all_down}
+  # backups: one CronJob has never succeeded, and one did after an hour
+  - interval: 1m
+    input_series:
+      - {series: 'kube_cronjob_created{namespace="never", cronjob="weir-backup"}', values: '0x1700'}
+      - {series: 'kube_cronjob_created{namespace="once", cronjob="weir-backup"}', values: '0x1700'}
+      - {series: 'kube_cronjob_status_last_successful_time{namespace="once", cronjob="weir-backup"}', values: '_x60 3600x1640'}
+      - {series: 'kube_cronjob_created{namespace="other", cronjob="reports"}', values: '0x1700'}
+    alert_rule_test:
+      - {eval_time: 26h, alertname: WeirBackupTooOld}
+      - eval_time: 26h30m
+        alertname: WeirBackupTooOld
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: never}
+            exp_annotations:
+              summary: "Weir has no recent backup"
+              description: "The CronJob weir-backup in never has not succeeded for more than 26 hours."
+              runbook_url: docs/runbook.md#weirbackuptooold

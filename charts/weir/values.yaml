@@ -218,3 +218,22 @@ monitoring:
     folderAnnotation: grafana_folder
     # Additional labels of the ConfigMaps.
     labels: {}
+
+# A CronJob that writes a full backup of the cluster to S3. Its ServiceAccount weir-backup becomes an administrator.
+backup:
+  # Create the CronJob.
+  enabled: false
+  # When it runs. The alert WeirBackupTooOld expects a backup every day.
+  schedule: "0 2 * * *"
+  # Where it writes, such as s3://backups/weir/. Under a key that ends with a slash, each backup is named after its time.
+  target: ""
+  # Full names or patterns of topics. Empty: all.
+  topics: []
+  # Secret with variables such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+  secretName: ""
+  # Further variables of its container.
+  extraEnv: []
+  # Annotations of its ServiceAccount, such as eks.amazonaws.com/role-arn.
+  serviceAccountAnnotations: {}
+  # Resources of its container. Empty: requests of 100m and 128Mi.
+  resources: {}

@@ -725,3 +725,28 @@ fn new_values_have_their_defaults_when_they_are_missing() {
     }
     std::fs::remove_dir_all(chart).unwrap();
 }
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
+fn the_job_for_backups_is_an_administrator_and_exists_only_on_request() {
+    for text in rendered("cluster.create=true", &[]) {
+        assert!(!text.contains("weir-backup"));
+    }
+    let backup = serde_json::json!({"enabled": true, "target": "s3://b/", "topics": ["a/*"],
+        "schedule": "@hourly", "secretName": "s3", "extraEnv": [{"name": "AWS_REGION", "value": "r"}]});
+    for text in with(&serde_json::json!({"backup": backup})) {
+        let job = &documents(&text, "CronJob")[0];
+        let pod = &job["spec"]["jobTemplate"]["spec"]["template"];
+        let container = &pod["spec"]["containers"][0];
+        assert_eq!(job["spec"]["schedule"], "@hourly");
+        assert_eq!(
+            container["command"].as_array().unwrap()[1..],
+            ["backup", "s3://b/", "--topic=a/*"]
+        );
+        assert_eq!(container["envFrom"][0]["secretRef"]["name"], "s3");
+        assert_eq!(variable(pod, "AWS_REGION"), "r");
+        let namespace = job["metadata"]["namespace"].as_str().unwrap();
+        let account = &cluster(&text)["authorization"]["administrators"][0]["serviceAccount"];
+        assert_eq!(*account, format!("{namespace}/weir-backup"));
+    }
+}

@@ -31,7 +31,8 @@ authorization:
   mode: {{ eq . "Optional" | ternary "Audit" . | quote }}
   {{- end }}
   sameNamespace: {{ .sameNamespace | default list | toJson }}
-  {{- with .administrators }}
+  {{- $backup := and ($.Values.backup).enabled (list (dict "serviceAccount" (printf "%s/weir-backup" $.Release.Namespace))) }}
+  {{- with concat (.administrators | default list) ($backup | default list) }}
   administrators: {{- toYaml . | nindent 4 }}
   {{- end }}
 {{- range $field, $value := omit . "mode" "sameNamespace" "administrators" "listeners" }}

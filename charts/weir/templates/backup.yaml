@@ -1,0 +1,44 @@
+{{- $values := .Values.backup | default dict }}
+{{- if $values.enabled }}
+{{- if not .Values.cluster.create }}{{ fail "backup.enabled backs up the chart's own cluster; set cluster.create, or write a CronJob for yours" }}{{ end }}
+{{- $labels := dict "app.kubernetes.io/name" "weir-backup" }}
+{{- $command := list "/usr/local/bin/weir" "backup" (required "backup.enabled needs backup.target, such as s3://backups/weir/" $values.target) }}
+{{- range $values.topics }}
+{{- $command = append $command (printf "--topic=%s" .) }}
+{{- end }}
+{{- $pod := include "weir.client" . | fromYaml }}
+{{- $container := first $pod.containers }}
+{{- $_ := set $container "command" $command }}
+{{- $_ = set $container "env" (concat $container.env ($values.extraEnv | default list)) }}
+{{- $_ = set $container "resources" ($values.resources | default (dict "requests" (dict "cpu" "100m" "memory" "128Mi"))) }}
+{{- with $values.secretName }}
+{{- $_ = set $container "envFrom" (list (dict "secretRef" (dict "name" .))) }}
+{{- end }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: weir-backup
+  namespace: {{ .Release.Namespace }}
+  {{- include "weir.metadata" (dict "root" . "labels" $labels "annotations" $values.serviceAccountAnnotations) | nindent 2 }}
+---
+# The alert WeirBackupTooOld finds it by its name.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: weir-backup
+  namespace: {{ .Release.Namespace }}
+  {{- include "weir.metadata" (dict "root" . "labels" $labels) | nindent 2 }}
+spec:
+  schedule: {{ $values.schedule | default "0 2 * * *" | quote }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      template:
+        metadata:
+          {{- include "weir.metadata" (dict "root" . "pod" true "labels" $labels) | nindent 10 }}
+        spec:
+          restartPolicy: Never
+          serviceAccountName: weir-backup
+          {{- toYaml $pod | nindent 10 }}
+{{- end }}

@@ -385,7 +385,9 @@ groups:
           description: "No replica of the operator has held the lease for five minutes. Changes of resources are not applied."
           runbook_url: docs/runbook.md#weiroperatornotreconciling
       - alert: WeirBackupTooOld
-        expr: time() - max by (namespace) (kube_cronjob_status_last_successful_time{cronjob="weir-backup"} or kube_cronjob_created{cronjob="weir-backup"}) > 26 * 3600
+        expr: >-
+          (time() - max by (namespace) (kube_cronjob_status_last_successful_time{cronjob="weir-backup"} or kube_cronjob_created{cronjob="weir-backup"})
+          unless on (namespace) label_replace(weir_operator_cluster_hibernated{cluster="default"} == 1, "namespace", "$1", "cluster_namespace", "(.+)")) > 26 * 3600
         for: 10m
         labels:
           severity: warning

@@ -622,6 +622,8 @@ tests:
       - {series: 'kube_cronjob_created{namespace="never", cronjob="weir-backup"}', values: '0x1700'}
       - {series: 'kube_cronjob_created{namespace="once", cronjob="weir-backup"}', values: '0x1700'}
       - {series: 'kube_cronjob_status_last_successful_time{namespace="once", cronjob="weir-backup"}', values: '_x60 3600x1640'}
+      - {series: 'kube_cronjob_created{namespace="asleep", cronjob="weir-backup"}', values: '0x1700'}
+      - {series: 'weir_operator_cluster_hibernated{namespace="weir", cluster_namespace="asleep", cluster="default"}', values: '1x1700'}
       - {series: 'kube_cronjob_created{namespace="other", cronjob="reports"}', values: '0x1700'}
     alert_rule_test:
       - {eval_time: 26h, alertname: WeirBackupTooOld}

@@ -2,6 +2,7 @@
 //! docs/performance.md shows are also recorded in `bench/figures.yaml`.
 
 mod backup;
+mod console;
 mod costs;
 mod kafka_tools;
 mod listener;
@@ -53,6 +54,8 @@ enum Measurement {
     Idle,
     /// A scrape of brokers with 5,000 topics and subscriptions
     Topics,
+    /// The pages of the console with 5,000 topics and subscriptions
+    Console,
     /// Start of a broker with 10 GiB of data
     Restart,
     /// Backup and restore, beside reading and publishing
@@ -97,6 +100,7 @@ fn main() -> anyhow::Result<()> {
         Measurement::Partitions => costs::of_busy_partitions(&load),
         Measurement::Idle => costs::of_idle_partitions(),
         Measurement::Topics => topics::scrape(&load),
+        Measurement::Console => console::pages(&load),
         Measurement::Backup => table::in_turns(load.rounds, &["Weir"], |_| backup::figures(&load)),
         Measurement::Restart => costs::of_restart(),
         Measurement::Compaction => of_test(

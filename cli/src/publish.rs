@@ -143,6 +143,8 @@ pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> a
         return publish_later(client, &args.topic, input, record, delay, output).await;
     }
     let producer = Producer::open(client, &args.topic, Options::default()).await?;
+    let topic = client.topic(&args.topic, weir_proto::v1::Action::Publish).await?;
+    weir_admin::messages::check_partition(&topic, args.partition)?;
     let (outcomes, mut waiting) = mpsc::channel(10_000);
     let sending = async {
         loop {

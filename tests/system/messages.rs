@@ -96,6 +96,7 @@ fn a_range_of_all_partitions_is_printed_in_the_order_of_time() {
         let ran = run(&cluster, &words(&format!("consume {flags}")), "");
         assert!(ran.0 == code && ran.2.contains(says), "{flags}: {ran:?}");
     }
+    assert!(run(&cluster, &words("publish t x --partition 3"), "").2.contains("use 0 to 2"));
 }
 
 #[test]

@@ -19,6 +19,6 @@ pub use gap::{Cause, Event, Gap};
 pub use json::{record_to_json, to_json};
 pub use merge::Direction;
 pub use paging::{Limits, Page, page};
-pub use query::{Position, Query};
+pub use query::{Position, Query, check_partition};
 pub use reader::{Options, Reader};
 pub use weir_client::consumer::Message;

@@ -83,18 +83,7 @@ impl Query {
     pub(super) async fn spans(&self, client: &Client) -> Result<Vec<Span>, Error> {
         if !weir_pattern::is_pattern(&self.topic) {
             let topic = client.topic(&self.topic, v1::Action::Read).await?;
-            let count = topic.partitions.len();
-            if let Some(partition) = self.partition.filter(|number| *number as usize >= count) {
-                let last = count.saturating_sub(1);
-                return Err(Error::Refused {
-                    code: tonic::Code::NotFound,
-                    reason: "NO_PARTITION".to_owned(),
-                    message: format!(
-                        "{} has no partition {partition}; use 0 to {last}",
-                        topic.name
-                    ),
-                });
-            }
+            check_partition(&topic, self.partition)?;
         }
         let logs = self.logs(&client.cluster());
         let spans: Vec<_> = logs.into_iter().map(|log| self.span(client, log)).collect();
@@ -111,6 +100,18 @@ impl Query {
         let end = self.until.offset(&log, &until).min(until.high_watermark);
         Ok(Span { offsets: self.from.offset(&log, &from)..end, log })
     }
+}
+
+/// Refuses a partition that a topic does not have.
+pub fn check_partition(topic: &v1::Topic, partition: Option<u32>) -> Result<(), Error> {
+    let count = topic.partitions.len();
+    let Some(partition) = partition.filter(|at| *at as usize >= count) else { return Ok(()) };
+    let last = count.saturating_sub(1);
+    Err(Error::Refused {
+        code: tonic::Code::NotFound,
+        reason: "NO_PARTITION".to_owned(),
+        message: format!("{} has no partition {partition}; use 0 to {last}", topic.name),
+    })
 }
 
 impl Position {

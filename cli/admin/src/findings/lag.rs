@@ -5,13 +5,16 @@ use crate::rates::{Rates, SubscriptionRate};
 use crate::survey::{SubscriptionSummary, Survey};
 use crate::words::{age, counted, rate};
 use std::collections::HashSet;
-use weir_proto::limits::{ACK_DEADLINE, BYTE_RATE};
+use weir_proto::limits::{ACK_DEADLINE, BYTE_RATE, IN_FLIGHT};
 use weir_proto::v1;
 
 /// Age of the oldest unacknowledged message from which a subscription lags.
 const LAGS_FROM_MS: u64 = 10_000;
 /// Share of a rate limit from which the limit decides the rate.
 const AT_LIMIT: f64 = 0.8;
+
+/// Failed deliveries from which a message counts as the cause of a lag.
+const BLOCKS_FROM_FAILURES: u32 = 2;
 
 /// What is known about one subscription.
 struct Case<'a> {
@@ -26,8 +29,8 @@ pub fn of_subscription(summary: &SubscriptionSummary<'_>, rates: Option<&Rates>)
     let Some(spec) = &summary.subscription.spec else { return Vec::new() };
     let rate = rates.and_then(|rates| rates.subscriptions.get(&summary.subscription.name));
     let case = Case { summary, spec, rate: rate.copied() };
-    let stopped = case.denied().or_else(|| case.push_refused()).or_else(|| case.stalled());
-    let cause = stopped.or_else(|| case.lag());
+    let stopped = case.denied().or_else(|| case.paused()).or_else(|| case.push_refused());
+    let cause = stopped.or_else(|| case.push_fails()).or_else(|| case.stalled()).or_else(|| case.lag());
     [cause, case.full(), case.filter_fails()].into_iter().flatten().collect()
 }
 
@@ -104,6 +107,19 @@ impl Case<'_> {
         Some(self.found(Severity::Critical, "PushRefused", &cause, remedy))
     }
 
+    fn paused(&self) -> Option<Finding> {
+        let cause = format!("{}: it is paused", self.backlog());
+        let remedy = format!("run `weir subscription resume {}`, or clear spec.paused", self.name());
+        self.spec.paused.then(|| self.found(Severity::Note, "Paused", &cause, &remedy))
+    }
+
+    fn push_fails(&self) -> Option<Finding> {
+        let failing = self.statuses().filter(|status| status.push_failing && status.backlog > 0);
+        let error = &failing.max_by_key(|status| status.push_error_ms)?.push_error;
+        let remedy = "repair the endpoint, or correct its address";
+        Some(self.lags("PushFails", &format!("its last request has failed: {error}"), remedy))
+    }
+
     fn stalled(&self) -> Option<Finding> {
         let bound = self.statuses().map(|s| s.stalled_by.as_str()).find(|by| !by.is_empty())?;
         let partitions = self.partitions(|status| status.stalled_by == bound)?;
@@ -143,7 +159,7 @@ impl Case<'_> {
     fn lag(&self) -> Option<Finding> {
         self.summary.oldest_age_ms.filter(|ms| *ms >= LAGS_FROM_MS && self.summary.backlog > 0)?;
         let cause = self.no_consumers().or_else(|| self.blocked()).or_else(|| self.rate_limited());
-        Some(cause.unwrap_or_else(|| self.pace()))
+        Some(cause.or_else(|| self.at_in_flight_limit()).unwrap_or_else(|| self.pace()))
     }
 
     fn no_consumers(&self) -> Option<Finding> {
@@ -158,20 +174,23 @@ impl Case<'_> {
         Some(self.lags("NoConsumers", &cause, remedy))
     }
 
-    /// Finds a message that has outlasted its deadline while most later ones were acknowledged.
+    /// Finds a message that fails repeatedly, or has outlasted its deadline while most later ones
+    /// were acknowledged.
     fn blocked(&self) -> Option<Finding> {
         let deadline_ms = self.spec.ack_deadline_ms.unwrap_or(ACK_DEADLINE.default);
         let is_overdue = self.summary.oldest_age_ms.is_some_and(|ms| ms > deadline_ms);
-        let waiting = self.summary.positions.iter().filter(|(_, s)| s.oldest_ms.is_some());
-        let oldest = waiting.min_by_key(|(_, s)| s.oldest_ms);
-        let (partition, status) =
-            oldest.filter(|(_, s)| is_overdue && s.acked_above > s.backlog)?;
+        let blocks = |s: &v1::SubscriptionStatus| {
+            s.oldest_failures >= BLOCKS_FROM_FAILURES || is_overdue && s.acked_above > s.backlog
+        };
+        let blocked = self.summary.positions.iter().filter(|(_, s)| s.backlog > 0 && blocks(s));
+        let (partition, status) = blocked.min_by_key(|(_, s)| s.oldest_ms)?;
         let v1::PartitionStatus { topic, partition, .. } = partition;
         let offset = status.position;
-        let cause = format!(
-            "the message at offset {offset} of partition {partition} is not acknowledged, although \
-             later ones are"
-        );
+        let fate = match status.oldest_failures {
+            ..BLOCKS_FROM_FAILURES => "is not acknowledged, although later ones are".to_owned(),
+            failures => format!("has failed {failures} times"),
+        };
+        let cause = format!("the message at offset {offset} of partition {partition} {fate}");
         let remedy = format!(
             "read it with `weir consume --topic {topic} --partition {partition} --from {offset} \
              --max 1`; correct the consumer, or set deadLetter.maxDeliveries"
@@ -191,6 +210,19 @@ impl Case<'_> {
             .or(bytes.map(|limit| format!("{} bytes", BYTE_RATE.text(limit))))?;
         let cause = format!("it is limited to {limit} a second");
         Some(self.lags("RateLimited", &cause, "raise its rate, if the consumers can take more"))
+    }
+
+    fn at_in_flight_limit(&self) -> Option<Finding> {
+        let of_partition = self.spec.in_flight_max.map_or(IN_FLIGHT.default, u64::from);
+        let of_consumer = self.spec.in_flight_consumer_max.map(u64::from);
+        let field = self.statuses().filter(|s| s.backlog > s.in_flight).find_map(|s| {
+            let all = of_consumer.map(|each| each * u64::from(s.consumers.max(1)));
+            let is_reached = all.is_some_and(|all| s.in_flight >= all);
+            let field = (s.in_flight >= of_partition).then_some("maxInFlight");
+            field.or(is_reached.then_some("maxInFlightPerConsumer"))
+        })?;
+        let cause = format!("its consumers hold as many messages as {field} allows");
+        Some(self.lags("InFlightLimit", &cause, &format!("acknowledge sooner, or raise {field}")))
     }
 
     /// Compares the consumers with the producers.

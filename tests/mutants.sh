@@ -211,6 +211,11 @@ mutate "adoption: retention ignores a group that holds it" scenarios/an_adopted_
 mutate "adoption: every adopted group holds retention" scenarios/an_adopted_group $core/node/maintenance.rs '|group| !group.holds_retention' '|_| false'
 mutate "adoption: older brokers ignore the adopted group" core/metadata:: $core/machine/metadata/state/specs.rs 'return LEVEL_ADOPTION;' 'return LEVEL_ADOPTION.min(LEVEL_KAFKA);'
 mutate "adoption: a cursor follows its group only forward" engine/adoption:: broker/engine/src/subscribe/adoption.rs 'offset != position' 'offset > position'
+mutate "pause: older brokers ignore it" core/metadata:: $core/machine/metadata/state/specs.rs 'return LEVEL_PAUSE;' 'return LEVEL_PAUSE.min(LEVEL_ADOPTION);'
+mutate "pause: messages are delivered" core/delivery:: $core/delivery/leases.rs 'if self.policy.paused {' 'if self.policy.paused && false {'
+mutate "pause: the subscription expires" core/metadata:: $core/machine/metadata/expiry.rs ' && !self.spec.paused' ''
+mutate "pause: its time counts for the expiry" core/metadata:: $core/machine/metadata/subscriptions.rs ' && !old.spec.paused' ''
+mutate "change: a concurrent change of a subscription is lost" core/metadata:: $core/machine/metadata/apply.rs 'found.spec == *spec' 'found.spec == *spec || true'
 latest=broker/engine/src/read/latest.rs
 mutate "lookup: a key is lost while it is compacted" engine/latest::tests $latest '|| weir_records::is_compacted(&batch.data)' ''
 mutate "lookup: a superseded record counts as a deleted key" engine/latest::tests $latest 'removed = found;' 'removed = found; if removed.is_some() { return Ok(None); }'

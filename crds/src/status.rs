@@ -51,6 +51,7 @@ pub struct SubscriptionStatus {
     /// `Ready`: consumers can connect. `DeadLetterTopicMissing`: that topic does not exist.
     /// `FilterMistyped`: a part of the filter fails, or has the same result, for every message.
     /// `BacklogFull`, `QuotaLowered`, `Expiring` and `Expired` report the effects of limits.
+    /// `Paused`: nothing is delivered.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

@@ -203,6 +203,10 @@ pub struct SubscriptionSpec {
     #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_SET_PATTERN))]
     #[x_kube(validation = Rule::new(HOUR_RULE).message("expireAfter must be at least 1h"))]
     pub expire_after: Option<String>,
+    /// Deliver and push nothing. Consumers stay connected, and the subscription does not expire.
+    /// `messageTtl` and `backlogQuota` still apply. Not in mode `group`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
     /// StreamCluster that holds the topic. Default: the one named `default` in the subscription's
     /// namespace. It can change only while that cluster has never been found.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -389,6 +393,7 @@ impl Subscription {
             message_ttl_ms: backlog.message_ttl_ms,
             backlog_quota: backlog.backlog_quota,
             expire_after_ms: backlog.expire_after_ms,
+            paused: spec.paused,
         };
         limits::check_subscription(&wire)?;
         Ok(ValidatedSubscription { name, spec: limits::with_defaults(wire) })

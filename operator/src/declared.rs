@@ -62,6 +62,11 @@ pub trait Declared: Namespaced + HasStatus<Status: DeclaredStatus> {
     /// are changed even while partitions have no leader, and withdrawn if their spec is invalid.
     const GIVES_ACCESS: bool = false;
 
+    /// Returns the feature level without which older brokers would ignore a part of the resource.
+    fn level_needed(&self) -> u32 {
+        if Self::GIVES_ACCESS { levels::SECURITY } else { 0 }
+    }
+
     /// Returns the name of the object in the brokers, if the spec sets one.
     fn object_name(&self) -> Option<String> {
         None
@@ -389,9 +394,9 @@ async fn apply_to_cluster<K: Declared>(
     let address = &*located.address;
     let uid = object.uid().unwrap_or_default();
     let mut snapshot = brokers.snapshot(address).await.map_err(blocked)?;
-    if K::GIVES_ACCESS && snapshot.metadata.feature_level < levels::SECURITY {
-        let message =
-            format!("the cluster needs feature level {}; finalize its upgrade", levels::SECURITY);
+    let level = object.level_needed();
+    if snapshot.metadata.feature_level < level {
+        let message = format!("the cluster needs feature level {level}; finalize its upgrade");
         return Err(Blocked { reason: Reason::FeatureLevelTooLow, message });
     }
     let lookup = Lookup { brokers, address, snapshot: &snapshot, name: &wanted.name };

@@ -34,6 +34,10 @@ impl Declared for Subscription {
         ("Expiring", Reason::Expiring),
     ];
 
+    fn level_needed(&self) -> u32 {
+        if self.spec.paused { weir_proto::levels::PAUSE } else { 0 }
+    }
+
     fn object_name(&self) -> Option<String> {
         self.spec.subscription_name.clone()
     }
@@ -157,11 +161,17 @@ impl Declared for Subscription {
         let others = [
             dead_letters(applied, snapshot),
             filter_mistyped(&mine),
+            paused(&applied.spec),
             limits::full(&applied.spec, &mine),
             existing.and_then(|found| limits::expiring(found, now_ms)),
         ];
         (status, std::iter::once(ready).chain(others.into_iter().flatten()).collect())
     }
+}
+
+fn paused(spec: &v1::SubscriptionSpec) -> Option<ConditionUpdate> {
+    let text = "nothing is delivered while spec.paused is true";
+    spec.paused.then(|| ConditionUpdate::new("Paused", true, Reason::Paused, text))
 }
 
 fn filter_mistyped(partitions: &[&v1::SubscriptionStatus]) -> Option<ConditionUpdate> {

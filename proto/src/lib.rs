@@ -34,6 +34,8 @@ pub mod levels {
     pub const KAFKA: u32 = 5;
     /// Coordinators assign the partitions of consumer groups themselves (KIP-848).
     pub const ASSIGNORS: u32 = 6;
+    /// Subscriptions can be paused.
+    pub const PAUSE: u32 = 7;
 }
 
 /// Metadata of a publish stream whose client accepts acknowledgements without an outcome. They

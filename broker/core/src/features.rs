@@ -46,6 +46,9 @@ pub const LEVEL_RESTORE: FeatureLevel = FeatureLevel(7);
 /// Subscriptions adopt consumer groups.
 pub const LEVEL_ADOPTION: FeatureLevel = FeatureLevel(6);
 
+/// Subscriptions can be paused, and a change of one can expect its spec.
+pub const LEVEL_PAUSE: FeatureLevel = FeatureLevel(7);
+
 /// The highest level that this program supports.
 pub const LEVEL_MAX: FeatureLevel = FeatureLevel(7);
 

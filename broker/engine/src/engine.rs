@@ -11,6 +11,7 @@ use crate::runtime::driver::Driver;
 use crate::runtime::readiness::why_not_ready;
 use crate::runtime::remote::Remote;
 use crate::runtime::view::{BrokerView, PartitionReader};
+use crate::subscribe::activity::Activities;
 use crate::subscribe::consumer_counts::ConsumerCounts;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -59,6 +60,8 @@ pub struct Engine {
     pub(crate) access: Arc<Access>,
     /// Consumers of the partitions led here.
     pub(crate) consumer_counts: Arc<ConsumerCounts>,
+    /// What the subscriptions do in the partitions led here.
+    pub(crate) activities: Arc<Activities>,
     /// Append times of the records at the offsets of consumer groups, as of the last scrape.
     pub(crate) append_times: Arc<tokio::sync::Mutex<HashMap<(RaftGroupId, u64), u64>>>,
     /// Indexes of the partitions in which keys were looked up.
@@ -219,6 +222,7 @@ impl Engine {
             settings,
             access,
             consumer_counts: Arc::default(),
+            activities: Arc::default(),
             key_indexes: Arc::new(KeyIndexes::new(budget.indexed_keys.clone())),
             append_times: Arc::default(),
             producer_block: Arc::default(),

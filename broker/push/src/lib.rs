@@ -37,13 +37,13 @@ use http_body_util::Full;
 use parking_lot::Mutex;
 use std::fmt::Write as _;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use weir_engine::Broker;
 use weir_engine::error::Error;
 use weir_engine::memory::budget::Answers;
-use weir_engine::model::{OffsetRange, Push};
+use weir_engine::model::{OffsetRange, Push, RaftGroupId, SubscriptionId};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::{Inlet, Sent};
 use weir_engine::subscribe::response::{Content, Message};
@@ -146,6 +146,10 @@ struct PushedPartition {
     consumers: Consumers,
     /// next pause while the endpoint is not available
     pause_ms: AtomicU64,
+    group: RaftGroupId,
+    subscription_id: SubscriptionId,
+    /// false until a request has succeeded, and after each one that fails
+    is_healthy: AtomicBool,
 }
 
 impl PushedPartition {
@@ -205,7 +209,10 @@ impl PushedPartition {
         self.connections.keep(&self.push.endpoint, http);
         drop(permit);
         let (how, label, wait, next_pause) = match outcome {
-            PushOutcome::Taken => (Settlement::Ack, "taken", Duration::ZERO, PAUSE_MIN),
+            PushOutcome::Taken => {
+                self.report(None);
+                (Settlement::Ack, "taken", Duration::ZERO, PAUSE_MIN)
+            }
             PushOutcome::Refused(after, why) => {
                 self.note(message, &why);
                 let delay_ms = after.map(|a| a.as_millis() as u64);
@@ -244,7 +251,16 @@ impl PushedPartition {
         }
     }
 
+    /// Tells the status about a failed request, and about the first one that succeeds after it.
+    fn report(&self, failure: Option<&str>) {
+        let was_healthy = self.is_healthy.swap(failure.is_none(), Ordering::Relaxed);
+        if failure.is_some() || !was_healthy {
+            self.broker.subscriptions.report_push(self.group, self.subscription_id, failure);
+        }
+    }
+
     fn note(&self, message: &Message, why: &str) {
+        self.report(Some(why));
         let Some(left_out) = self.broker.metrics().log_limiter.admit("push", &self.subscription)
         else {
             return;

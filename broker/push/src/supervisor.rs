@@ -9,13 +9,13 @@ use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::ops::Bound::Unbounded;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use weir_engine::Broker;
 use weir_engine::facade::cluster::ClusterView;
 use weir_engine::memory::budget::Answers;
-use weir_engine::model::{Push, RaftGroupId, Subscription, Topic};
+use weir_engine::model::{Push, RaftGroupId, Subscription, SubscriptionId, Topic};
 use weir_security::Session;
 
 /// The consumers of one partition; dropping this ends them.
@@ -142,6 +142,9 @@ impl Supervisor {
             ack_deadline_ms: subscription.spec.ack_deadline_ms,
             consumers: Consumers::default(),
             pause_ms: AtomicU64::new(PAUSE_MIN.as_millis() as u64),
+            group: RaftGroupId(topic.groups[partition]),
+            subscription_id: SubscriptionId(subscription.id),
+            is_healthy: AtomicBool::new(false),
         });
         let mut pusher = Pusher { pushed: pushed.clone(), task: JoinSet::new() };
         pusher.task.spawn(async move {

@@ -124,6 +124,7 @@ pub fn subscription(spec: Option<v1::SubscriptionSpec>) -> Result<core::Subscrip
             holds_retention: spec.hold_retention,
         }),
         start_ms: spec.start_ms,
+        paused: spec.paused,
     };
     let reads = |topic: &str| topic == whole.topic || pattern::matches_topic(&whole.topic, topic);
     if !whole.dead_letter_topic.is_empty() && reads(&whole.dead_letter_topic) {
@@ -193,6 +194,7 @@ pub fn subscription_declared(spec: &core::SubscriptionSpec) -> v1::SubscriptionS
             refuse_publish: quota.refuse_publish,
         }),
         expire_after_ms: set(spec.expire_after_ms),
+        paused: spec.paused,
         push: spec.push.as_ref().map(|p| v1::Push {
             endpoint: p.endpoint.clone(),
             concurrency: set(p.concurrency),

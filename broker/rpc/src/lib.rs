@@ -13,7 +13,7 @@ pub mod response;
 pub mod small_buffers;
 pub mod status;
 
-use weir_core::features::{LEVEL_ASSIGNORS, LEVEL_KAFKA, LEVEL_REACH, LEVEL_SECURITY};
+use weir_core::features::{LEVEL_ASSIGNORS, LEVEL_KAFKA, LEVEL_PAUSE, LEVEL_REACH, LEVEL_SECURITY};
 use weir_proto::levels;
 
 const _: () = assert!(levels::SECURITY == LEVEL_SECURITY.number());
@@ -21,3 +21,4 @@ const _: () = assert!(levels::RESTORE == weir_core::features::LEVEL_RESTORE.numb
 const _: () = assert!(levels::REACH == LEVEL_REACH.number());
 const _: () = assert!(levels::KAFKA == LEVEL_KAFKA.number());
 const _: () = assert!(levels::ASSIGNORS == LEVEL_ASSIGNORS.number());
+const _: () = assert!(levels::PAUSE == LEVEL_PAUSE.number());

@@ -237,7 +237,7 @@ pub(super) fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
     let others = json!({
         "mode": mode_of(spec), "priorities": spec.priorities,
         "groupId": (!spec.group_id.is_empty()).then_some(&spec.group_id),
-        "holdRetention": spec.hold_retention,
+        "holdRetention": spec.hold_retention, "paused": spec.paused,
         "filter": (!spec.filter.is_empty()).then_some(&spec.filter),
         "selector": (!spec.selector.is_empty()).then_some(&spec.selector),
         "routingKeys": spec.routing_keys, "pushEndpoint": spec.push.as_ref().map(|p| &p.endpoint),

@@ -58,7 +58,7 @@ pub(super) fn full(
 
 pub(super) fn expiring(found: &v1::Subscription, now_ms: i64) -> Option<ConditionUpdate> {
     let used_ms = found.used_ms? as i64;
-    let after_ms = found.spec.as_ref()?.expire_after_ms? as i64;
+    let after_ms = found.spec.as_ref().filter(|spec| !spec.paused)?.expire_after_ms? as i64;
     let due = Timestamp::from_second(used_ms.saturating_add(after_ms) / 1_000).ok()?;
     let text = format!("without a consumer, it is deleted with its backlog soon after {due}");
     let is_near = now_ms.saturating_sub(used_ms) >= after_ms / 5 * 4;

@@ -385,6 +385,14 @@ impl v1::admin_server::Admin for Scripted {
         Ok(Response::new(v1::FinalizeUpgradeResponse { feature_level }))
     }
 
+    async fn change_topic(&self, _: Request<v1::ChangeTopicRequest>) -> Applied {
+        Err(Status::unimplemented("the operator applies whole specs"))
+    }
+
+    async fn change_subscription(&self, _: Request<v1::ChangeSubscriptionRequest>) -> Applied {
+        Err(Status::unimplemented("the operator applies whole specs"))
+    }
+
     async fn set_log_level(&self, _: Request<v1::SetLogLevelRequest>) -> Applied {
         if self.state().refuses_levels {
             return Err(refusal(Code::InvalidArgument, "FILTER", "no such level"));

@@ -320,6 +320,8 @@ class Contents:
         for name, spec in specs.items():
             self.uses.append(backlog(self.subscription(self.named(name), events, **spec)))
         self.uses.append(backlog(self.subscription(self.named("pattern"), f"*.{self.suffix}")))
+        paused = self.subscription(self.named("paused"), events, paused=True)
+        self.uses += [f"weir subscription resume {paused} -o json", backlog(paused)]
 
         # Its topic stays empty, so no request is sent.
         push = {"endpoint": f"http://{HOST}:1/", "headers": [{"name": "x-key", "value": "secret"}]}

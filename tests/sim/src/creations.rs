@@ -12,8 +12,13 @@ impl World {
     pub fn create_subscription_as(&mut self, client: u8) {
         let Some(controller) = self.controller() else { return };
         let (topic, annotation) = (TOPIC.into(), vec![client].into());
-        let spec =
-            SubscriptionSpec { topic, annotation, outlives_topic: true, ..Default::default() };
+        let spec = SubscriptionSpec {
+            topic,
+            annotation,
+            outlives_topic: true,
+            paused: client.is_multiple_of(2),
+            ..Default::default()
+        };
         let change = ApplySubscription { name: NAME.into(), spec, ..Default::default() };
         let command = CommandKind::ApplySubscription(change).into();
         self.propose(controller, Asked::Administer, Command { expected_id: Some(0), ..command });

@@ -43,7 +43,7 @@ impl Delivery {
 
     fn wants_for_consumers(&self) -> u64 {
         let credit = self.consumers.capacity().saturating_add(self.probes);
-        let demand = credit.min(self.policy.leased_max.saturating_sub(self.window.leased()));
+        let demand = credit.min(self.free_leases());
         let ready = self.window.ready();
         let wanted = if self.policy.priorities && demand > 0 {
             PRIORITY_AHEAD.saturating_sub(ready)

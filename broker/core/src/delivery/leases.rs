@@ -22,7 +22,7 @@ impl Delivery {
         let mut out = Vec::new();
         let ids: Vec<ConsumerId> = self.consumers.in_turn().map(|(id, _)| id).collect();
         for id in ids {
-            while out.len() < max && self.window.leased() < self.policy.leased_max {
+            while out.len() < max && self.free_leases() > 0 {
                 let Some((lane, ticket)) = self.consumers.next_lane(id) else { break };
                 let Some(offset) = self.lanes.take_first(lane, ticket, id) else { continue };
                 out.push(self.lease(id, offset, now_ms));
@@ -32,6 +32,14 @@ impl Delivery {
             }
         }
         out
+    }
+
+    /// Number of further leases that the policy allows.
+    pub(super) fn free_leases(&self) -> u64 {
+        if self.policy.paused {
+            return 0;
+        }
+        self.policy.leased_max.saturating_sub(self.window.leased())
     }
 
     /// Sets the number of messages to keep ready for consumers that wait without credit.
@@ -47,7 +55,7 @@ impl Delivery {
     /// Returns true if a consumer would receive a message if it had credit.
     pub fn is_ready_for(&self, id: ConsumerId) -> bool {
         let Some(consumer) = self.consumers.get(id) else { return false };
-        self.window.leased() < self.policy.leased_max
+        self.free_leases() > 0
             && !consumer.is_at_limit()
             && !self.is_rereading()
             && self.has_ready_for(consumer)
@@ -69,7 +77,7 @@ impl Delivery {
         let mut out = Vec::new();
         let consumers = self.consumers.in_turn().filter(|(_, consumer)| consumer.capacity() > 0);
         let mut round: VecDeque<ConsumerId> = consumers.map(|(id, _)| id).collect();
-        while out.len() < max && self.window.leased() < self.policy.leased_max {
+        while out.len() < max && self.free_leases() > 0 {
             let Some(id) = round.pop_front() else { break };
             let Some(offset) = self.pool.take() else { break };
             out.push(self.lease(id, offset, now_ms));

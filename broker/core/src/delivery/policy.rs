@@ -34,6 +34,8 @@ pub struct Policy {
     /// In [`Mode::KeyShared`], number of ready messages from which further ones are read only for
     /// a consumer that has none, and from which the ends of long lanes are parked.
     pub ready_max: u64,
+    /// Starts no lease. Running leases continue.
+    pub paused: bool,
 }
 
 /// Highest priority of a message; the lowest is 0.
@@ -70,6 +72,7 @@ impl Default for Policy {
             priorities: false,
             orders_keyless: true,
             ready_max: 20_000,
+            paused: false,
         }
     }
 }
@@ -138,6 +141,7 @@ impl SubscriptionSpec {
             // Exactly the subscriptions that Pub/Sub's API creates outlive their topic, and Pub/Sub
             // orders only messages with a key.
             orders_keyless: !(self.outlives_topic && self.mode() == Mode::KeyShared),
+            paused: self.paused,
             ..Policy::default()
         }
     }

@@ -63,6 +63,8 @@ pub struct CursorStatus {
     pub held_bytes: u64,
     /// Messages that limits have removed.
     pub losses: Losses,
+    /// Failed deliveries of the message at the position.
+    pub oldest_failures: u32,
 }
 
 /// Replicas and metadata.
@@ -264,6 +266,7 @@ fn observe(group: &Replica) -> GroupStatus {
             acked_above,
             held_bytes: group.bytes_from(position),
             losses: cursor.losses(),
+            oldest_failures: cursor.deliveries(position),
         }
     });
     GroupStatus {

@@ -12,7 +12,9 @@ use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
 use crate::facade::broker::Broker;
 use std::sync::atomic::Ordering;
-use weir_core::features::LEVEL_KAFKA;
+use tokio::sync::MutexGuard;
+use weir_core::effects::Refusal;
+use weir_core::features::{LEVEL_KAFKA, LEVEL_PAUSE};
 use weir_core::machine::metadata::command::{
     ApplySubscription, ApplyTopic, Command, CommandKind, Delete, MetadataError, OpenRedrive,
     RaiseFeatureLevel, SetPhase, TakeSnapshot,
@@ -191,7 +193,18 @@ impl Broker {
         self.check_not_legacy(&change.name)?;
         let object = declare::Object::Topic { partitions: change.spec.partitions };
         self.admit_declaration(session, &change.name, &change.owner_uid, object).await?;
-        place(&self.engine.view.metadata(), change.clone()).map(drop)
+        let placed = place(&self.engine.view.metadata(), change.clone())?;
+        self.try_command(&CommandKind::ApplyTopic(placed).into())
+    }
+
+    /// Applies a command to a copy of the metadata, and returns its refusal.
+    fn try_command(&self, command: &Command) -> Result<(), Error> {
+        let mut state = MetadataState::clone(&self.engine.view.metadata());
+        if command.required_level() > state.feature_level() {
+            let level = state.feature_level().number();
+            return Err(Refusal::FeatureNotEnabled { level }.into());
+        }
+        Ok(state.apply(command).map(drop)?)
     }
 
     /// Deletes a topic, or removes its owner.
@@ -248,6 +261,66 @@ impl Broker {
         change: ApplySubscription,
         expected_id: Option<u64>,
     ) -> Result<u64, Error> {
+        self.store_subscription(session, change, expected_id, None).await
+    }
+
+    /// As [`Self::change_topic`]. Below feature level 7, only the changes that this broker has
+    /// already applied are detected.
+    pub async fn change_subscription(
+        &self,
+        session: &Session,
+        change: ApplySubscription,
+        read: &state::Subscription,
+    ) -> Result<u64, Error> {
+        self.store_subscription(session, change, Some(read.id), Some(&read.spec)).await
+    }
+
+    async fn store_subscription(
+        &self,
+        session: &Session,
+        change: ApplySubscription,
+        expected_id: Option<u64>,
+        expected_spec: Option<&state::SubscriptionSpec>,
+    ) -> Result<u64, Error> {
+        let turn = self.admit_subscription(session, &change).await?;
+        let name = change.name.clone();
+        let meta = self.engine.view.metadata();
+        if expected_spec.is_some_and(|spec| !meta.has_subscription(&name, spec)) {
+            return Err(MetadataError::Stale.into());
+        }
+        let expected_spec = expected_spec.filter(|_| meta.feature_level() >= LEVEL_PAUSE);
+        let expected_subscription = expected_spec.cloned().map(Box::new);
+        let was_paused = meta.subscriptions.get(&name).is_some_and(|old| old.spec.paused);
+        let action = match (was_paused, change.spec.paused) {
+            (false, true) => "PauseSubscription",
+            (true, false) => "ResumeSubscription",
+            _ => "ApplySubscription",
+        };
+        let act = self.act(session, action, &name);
+        let kind = CommandKind::ApplySubscription(change);
+        let command = Command { expected_id, expected_subscription, ..kind.into() };
+        let version = act.end(self.change(command).await)?;
+        drop(turn);
+        self.engine.await_positions(&name).await?;
+        Ok(version)
+    }
+
+    /// Makes the checks of [`Self::apply_subscription`], and changes nothing.
+    pub async fn check_subscription(
+        &self,
+        session: &Session,
+        change: ApplySubscription,
+    ) -> Result<(), Error> {
+        self.admit_subscription(session, &change).await?;
+        self.try_command(&CommandKind::ApplySubscription(change).into())
+    }
+
+    /// Checks the grants, the filter and the quotas of a subscription's change.
+    async fn admit_subscription(
+        &self,
+        session: &Session,
+        change: &ApplySubscription,
+    ) -> Result<Option<MutexGuard<'_, ()>>, Error> {
         let spec = &change.spec;
         let access = &self.engine.access;
         access.settle().await; // a manifest may have declared the policy a moment ago
@@ -261,18 +334,11 @@ impl Broker {
         for name in [&change.name, &spec.topic, &spec.dead_letter_topic] {
             self.check_not_legacy(name)?;
         }
-        self.check_filter(&change).await?;
+        self.check_filter(change).await?;
         crate::subscribe::selector::Selector::parse(&spec.selector)?;
-        self.engine.view.metadata().check_not_expired(&change)?;
-        let name = change.name.clone();
+        self.engine.view.metadata().check_not_expired(change)?;
         let object = declare::Object::Subscription;
-        let turn = self.admit_declaration(session, &name, &change.owner_uid, object).await?;
-        let act = self.act(session, "ApplySubscription", &name);
-        let command = Command { expected_id, ..CommandKind::ApplySubscription(change).into() };
-        let version = act.end(self.change(command).await)?;
-        drop(turn);
-        self.engine.await_positions(&name).await?;
-        Ok(version)
+        self.admit_declaration(session, &change.name, &change.owner_uid, object).await
     }
 
     /// Refuses an invalid filter, and a new one with a mistake. A subscription that already has the

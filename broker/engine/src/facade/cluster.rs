@@ -228,10 +228,16 @@ impl ClusterView<'_> {
 
     /// Returns the backlog behind a cursor; `None` if its subscription was deleted or is left out.
     pub async fn backlog(&self, group: &GroupStatus, cursor: &CursorStatus) -> Option<Backlog> {
-        let backlog = self.engine.backlog(group, cursor).await;
-        backlog.filter(|b| {
+        let mut backlog = self.engine.backlog(group, cursor).await.filter(|b| {
             self.visible.as_ref().is_none_or(|v| v.subscriptions.contains(&b.subscription))
-        })
+        })?;
+        let on = Resource::Subscription(&backlog.subscription);
+        if let Some(failure) = &mut backlog.activity.push_failure
+            && !self.engine.access.shows(self.session, Action::Manage, on)
+        {
+            failure.why = "the request failed; seeing the cause needs Manage".to_owned();
+        }
+        Some(backlog)
     }
 }
 

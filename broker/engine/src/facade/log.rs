@@ -2,13 +2,16 @@
 //! itself how long it waits and how it divides an answer.
 
 use super::broker::Broker;
-use super::fetch::TopicPartition;
+use super::fetch::{Position, TopicPartition};
 use crate::engine::{Engine, check_range};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
 use crate::read::search;
 use crate::runtime::view::PartitionReader;
+use crate::subscribe;
+use weir_core::ids::SubscriptionId;
+use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::replica::tail::LogBatch;
 use weir_records::{Framing, READ_BYTES_MAX, framing, repacked_bytes_max};
 use weir_security::{Action, Resource, Session};
@@ -57,6 +60,32 @@ impl Broker {
     /// Returns the time for which a reader should pause in order to stay within its quotas, in ms.
     pub fn read_pause_ms(&self, session: &Session) -> u64 {
         self.engine.quotas.pause_ms(Charge::request(&session.principal, Usage::Read(0)))
+    }
+
+    /// Returns the first ranges from an offset on that a subscription has not acknowledged, at most
+    /// `ranges_max`.
+    pub async fn pending(
+        &self,
+        session: &Session,
+        subscription: &str,
+        from: &Position,
+        ranges_max: usize,
+    ) -> Result<Vec<OffsetRange>, Error> {
+        self.engine.authorize(session, Action::Describe, Resource::Subscription(subscription))?;
+        let (found, partition) =
+            self.open(session, &from.topic, from.topic_id, from.partition).await?;
+        self.engine.quotas.admit(Charge::call(session, Usage::Read(0))).await?;
+        let meta = self.engine.view.metadata();
+        let of = meta.subscriptions.get(subscription).ok_or_else(|| {
+            let text = format!("subscription {subscription} does not exist");
+            self.engine.not_found(ErrorKind::UnknownSubscription, text)
+        })?;
+        subscribe::check_reads(&meta, of, &found.topic)?;
+        let id = SubscriptionId(of.id);
+        let (_, cursor) = subscribe::cursor(&self.engine, found.group, id).await?;
+        let start = from.offset.max(partition.tail.start_offset());
+        let log = OffsetRange { start, end: partition.tail.stable_offset() };
+        Ok(cursor.pending(log).take(ranges_max).collect())
     }
 
     /// Deletes the records of a partition before an offset, or all of them. Returns the new start

@@ -25,6 +25,22 @@ impl Broker {
         })
     }
 
+    /// Returns a topic if it exists. Fails unless the session may manage it.
+    pub fn managed_topic(&self, session: &Session, name: &str) -> Result<Option<Topic>, Error> {
+        self.engine.authorize(session, Action::Manage, Resource::Topic(name))?;
+        Ok(self.engine.view.metadata().topics.get(name).cloned())
+    }
+
+    /// As [`Self::managed_topic`]. The push configuration has secrets.
+    pub fn managed_subscription(
+        &self,
+        session: &Session,
+        name: &str,
+    ) -> Result<Option<Subscription>, Error> {
+        self.engine.authorize(session, Action::Manage, Resource::Subscription(name))?;
+        Ok(self.engine.view.metadata().subscriptions.get(name).cloned())
+    }
+
     /// Returns a subscription if it exists and the session may describe it. Nothing is audited.
     pub fn subscription_if_visible(&self, session: &Session, name: &str) -> Option<Subscription> {
         let on = Resource::Subscription(name);

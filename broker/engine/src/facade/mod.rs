@@ -6,9 +6,9 @@
 //! | `publish` | `publish` a batch; `produce` and `appender` for many; ids of producers |
 //! | `messages` | `publish_messages`: records without a batch, now or at a later time |
 //! | `fetch` | `fetch` by offset, `latest` by key, `offsets` by time |
-//! | `log` | `open_log` for readers of many partitions; `delete_records` |
+//! | `log` | `open_log` for readers of many partitions; `pending`, `delete_records` |
 //! | `routes` | the partitions of a topic, and their leaders |
-//! | `lookup` | one topic or subscription, if the session may see it |
+//! | `lookup` | one topic or subscription, if the session may see it or manage it |
 //! | `cluster` | `cluster`: listings, leaders and status; `render_metrics` |
 //! | `admin` | changes of topics, subscriptions, snapshots, brokers, policies and users; restores |
 //! | `grants` | `check_access`, `who_can`, `denials` |

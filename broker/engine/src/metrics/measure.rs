@@ -34,7 +34,11 @@ impl Engine {
         let kept = group.high_watermark.saturating_sub(group.start_offset).max(1);
         let bytes = u128::from(group.log_bytes) * u128::from(messages) / u128::from(kept);
         let quota = subscription.spec.backlog_quota;
+        let mut activity = self.activities.get((group.group, SubscriptionId(subscription.id)));
+        activity.push_failure.take_if(|_| subscription.spec.push.is_none());
         Some(Backlog {
+            is_paused: subscription.spec.paused && !activity.is_delivering,
+            activity,
             subscription: subscription.name.clone(),
             messages,
             consumers: self

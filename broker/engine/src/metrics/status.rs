@@ -35,6 +35,10 @@ pub struct Backlog {
     pub is_full: bool,
     /// The bound of memory that keeps later messages from being delivered.
     pub stall: Option<weir_core::delivery::Stall>,
+    /// True if the subscription is paused, and its dispatcher has noticed that.
+    pub is_paused: bool,
+    /// What the dispatcher and the push requests have reported.
+    pub activity: crate::subscribe::activity::Activity,
 }
 
 /// What a broker knows about the filter of a subscription in one partition.

@@ -81,6 +81,8 @@ pub(super) struct Dispatcher {
     /// time of the last call of `on_tick`
     ticked_at: Instant,
     idle_since: Instant,
+    /// the last arguments of `report_activity`
+    reported: (bool, u64),
 }
 
 /// Ticks of a dispatcher; a late tick delays the next ones.
@@ -130,6 +132,7 @@ impl Dispatcher {
             filters: filters.clone(),
             ticked_at: Instant::now(),
             idle_since: Instant::now(),
+            reported: (false, 0),
         };
         Ok(running.find_or_start(key, COMMANDS_MAX, |commands| dispatcher.run(commands)))
     }
@@ -144,6 +147,7 @@ impl Dispatcher {
         };
         self.scope.engine.consumer_counts.set_consumers(self.scope.key(), 0);
         self.scope.engine.consumer_counts.set_stall(self.scope.key(), None);
+        self.report_activity(false, 0);
         commands.close(); // callers that find the queue closed start another dispatcher
         self.consumers.fail(&failure);
         self.acks.fail(&failure);
@@ -256,6 +260,7 @@ impl Dispatcher {
         let has_unread = self.delivery.next() < partition.tail.stable_offset();
         self.consumers.report(&self.scope, self.delivery.stall().filter(|_| has_unread));
         self.scope.counters.set_leased(self.delivery.leased());
+        self.report_activity(!self.scope.policy.paused, self.delivery.leased());
         self.limits.tick();
         // skips messages that retention has removed
         self.acks.extend(self.delivery.advance_to(partition.tail.start_offset()));
@@ -266,6 +271,18 @@ impl Dispatcher {
             self.idle_since = Instant::now();
         }
         Ok(self.idle_since.elapsed() < IDLE)
+    }
+
+    fn report_activity(&mut self, is_delivering: bool, in_flight: u64) {
+        let skipped = self.ahead.take_skipped();
+        let state = (is_delivering, in_flight);
+        if std::mem::replace(&mut self.reported, state) != state || skipped > 0 {
+            self.scope.engine.activities.update(self.scope.key(), |activity| {
+                activity.is_delivering = is_delivering;
+                activity.in_flight = in_flight;
+                activity.skipped += skipped;
+            });
+        }
     }
 
     /// Returns true if limits, delays or suspect messages need this dispatcher without consumers.

@@ -1,6 +1,7 @@
 //! Subscriptions: each has a dispatcher in every partition led here, which consumers reach by the
 //! name of the subscription.
 
+pub mod activity;
 pub(crate) mod adoption;
 mod consumer;
 pub(crate) mod consumer_counts;
@@ -25,17 +26,21 @@ use crate::auth::access::{Caller, Needs};
 use crate::engine::{Engine, Found, Recreated};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
+use activity::PushFailure;
 use dispatcher::{ConsumerCommand, Dispatcher, Resolved, Running};
 use filter::Filters;
 use futures::future::BoxFuture;
 use rate_limit::Throttles;
 use tokio::sync::mpsc;
 use weir_core::delivery::Policy;
-use weir_core::ids::SubscriptionId;
+use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::{MetadataState, Subscription};
 use weir_core::pattern;
 use weir_security::{Action, Resource, Session};
+
+/// Limit of the cause of a failed push request in the status.
+const PUSH_FAILURE_CHARS_MAX: usize = 300;
 
 /// Partition of a subscription. All names are full names.
 #[derive(Clone, Debug, Default)]
@@ -96,7 +101,11 @@ pub struct Subscriptions {
 }
 
 /// Refuses a topic that a subscription does not read.
-fn check_reads(meta: &MetadataState, found: &Subscription, topic: &str) -> Result<(), Error> {
+pub(crate) fn check_reads(
+    meta: &MetadataState,
+    found: &Subscription,
+    topic: &str,
+) -> Result<(), Error> {
     if meta.topics.get(topic).is_some_and(|t| found.spec.reads(t)) {
         return Ok(());
     }
@@ -132,6 +141,18 @@ impl Subscriptions {
         let Self { engine, running, filters, ready_max, .. } = self;
         let throttle = self.throttles.of(of.subscription);
         Box::pin(Dispatcher::start(engine, running, filters, throttle, of, *ready_max))
+    }
+
+    /// Records the outcome of a push request for the status: why it has failed, or `None`.
+    pub fn report_push(&self, group: RaftGroupId, of: SubscriptionId, failure: Option<&str>) {
+        let at_ms = self.engine.view.stamp_ms();
+        self.engine.activities.update((group, of), |activity| match failure {
+            Some(why) => {
+                let why = why.chars().take(PUSH_FAILURE_CHARS_MAX).collect();
+                activity.push_failure = Some(PushFailure { why, at_ms, persists: true });
+            }
+            None => activity.push_failure.iter_mut().for_each(|last| last.persists = false),
+        });
     }
 
     /// Decides whether the session may consume a subscription.

@@ -21,7 +21,7 @@ use weir_security::Session;
 
 /// Interval of all checks.
 const INTERVAL: Duration = Duration::from_millis(200);
-/// Interval at which stored filters are reviewed.
+/// Interval at which stored filters are reviewed, and deleted subscriptions are forgotten.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 /// Bounds of the time for which a due subscription must be available before it is deleted. After an
 /// outage, its consumers need time to return.
@@ -34,7 +34,18 @@ impl Subscriptions {
     /// Applies the limits of subscriptions, also while they have no consumers. Never returns.
     pub async fn supervise(self) {
         let expiry = Expiry { engine: self.engine.clone(), due: BTreeMap::new() };
-        futures::future::join3(self.keep_dispatchers(), expiry.run(), self.review_filters()).await;
+        let (dispatchers, filters) = (self.keep_dispatchers(), self.review_filters());
+        futures::future::join4(dispatchers, expiry.run(), filters, self.forget_deleted()).await;
+    }
+
+    async fn forget_deleted(&self) {
+        loop {
+            clock::pause(REVIEW_INTERVAL).await;
+            let meta = self.engine.view.metadata();
+            self.engine.activities.retain(|(group, subscription)| {
+                meta.assignment(group).is_some() && meta.subscription_by_id(subscription).is_some()
+            });
+        }
     }
 
     async fn review_filters(&self) {

@@ -1,6 +1,6 @@
 //! Administration of topics, subscriptions and brokers. Every call can be repeated.
 
-use crate::GrpcContext;
+use crate::{GrpcContext, change};
 use tonic::{Request, Response};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{ApplySubscription, ApplyTopic, Delete, TakeSnapshot};
@@ -85,6 +85,22 @@ service! {
         delete_subscription(DeleteRequest) = deletion,
         take_snapshot(SnapshotRequest) = snapshot,
         delete_snapshot(SnapshotRequest) = snapshot,
+    }
+
+    async fn change_topic(
+        &self,
+        request: Request<v1::ChangeTopicRequest>,
+    ) -> RpcResult<v1::ApplyResponse> {
+        let session = self.session(&request);
+        applied(change::topic(&self.broker, &session, request.into_inner()).await)
+    }
+
+    async fn change_subscription(
+        &self,
+        request: Request<v1::ChangeSubscriptionRequest>,
+    ) -> RpcResult<v1::ApplyResponse> {
+        let session = self.session(&request);
+        applied(change::subscription(&self.broker, &session, request.into_inner()).await)
     }
 
     async fn open_redrive(

@@ -6,7 +6,7 @@ use tonic::{Request, Response};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::groups::consumer_protocol::{CONSUMER, assigned_partitions};
 use weir_engine::groups::records::{MemberRecord, Offset};
-use weir_engine::groups::requests::{GroupError, NamedPartitions};
+use weir_engine::groups::requests::{GroupError, GroupRequest, NamedPartitions};
 use weir_engine::groups::{GroupFailure, GroupName, TopicOffsets};
 use weir_proto::v1;
 use weir_proto::v1::groups_server::Groups;
@@ -53,6 +53,18 @@ fn member(member: MemberRecord, is_consumer: bool, held: Vec<NamedPartitions>) -
 }
 
 impl GrpcContext {
+    /// A cluster without coordinators has no group.
+    fn or_unknown(&self, failure: GroupFailure) -> GroupFailure {
+        match failure {
+            GroupFailure::Broker(error)
+                if error.kind == ErrorKind::NotLeader && self.broker.groups.coordinators() == 0 =>
+            {
+                GroupError::UnknownGroup.into()
+            }
+            other => other,
+        }
+    }
+
     async fn read_group(
         &self,
         session: &Session,
@@ -60,14 +72,7 @@ impl GrpcContext {
     ) -> Result<v1::DescribeGroupResponse, GroupFailure> {
         let groups = &self.broker.groups;
         let name = group_name(session, name)?;
-        let membership = match groups.describe(session, &name).await {
-            Err(GroupFailure::Broker(error))
-                if error.kind == ErrorKind::NotLeader && groups.coordinators() == 0 =>
-            {
-                return Err(GroupError::UnknownGroup.into());
-            }
-            other => other?,
-        };
+        let membership = groups.describe(session, &name).await.map_err(|e| self.or_unknown(e))?;
         let is_consumer = membership.protocol_type == CONSUMER;
         let group = v1::Group {
             name: name.full().to_owned(),
@@ -166,5 +171,16 @@ impl Groups for GrpcContext {
         let reset = self.broker.groups.reset(&session, &name, &topics).await;
         reset.map_err(Error::from).or_status()?;
         Ok(Response::new(v1::ResetGroupResponse {}))
+    }
+
+    async fn delete_group(
+        &self,
+        request: Request<v1::DeleteGroupRequest>,
+    ) -> RpcResult<v1::DeleteGroupResponse> {
+        let session = self.session(&request);
+        let name = group_name(&session, &request.get_ref().name).or_status()?;
+        let deleted = self.broker.groups.request(&session, &name, GroupRequest::Delete).await;
+        deleted.map_err(|failure| Error::from(self.or_unknown(failure))).or_status()?;
+        Ok(Response::new(v1::DeleteGroupResponse {}))
     }
 }

@@ -5,6 +5,7 @@ mod admin;
 mod apis;
 mod authentication;
 mod backup;
+mod change;
 mod forwarded;
 mod groups;
 mod leases;

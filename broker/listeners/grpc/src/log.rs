@@ -1,4 +1,4 @@
-//! Reads the log of a partition by offset, and a compacted topic by key.
+//! Reads the log of a partition by offset, and a compacted topic by key. Deletes old records.
 
 use crate::GrpcContext;
 use futures::Stream;
@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 use weir_engine::error::Error;
-use weir_engine::facade::fetch::{FetchLimits, Fetched, Position};
+use weir_engine::facade::fetch::{FetchLimits, Fetched, Position, TopicPartition};
 use weir_engine::memory::budget::Answers;
 use weir_engine::model::LogBatch;
 use weir_gateway::{Latest, LogRecord};
@@ -21,6 +21,8 @@ use weir_security::{Action, Session};
 
 /// Longest wait of a fetch, in ms.
 const WAIT_MS_MAX: u32 = 30_000;
+/// Limit of the pending ranges in one response.
+const RANGES_MAX: usize = 1_000;
 /// Wait of a stream before it sends an answer without records.
 const STREAM_WAIT: Duration = Duration::from_secs(1);
 
@@ -138,6 +140,39 @@ impl Log for GrpcContext {
             offset: offsets.found,
             topic_id: offsets.topic_id,
         }))
+    }
+
+    async fn list_pending(
+        &self,
+        request: Request<v1::ListPendingRequest>,
+    ) -> RpcResult<v1::ListPendingResponse> {
+        let session = self.session(&request);
+        let names = Names(&session.namespace);
+        let v1::ListPendingRequest { topic, partition, subscription, offset, topic_id } =
+            request.into_inner();
+        let topic = names.any(&topic).or_status()?;
+        let subscription = names.any(&subscription).or_status()?;
+        let from = Position { topic, topic_id, partition: bounds::partition(partition), offset };
+        let pending = self.broker.pending(&session, &subscription, &from, RANGES_MAX + 1).await;
+        let pending = pending.or_status()?;
+        let ranges = pending.iter().take(RANGES_MAX);
+        Ok(Response::new(v1::ListPendingResponse {
+            ranges: ranges.map(|r| v1::OffsetRange { start: r.start, end: r.end }).collect(),
+            has_more: pending.len() > RANGES_MAX,
+        }))
+    }
+
+    async fn delete_records(
+        &self,
+        request: Request<v1::DeleteRecordsRequest>,
+    ) -> RpcResult<v1::DeleteRecordsResponse> {
+        let session = self.session(&request);
+        let v1::DeleteRecordsRequest { topic, partition, before_offset, topic_id } =
+            request.into_inner();
+        let topic = Names(&session.namespace).full(&topic).or_status()?;
+        let of = TopicPartition { topic, topic_id, partition: bounds::partition(partition) };
+        let deleted = self.broker.delete_records(&session, &of, Some(before_offset)).await;
+        Ok(Response::new(v1::DeleteRecordsResponse { start_offset: deleted.or_status()? }))
     }
 
     async fn get_latest(

@@ -135,7 +135,17 @@ async fn describe_page(
         for cursor in status.cursors.iter().filter(|c| c.subscription > behind) {
             let Some(backlog) = cluster.backlog(&status, cursor).await else { continue };
             let filter = cluster.filter_status(status.group, &backlog.subscription);
+            let push_failure = backlog.activity.push_failure.as_ref();
             let position = v1::SubscriptionStatus {
+                push_error: push_failure.map(|last| last.why.clone()).unwrap_or_default(),
+                push_error_ms: push_failure.map(|last| last.at_ms),
+                push_failing: push_failure
+                    .is_some_and(|last| last.persists && backlog.messages > 0),
+                skipped: backlog.activity.skipped,
+                undecodable: backlog.activity.undecodable,
+                in_flight: backlog.activity.in_flight,
+                oldest_failures: cursor.oldest_failures,
+                paused: backlog.is_paused,
                 filter_warning: filter.warning.unwrap_or_default(),
                 filter_failures: filter.failures,
                 push_refusal: cluster

@@ -36,13 +36,14 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         => Needs::SessionThroughout,
 
         ("weir.v1.Publisher", "Publish" | "CancelScheduled" | "AllocateProducerIds")
-        | ("weir.v1.Log", "ListOffsets" | "GetLatest")
+        | ("weir.v1.Log", "ListOffsets" | "GetLatest" | "ListPending" | "DeleteRecords")
         | ("weir.v1.Subscriber", "Acknowledge" | "Nack" | "AcknowledgeWithPublish" | "GetPosition"
             | "ExtendDeadline" | "Settle" | "Seek" | "AcknowledgeIds" | "NackIds" | "ExtendIds")
         | ("weir.v1.Requester", "Reply")
-        | ("weir.v1.Groups", "ListGroups" | "DescribeGroup" | "ResetGroup")
+        | ("weir.v1.Groups", "ListGroups" | "DescribeGroup" | "ResetGroup" | "DeleteGroup")
         | ("weir.v1.Metadata", "Get" | "Describe")
         | ("weir.v1.Admin", "ApplyTopic" | "DeleteTopic" | "ApplySubscription"
+            | "ChangeTopic" | "ChangeSubscription"
             | "DeleteSubscription" | "TakeSnapshot" | "DeleteSnapshot" | "OpenRedrive" | "AddBroker"
             | "DrainBroker" | "SetBrokerRack" | "FinalizeUpgrade" | "SetLogLevel")
         | ("weir.v1.Backup", "ReadPositions" | "ReadGroups" | "BeginRestore" | "StageTopic"

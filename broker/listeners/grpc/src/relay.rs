@@ -27,8 +27,16 @@ use weir_security::Session;
 /// to a leader, which they share with the gateway.
 const CALLS_MAX: usize = 1_024;
 /// The methods that only a leader serves. The gateway serves all others.
-const OF_LEADERS: [&str; 6] =
-    ["PublishStream", "StreamingPull", "Settle", "GetPosition", "Fetch", "FetchStream"];
+const OF_LEADERS: &[&str] = &[
+    "PublishStream",
+    "StreamingPull",
+    "Settle",
+    "GetPosition",
+    "Fetch",
+    "FetchStream",
+    "ListPending",
+    "DeleteRecords",
+];
 
 /// The ways of a broker to the others.
 #[derive(Clone)]

@@ -4,6 +4,7 @@ mod administration;
 mod arguments;
 mod authentication;
 mod authorization;
+mod changes;
 mod connections;
 mod data_modes;
 mod deliveries;

@@ -1,5 +1,6 @@
 //! Push delivery under the rules for endpoints, and its secret headers.
 
+use crate::changes::{change, set_paused, status};
 use crate::secured::Secured;
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -136,5 +137,42 @@ async fn only_the_operator_reads_secret_headers_and_an_administrator_does_not() 
     assert_eq!(value(broker.operator().await).await, "s3cret");
     assert_eq!(value(broker.channel().await).await, "");
     assert!(!format!("{:?}", broker.audit()).contains("s3cret"));
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_stops_pushing_and_keeps_the_secret_headers_for_their_endpoint() {
+    let (broker, received) = (start(Settings::open().push).await, Received::default());
+    let port = endpoint(received.clone()).await;
+    subscribe(&broker, "shop/s", format!("http://127.0.0.1:{port}/")).await;
+    let channel = &broker.channel().await;
+    eventually("the first message is pushed", async || status(channel).await.backlog == 0).await;
+    set_paused(channel, true).await;
+    publish(&broker).await;
+    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    assert_eq!(received.lock().unwrap().concat().len(), 1);
+    set_paused(channel, false).await;
+    eventually("the second message is pushed", async || status(channel).await.backlog == 0).await;
+    assert!(received.lock().unwrap().concat()[1].contains("s3cret"));
+
+    let moved = change(channel, |spec| spec.push.as_mut().unwrap().endpoint.push('x')).await;
+    let mut admin = v1::admin_client::AdminClient::new(channel.clone());
+    let refusal = admin.change_subscription(moved).await.unwrap_err();
+    assert!(refusal.message().contains("another endpoint"), "{refusal}");
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_has_the_last_error_of_a_push_and_says_whether_it_persists() {
+    let broker = start(Settings::open().push).await;
+    subscribe(&broker, "shop/s", format!("http://{}/", weir_harness::free_address())).await;
+    let channel = &broker.channel().await;
+    eventually("a request fails", async || status(channel).await.push_failing).await;
+    let port = endpoint(Received::default()).await;
+    subscribe(&broker, "shop/s", format!("http://127.0.0.1:{port}/")).await;
+    eventually("the message is pushed", async || status(channel).await.backlog == 0).await;
+    let last = status(channel).await;
+    assert!(last.push_error.contains("refused") && last.push_error_ms.is_some(), "{last:?}");
+    assert!(!last.push_failing);
     broker.running.stop().await;
 }

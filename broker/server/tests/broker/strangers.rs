@@ -601,6 +601,52 @@ async fn a_second_open_request_and_oversized_texts_and_tokens_are_refused() {
 }
 
 #[tokio::test]
+async fn invalid_changes_deletions_and_lists_of_pending_offsets_are_refused() {
+    let (_data, running, mut metadata, _) = start().await;
+    subscribe(&running, None).await;
+    let channel = connect(running.client).await;
+    let mut publisher = v1::publisher_client::PublisherClient::new(channel.clone());
+    publisher.publish(publish("a")).await.unwrap();
+    let before = read(&mut metadata).await;
+
+    let mut log = v1::log_client::LogClient::new(channel.clone());
+    for (topic, partition, before_offset, topic_id, code) in [
+        ("t", 0, u64::MAX, 0, Code::OutOfRange),
+        ("t", u32::MAX, 1, 0, Code::NotFound),
+        ("t", 0, 1, u64::MAX, Code::FailedPrecondition),
+        ("a/b/c", 0, 1, 0, Code::InvalidArgument),
+    ] {
+        let (topic, partition) = (topic.to_owned(), Some(partition));
+        let request = v1::DeleteRecordsRequest { topic, partition, before_offset, topic_id };
+        assert_eq!(log.delete_records(request).await.unwrap_err().code(), code);
+    }
+    let pending = |subscription: &str, offset| v1::ListPendingRequest {
+        topic: "t".into(),
+        subscription: subscription.into(),
+        offset,
+        ..Default::default()
+    };
+    assert_eq!(log.list_pending(pending("", 0)).await.unwrap_err().code(), Code::InvalidArgument);
+    assert_eq!(log.list_pending(pending("x", 0)).await.unwrap_err().code(), Code::NotFound);
+    assert_eq!(log.list_pending(pending("s", u64::MAX)).await.unwrap().into_inner().ranges, []);
+
+    let mut admin = v1::admin_client::AdminClient::new(channel.clone());
+    let topic = v1::ChangeTopicRequest { name: "t".into(), ..Default::default() };
+    assert_eq!(admin.change_topic(topic).await.unwrap_err().code(), Code::InvalidArgument);
+    let of = v1::ChangeSubscriptionRequest { name: "s".into(), ..Default::default() };
+    assert_eq!(admin.change_subscription(of).await.unwrap_err().code(), Code::InvalidArgument);
+    let mut groups = v1::groups_client::GroupsClient::new(channel);
+    for (name, code) in [("", Code::InvalidArgument), ("g", Code::NotFound)] {
+        let request = v1::DeleteGroupRequest { name: name.into() };
+        assert_eq!(groups.delete_group(request).await.unwrap_err().code(), code);
+    }
+    let after = read(&mut metadata).await;
+    assert_eq!(after.subscriptions, before.subscriptions);
+    assert_eq!(status(&mut metadata).await.start_offset, 0);
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn a_broker_answers_hello_with_its_version_and_feature_level() {
     let data = tempfile::tempdir().unwrap();
     let running = broker(data.path()).await;

@@ -20,6 +20,7 @@ enum Op {
     Change(u64, u64, bool),
     /// Feeds messages again.
     Refeed(u64),
+    Pause(bool),
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -38,6 +39,7 @@ fn op() -> impl Strategy<Value = Op> {
         2 => (1u64..120).prop_map(Op::Wait),
         1 => (1u64..200, 1u64..9, any::<bool>()).prop_map(|(ms, n, all)| Op::Change(ms, n, all)),
         2 => (1u64..20).prop_map(Op::Refeed),
+        1 => proptest::bool::weighted(0.3).prop_map(Op::Pause),
     ]
 }
 
@@ -93,6 +95,7 @@ impl Model {
     /// Checks a lease that was granted, and adds it.
     fn grant(&mut self, grant: Grant, now: u64) -> Result<(), TestCaseError> {
         let Grant { consumer, offset, .. } = grant;
+        prop_assert!(!self.policy.paused, "{offset} is delivered during a pause");
         prop_assert!(self.consumers.contains(&consumer));
         prop_assert!(!self.acked.contains(&offset), "acked {offset} is delivered again");
         prop_assert!(!self.leased.contains_key(&offset), "{offset} is leased twice");
@@ -206,6 +209,10 @@ impl Model {
                     d.reread(|_| false);
                 }
             }
+            Op::Pause(paused) => {
+                self.policy.paused = paused;
+                d.set_policy(self.policy);
+            }
             Op::Refeed(count) => self.refeed(d, count),
             Op::Wait(ms) => {
                 *now += ms;
@@ -230,6 +237,7 @@ fn check_against_model(policy: Policy, ops: &[Op]) -> Result<(), TestCaseError> 
         prop_assert_eq!(d.cursor().position(), position.min(model.keys.len() as u64));
     }
     // no message is lost: a last consumer with enough credit receives all unacknowledged ones
+    d.set_policy(Policy { paused: false, ..model.policy });
     model.refeed(&mut d, u64::MAX);
     model.consumers.iter().for_each(|id| d.detach(*id));
     d.attach(99, "last").unwrap();

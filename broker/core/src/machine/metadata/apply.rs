@@ -3,7 +3,7 @@
 use super::check::check;
 use super::command::{Answer, Command, CommandKind, MetadataError};
 use super::security::{Policy, User};
-use super::state::{MetadataState, TopicSpec};
+use super::state::{MetadataState, SubscriptionSpec, TopicSpec};
 use crate::features::FeatureLevel;
 use crate::machine::partition::producer::OWN_PRODUCERS;
 
@@ -21,6 +21,12 @@ impl MetadataState {
             {
                 Err(MetadataError::Stale)
             }
+            Some(CommandKind::ApplySubscription(c))
+                if (command.expected_subscription.as_ref())
+                    .is_some_and(|spec| !self.has_subscription(&c.name, spec)) =>
+            {
+                Err(MetadataError::Stale)
+            }
             Some(kind) => check(kind).and_then(|()| self.execute(kind)),
         };
         self.version = before + 1;
@@ -30,6 +36,11 @@ impl MetadataState {
     /// Returns true if the topic with a full name exists and has this spec.
     pub fn has_spec(&self, topic: &str, spec: &TopicSpec) -> bool {
         self.topics.get(topic).is_some_and(|topic| topic.spec == *spec)
+    }
+
+    /// As [`Self::has_spec`], for a subscription.
+    pub fn has_subscription(&self, name: &str, spec: &SubscriptionSpec) -> bool {
+        self.subscriptions.get(name).is_some_and(|found| found.spec == *spec)
     }
 
     /// Id of the topic or the subscription that a command applies; 0 if it does not exist.

@@ -5,7 +5,9 @@ use super::names;
 use super::placement::PlacementError;
 use super::security::*;
 use super::state::*;
-use crate::features::{FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, UnknownRecord};
+use crate::features::{
+    FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_PAUSE, LEVEL_REACH, UnknownRecord,
+};
 use bytes::Bytes;
 use prost::Message as _;
 use thiserror::Error;
@@ -262,6 +264,9 @@ pub struct Command {
     /// Spec that the topic to apply must have; otherwise the command is stale. Feature level 5.
     #[prost(message, optional, boxed, tag = "46")]
     pub expected_spec: Option<Box<TopicSpec>>,
+    /// As [`Self::expected_spec`], for the subscription to apply. Feature level 7.
+    #[prost(message, optional, boxed, tag = "47")]
+    pub expected_subscription: Option<Box<SubscriptionSpec>>,
 }
 
 /// Kinds of commands.
@@ -366,6 +371,7 @@ impl Command {
         let kind = self.kind.as_ref().map_or(LEVEL_BASE, CommandKind::required_level);
         let condition = self.expected_id.map_or(LEVEL_BASE, |_| LEVEL_REACH);
         let condition = self.expected_spec.as_ref().map_or(condition, |_| LEVEL_KAFKA);
+        let condition = self.expected_subscription.as_ref().map_or(condition, |_| LEVEL_PAUSE);
         kind.max(condition).max(FeatureLevel::new(self.level))
     }
 
@@ -452,6 +458,6 @@ pub(super) fn check_owner(name: &str, owner: &str, uid: &str) -> Result<(), Meta
 
 impl From<CommandKind> for Command {
     fn from(kind: CommandKind) -> Self {
-        Self { kind: Some(kind), level: 0, expected_id: None, expected_spec: None }
+        Self { kind: Some(kind), ..Self::default() }
     }
 }

@@ -19,10 +19,12 @@ impl Subscription {
     }
 
     /// Time from which the subscription may be deleted, ms since the epoch. It allows for uses that
-    /// were not recorded. Returns `None` if it does not expire, or its time has not started yet.
+    /// were not recorded. Returns `None` if it does not expire, is paused, or its time has not
+    /// started yet.
     pub fn due_ms(&self) -> Option<u64> {
         let after_ms = self.spec.expire_after_ms.saturating_add(self.use_interval_ms());
-        (after_ms > 0 && self.used_ms > 0).then(|| self.used_ms.saturating_add(after_ms))
+        let is_running = after_ms > 0 && self.used_ms > 0 && !self.spec.paused;
+        is_running.then(|| self.used_ms.saturating_add(after_ms))
     }
 }
 

@@ -52,9 +52,10 @@ impl MetadataState {
                 self.add_redrive_position(old);
             }
         }
-        // Another time to expire starts anew.
-        let unchanged =
-            |old: &&Subscription| old.spec.expire_after_ms == change.spec.expire_after_ms;
+        // The time to expire starts anew when it changes, and after a pause.
+        let unchanged = |old: &&Subscription| {
+            old.spec.expire_after_ms == change.spec.expire_after_ms && !old.spec.paused
+        };
         let used_ms = existing.as_ref().filter(unchanged).map_or(0, |old| old.used_ms);
         self.expired.remove(&change.name);
         let id = existing.map(|s| s.id).unwrap_or_else(|| self.take_id());
@@ -96,12 +97,13 @@ impl MetadataState {
             owner_uid: String::new(),
             generation: 0,
             used_ms: 0,
-            // Limits and the adopted group apply to the subscription only.
+            // Limits, a pause and the adopted group apply to the subscription only.
             spec: SubscriptionSpec {
                 message_ttl_ms: 0,
                 backlog_quota: None,
                 expire_after_ms: 0,
                 group: None,
+                paused: false,
                 ..of.spec
             },
             ..of

@@ -127,6 +127,17 @@ impl Cursor {
         end
     }
 
+    /// The parts of a range that are not acknowledged, in ascending order.
+    pub fn pending(&self, within: OffsetRange) -> impl Iterator<Item = OffsetRange> {
+        let mut from = within.start;
+        std::iter::from_fn(move || {
+            let start = Some(self.next_unacked(from)).filter(|start| *start < within.end)?;
+            let next_acked = self.acked.select(self.acked.rank(start));
+            from = next_acked.map_or(within.end, |offset| offset.min(within.end));
+            Some(OffsetRange { start, end: from })
+        })
+    }
+
     /// Returns true if `offset` is acknowledged.
     pub fn is_acked(&self, offset: u64) -> bool {
         offset < self.position || self.acked.contains(offset)
@@ -318,6 +329,23 @@ fn bitmap(acked: &RoaringTreemap) -> Bytes {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn the_pending_ranges_have_exactly_the_offsets_that_are_not_acknowledged(
+            acks in prop::collection::vec((0..60u64, 1..5u64), 0..20),
+            (start, end) in (0..70u64, 0..70u64),
+        ) {
+            let mut cursor = Cursor::at(3);
+            for (start, count) in acks {
+                cursor.ack(OffsetRange { start, end: start + count });
+            }
+            let ranges: Vec<_> = cursor.pending(OffsetRange { start, end }).collect();
+            let expected = (start..end).filter(|offset| !cursor.is_acked(*offset));
+            prop_assert!(ranges.iter().flat_map(|range| range.start..range.end).eq(expected));
+            prop_assert!(ranges.windows(2).all(|pair| pair[0].end < pair[1].start));
+        }
+    }
 
     #[test]
     fn long_acknowledged_runs_take_little_space_and_are_skipped_at_once() {

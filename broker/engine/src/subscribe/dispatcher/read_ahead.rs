@@ -98,6 +98,8 @@ pub(super) struct ReadAhead {
     waited: u32,
     /// offset of the message that was delivered last
     delivered: u64,
+    /// messages that were not selected since the last [`Self::take_skipped`]
+    skipped: u64,
 }
 
 impl ReadAhead {
@@ -111,6 +113,7 @@ impl ReadAhead {
             is_busy: false,
             waited: 0,
             delivered: 0,
+            skipped: 0,
         }
     }
 
@@ -192,6 +195,10 @@ impl ReadAhead {
         let waits = more && scope.policy.priorities && self.waited < CHOICE_TURNS_MAX;
         self.waited = if waits { self.waited + 1 } else { 0 };
         waits
+    }
+
+    pub(super) fn take_skipped(&mut self) -> u64 {
+        std::mem::take(&mut self.skipped)
     }
 
     pub(super) fn set_delivered(&mut self, offset: u64) {
@@ -332,7 +339,7 @@ impl ReadAhead {
     /// Passes the selected records of a batch to [`Delivery`], from the next offset on, as far as
     /// there is credit. At most [`TURN_MESSAGES`] are passed, so that the caller can end its turn.
     fn feed(
-        &self,
+        &mut self,
         at: usize,
         scope: &Scope,
         delivery: &mut Delivery,
@@ -367,6 +374,7 @@ impl ReadAhead {
             if !is_wanted {
                 if let Some(passed) = delivery.skip_next() {
                     acks.push(passed);
+                    self.skipped += 1;
                 }
                 continue;
             }

@@ -93,6 +93,8 @@ impl Unreadable {
         if self.counted.replace(base_offset) != Some(base_offset) {
             let outcome = if dead_letter_topic.is_empty() { "skipped" } else { "found" };
             metrics.undecodable.with_label_values(&[outcome]).inc();
+            let count: u64 = acked.iter().map(|range| range.end - range.start).sum();
+            scope.engine.activities.update(scope.key(), |activity| activity.undecodable += count);
             if let Some(left_out) = metrics.log_limiter.admit("passed over", &scope.name) {
                 tracing::warn!(
                     topic = scope.topic,

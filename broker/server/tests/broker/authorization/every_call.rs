@@ -91,6 +91,8 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     denied!(log.fetch(FetchRequest { topic: name(), partition: Some(0) }));
     denied!(log.fetch_stream(FetchRequest { topic: name(), partition: Some(0) }));
     denied!(log.get_latest(GetLatestRequest { topic: name() }));
+    denied!(log.list_pending(ListPendingRequest { topic: name(), subscription: name() }));
+    denied!(log.delete_records(DeleteRecordsRequest { topic: name() }));
     denied!(log.list_offsets(ListOffsetsRequest { topic: name(), partition: Some(0) }));
 
     let mut subscriber = SubscriberClient::new(channel.clone());
@@ -158,6 +160,7 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     denied!(groups.list_groups(ListGroupsRequest {}));
     denied!(groups.describe_group(DescribeGroupRequest { name: name() }));
     denied!(groups.reset_group(ResetGroupRequest { name: name() }));
+    denied!(groups.delete_group(DeleteGroupRequest { name: name() }));
 
     let mut metadata = MetadataClient::new(channel.clone());
     let seen = metadata.get(message!(GetMetadataRequest {})).await.unwrap().into_inner();
@@ -172,9 +175,11 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     let mut admin = AdminClient::new(channel.clone());
     let spec = message!(TopicSpec { partitions: 1, replicas: 1 });
     denied!(admin.apply_topic(ApplyTopicRequest { name: name(), spec: Some(spec) }));
+    denied!(admin.change_topic(ChangeTopicRequest { name: name(), spec: Some(spec) }));
     denied!(admin.delete_topic(DeleteRequest { name: name() }));
     let spec = message!(SubscriptionSpec { topic: name() });
     denied!(admin.apply_subscription(ApplySubscriptionRequest { name: name(), spec: Some(spec) }));
+    denied!(admin.change_subscription(ChangeSubscriptionRequest { name: name() }));
     denied!(admin.delete_subscription(DeleteRequest { name: name() }));
     denied!(admin.take_snapshot(SnapshotRequest { subscription: name(), name: name() }));
     denied!(admin.delete_snapshot(SnapshotRequest { subscription: name(), name: name() }));

@@ -6,7 +6,7 @@ use super::backlog::BacklogQuota;
 use super::cleanup::{Cleanup, CleanupPolicy};
 use crate::features::{
     FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_ADOPTION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_KAFKA_NAMES,
-    LEVEL_REACH, LEVEL_SECURITY,
+    LEVEL_PAUSE, LEVEL_REACH, LEVEL_SECURITY,
 };
 
 /// Declared properties of a topic.
@@ -164,6 +164,9 @@ pub struct SubscriptionSpec {
     /// Consumer group whose offsets the position follows; feature level 6. Nothing is delivered.
     #[prost(message, optional, tag = "22")]
     pub group: Option<AdoptedGroup>,
+    /// Whether delivery and expiry are suspended; feature level 7.
+    #[prost(bool, tag = "23")]
+    pub paused: bool,
 }
 
 /// Push delivery.
@@ -254,7 +257,11 @@ pub(crate) fn of_subscription(spec: &SubscriptionSpec) -> FeatureLevel {
             quota @ (None | Some(BacklogQuota { messages: _, bytes: _, refuse_publish: _ })),
         expire_after_ms,
         group,
+        paused,
     } = spec;
+    if *paused {
+        return LEVEL_PAUSE;
+    }
     if let Some(AdoptedGroup { id: _, holds_retention: _ }) = group {
         return LEVEL_ADOPTION;
     }

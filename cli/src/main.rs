@@ -12,6 +12,7 @@ mod bench;
 mod certificates;
 mod cluster;
 mod console;
+mod confirm;
 mod consume;
 mod context;
 mod doctor;

@@ -2,6 +2,7 @@
 
 use super::apply::{Apply, apply_files};
 use super::common::{Listed, deletion, with_numbers};
+use crate::confirm::Confirm;
 use crate::{Output, args, consume, scheduled};
 use clap::Subcommand;
 use serde_json::json;
@@ -46,7 +47,12 @@ pub(crate) enum Topic {
     /// Creates or changes the topics and subscriptions of manifest files.
     Apply(Apply),
     /// Deletes a topic with its records, its subscriptions and their snapshots.
-    Delete(TopicName),
+    Delete {
+        #[command(flatten)]
+        topic: TopicName,
+        #[command(flatten)]
+        confirm: Confirm,
+    },
     /// Deprecated: use `weir scheduled cancel`.
     Unschedule(scheduled::Cancel),
 }
@@ -182,7 +188,11 @@ pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> an
             scheduled::cancel(client, message, output).await?;
         }
         Topic::Apply(apply) => apply_files(client, &apply.file, output).await?,
-        Topic::Delete(TopicName { name }) => {
+        Topic::Delete { topic: TopicName { name }, confirm } => {
+            if confirm.asks() {
+                let what = format!("This deletes topic {name} with its records and subscriptions.");
+                confirm.require(what, output)?;
+            }
             client.admin().await?.delete_topic(deletion(&name)).await.map_err(Error::from)?;
             output.done(
                 format_args!("topic {name} deleted"),

@@ -1,0 +1,47 @@
+//! The question before a command removes something.
+
+use crate::Output;
+use std::fmt::Display;
+use std::io::IsTerminal as _;
+use weir_client::Error;
+use weir_stderr::output;
+
+/// The flag of a destructive command.
+#[derive(Clone, Copy, clap::Args)]
+pub(crate) struct Confirm {
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl Confirm {
+    /// Returns true if a user reads the question and can answer it. A command that scripts have
+    /// always run without `--yes` calls [`Self::require`] only then.
+    pub(crate) fn asks(self) -> bool {
+        !self.yes && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+    }
+
+    /// Shows what the command will do, and fails unless the user or `--yes` agrees.
+    pub(crate) fn require(self, what: impl Display, output: Output) -> anyhow::Result<()> {
+        if self.yes {
+            output.note(what);
+            return Ok(());
+        }
+        if !self.asks() {
+            return Err(unconfirmed(format!("{what}\nNothing was changed; confirm with --yes")));
+        }
+        output::note(format_args!("{what}\nContinue? [y/N]"));
+        output::flush();
+        let mut answer = String::new();
+        std::io::stdin().read_line(&mut answer)?;
+        match answer.trim().to_lowercase().as_str() {
+            "y" | "yes" => Ok(()),
+            _ => Err(unconfirmed("not confirmed; nothing was changed".to_owned())),
+        }
+    }
+}
+
+fn unconfirmed(message: String) -> anyhow::Error {
+    let reason = "NOT_CONFIRMED".to_owned();
+    Error::Refused { code: tonic::Code::FailedPrecondition, reason, message }.into()
+}

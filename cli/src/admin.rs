@@ -1,13 +1,22 @@
-//! `weir topic` and `weir subscription`.
+//! `weir topic`, `weir subscription`, `weir apply` and `weir lint`.
 
 mod apply;
 mod common;
+mod declare;
+mod lint;
+mod pause;
+mod peek;
+mod removal;
+mod resource;
 #[cfg(test)]
 mod round_trip;
+mod settings;
 mod subscription;
 mod topic;
+mod trim;
 
-pub(crate) use self::apply::{read, replicas_on, subscription_request, topic_request};
+pub(crate) use self::lint::{Lint, lint};
+pub(crate) use self::apply::{Apply, apply_files, read, replicas_on, subscription_request, topic_request};
 pub(crate) use self::common::{deletion, result};
 pub(crate) use self::subscription::{Subscription, subscription};
 pub(crate) use self::topic::{Topic, topic};

@@ -2,12 +2,15 @@
 
 pub(crate) use weir_admin::groups::reset;
 
+use crate::confirm::Confirm;
 use crate::{Output, args, counted, position};
 use clap::Subcommand;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use weir_admin::groups::{self, Lag, Row, find, rows};
+use weir_admin::modes::adopted_group;
 use weir_admin::seek;
+use weir_admin::versions::or_too_old;
 use weir_client::consumer::From;
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -41,6 +44,17 @@ An offset applies to every partition, and is clamped to the range of its log."
         /// Print the new offsets without setting them.
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        confirm: Confirm,
+    },
+    /// Deletes a consumer group with its offsets. Stop its members first.
+    #[command(after_help = "Example: weir group delete billing --yes")]
+    Delete {
+        /// Id of the group, with `/ % * # @` written as `%XX`.
+        #[arg(value_parser = args::name)]
+        name: String,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 
@@ -48,10 +62,15 @@ pub(crate) async fn group(client: &Client, command: Group, output: Output) -> an
     match command {
         Group::List => list(client, output).await,
         Group::Describe { name } => describe(client, name, output).await,
-        Group::Reset { name, topic, to, dry_run } => {
+        Group::Delete { name, confirm } => delete(client, &name, confirm, output).await,
+        Group::Reset { name, topic, to, dry_run, confirm } => {
             let topic = positions(client, &topic, to, output).await?;
             let before = find(client, &name).await?.and_then(|found| found.group);
             if !dry_run {
+                if before.is_some() && confirm.asks() {
+                    let offsets = offset_lines(before.as_ref(), &topic);
+                    confirm.require(format!("{offsets}This moves group {name}."), output)?;
+                }
                 reset(client, &name, vec![topic.clone()]).await?;
             }
             let text = reset_text(&name, before.as_ref(), &topic, dry_run);
@@ -67,8 +86,33 @@ pub(crate) async fn group(client: &Client, command: Group, output: Output) -> an
     }
 }
 
-/// Describes a reset, with the previous offsets so that a mistake can be undone.
-fn reset_text(name: &str, before: Option<&v1::Group>, new: &v1::GroupTopic, dry: bool) -> String {
+async fn delete(
+    client: &Client,
+    name: &str,
+    confirm: Confirm,
+    output: Output,
+) -> anyhow::Result<()> {
+    let group = existing(client, name).await?.group.unwrap_or_default();
+    let mut what = format!("This deletes group {} with its offsets.", group.name);
+    for v1::GroupTopic { name: topic, offsets } in &group.topics {
+        what += &format!("\n  {topic}: {}", counted(offsets.len() as u64, "partition"));
+    }
+    let cluster = client.cluster();
+    let adopts = |of: &&v1::Subscription| adopted_group(of).as_ref() == Some(&group.name);
+    for of in cluster.metadata.subscriptions.iter().filter(adopts).filter(|of| !of.internal) {
+        what += &format!("\nSubscription {} has adopted the group, and remains.", of.name);
+    }
+    confirm.require(what, output)?;
+    let request = &v1::DeleteGroupRequest { name: name.to_owned() };
+    let deleted =
+        groups::at_coordinator(client, |mut at| async move { at.delete_group(request.clone()).await });
+    deleted.await.map_err(or_too_old)?;
+    let json = json!({"name": group.name, "deleted": true});
+    Ok(output.done(format_args!("group {name} deleted"), json)?)
+}
+
+/// Lists new offsets, with the previous ones so that a mistake can be undone.
+fn offset_lines(before: Option<&v1::Group>, new: &v1::GroupTopic) -> String {
     let old = before.iter().flat_map(|group| &group.topics).filter(|topic| topic.name == new.name);
     let old: HashMap<_, _> =
         old.flat_map(|topic| &topic.offsets).map(|at| (at.partition, at.offset)).collect();
@@ -76,6 +120,10 @@ fn reset_text(name: &str, before: Option<&v1::Group>, new: &v1::GroupTopic, dry:
         let was = old.get(&at.partition).map_or(String::new(), |old| format!("\twas {old}"));
         format!("{}/{}\toffset {}{was}\n", new.name, at.partition, at.offset)
     };
+    new.offsets.iter().map(line).collect()
+}
+
+fn reset_text(name: &str, before: Option<&v1::Group>, new: &v1::GroupTopic, dry: bool) -> String {
     let result = match (dry, before.map(|group| group.members)) {
         (false, None) => "created",
         (false, Some(_)) => "moved",
@@ -83,7 +131,7 @@ fn reset_text(name: &str, before: Option<&v1::Group>, new: &v1::GroupTopic, dry:
         (true, Some(0)) => "is unchanged (dry run)",
         (true, Some(_)) => "is unchanged (dry run); stop its members before the reset",
     };
-    format!("{}group {name} {result}", new.offsets.iter().map(line).collect::<String>())
+    format!("{}group {name} {result}", offset_lines(before, new))
 }
 
 /// Returns the offset of a position in each partition of a topic.
@@ -138,15 +186,19 @@ async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn describe(client: &Client, name: String, output: Output) -> anyhow::Result<()> {
-    let found = find(client, &name).await?.ok_or_else(|| Error::Refused {
+async fn existing(client: &Client, name: &str) -> Result<v1::DescribeGroupResponse, Error> {
+    find(client, name).await?.ok_or_else(|| Error::Refused {
         code: tonic::Code::NotFound,
         reason: "NOT_FOUND".to_owned(),
         message: format!(
             "group {} does not exist; `weir group list` shows the groups of Kafka's clients",
-            client.full_name(&name)
+            client.full_name(name)
         ),
-    })?;
+    })
+}
+
+async fn describe(client: &Client, name: String, output: Output) -> anyhow::Result<()> {
+    let found = existing(client, &name).await?;
     let group = found.group.unwrap_or_default();
     let rows = rows(client, &group).await;
     let (mut text, mut object) = summary(&group, &rows);

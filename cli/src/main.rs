@@ -94,7 +94,11 @@ enum Command {
     /// Manages subscriptions.
     #[command(subcommand)]
     Subscription(admin::Subscription),
-    /// Shows the consumer groups of Kafka clients, and resets their offsets.
+    /// Creates or changes the topics and subscriptions of manifest files.
+    Apply(admin::Apply),
+    /// Checks manifest files. It calls no broker.
+    Lint(admin::Lint),
+    /// Shows, resets and deletes the consumer groups of Kafka clients.
     #[command(subcommand)]
     Group(group::Group),
     /// Manages scheduled messages.
@@ -224,8 +228,8 @@ fn report(done: anyhow::Result<()>, output: Output) -> ExitCode {
             let error = json!({"reason": reason(&error), "message": message(&error)});
             output::note(json!({"error": error}));
         }
-        (Output::Text | Output::Raw, Some(usage)) => output::note(usage.to_string().trim_end()),
-        (Output::Text | Output::Raw, None) => output::note(format_args!("weir: {error:#}")),
+        (_, Some(usage)) => output::note(usage.to_string().trim_end()),
+        (_, None) => output::note(format_args!("weir: {error:#}")),
     }
     let is_address = matches!(error.downcast_ref(), Some(weir_client::Error::Address(_)));
     if usage.is_some() || is_address { ExitCode::from(WRONG_USAGE) } else { ExitCode::FAILURE }
@@ -261,6 +265,14 @@ fn message(error: &anyhow::Error) -> String {
 const WRONG_USAGE: u8 = 2;
 
 async fn run(cli: Cli) -> anyhow::Result<()> {
+    let has_resource = match &cli.command {
+        Command::Topic(command) => command.has_resource(),
+        Command::Subscription(command) => command.has_resource(),
+        _ => false,
+    };
+    if cli.output == Output::Yaml && !has_resource {
+        return Err(usage("-o yaml prints a topic or a subscription; use -o json here"));
+    }
     if let Command::Serve(_) = cli.command {
         for flag in cli.connection.flags() {
             cli.output
@@ -272,10 +284,12 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     match cli.command {
         Command::Serve(serve) => serve::run(serve, cli.output).await,
         Command::Console(console) => console::run(connection, console, cli.output).await,
-        Command::Topic(command) => admin::topic(&client.await?, command, cli.output).await,
+        Command::Topic(command) => admin::topic(client, command, cli.output).await,
         Command::Subscription(command) => {
-            admin::subscription(&client.await?, command, cli.output).await
+            admin::subscription(client, command, cli.output).await
         }
+        Command::Apply(apply) => admin::apply_files(&client.await?, apply, cli.output).await,
+        Command::Lint(lint) => admin::lint(&lint, cli.output),
         Command::Group(command) => group::group(&client.await?, command, cli.output).await,
         Command::Scheduled(command) => {
             scheduled::scheduled(&client.await?, command, cli.output).await
@@ -350,6 +364,9 @@ mod tests {
         "kafka",
         "partition",
         "offset",
+        "partitions",
+        "before",
+        "at",
         "topic-id",
         "to",
         "max",

@@ -15,6 +15,8 @@ pub(crate) enum Output {
     Json,
     /// Values only.
     Raw,
+    /// The resource, for list, describe, create and alter of topics and subscriptions.
+    Yaml,
 }
 
 impl Output {
@@ -27,7 +29,7 @@ impl Output {
     pub(crate) fn note(self, text: impl Display) {
         match self {
             Self::Json => output::note(json!({"note": text.to_string()})),
-            Self::Text | Self::Raw => output::note(format_args!("weir: {text}")),
+            Self::Text | Self::Raw | Self::Yaml => output::note(format_args!("weir: {text}")),
         }
     }
 }

@@ -1,12 +1,35 @@
 //! `weir scheduled`: messages that are published later.
 
-use crate::{Output, args};
+use crate::{Output, args, counted};
 use clap::Subcommand;
 use serde_json::json;
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+use weir_admin::messages::{Event, Message, to_json};
+use weir_admin::pending::Pending;
 use weir_client::{Client, schedule};
+use weir_proto::v1;
+
+/// Headers of a message in the log of scheduled messages: its time, the offset by which it is
+/// cancelled if it was rewritten, and its owner.
+const DELIVER_AT: &str = "weir-deliver-at";
+const FIRST_OFFSET: &str = "weir-scheduled-offset";
+const OWNER: &str = "weir-scheduled-by";
+/// Characters of a key or a value in a line of text.
+const SHOWN_CHARS_MAX: usize = 60;
 
 #[derive(Subcommand)]
 pub(crate) enum Scheduled {
+    /// Lists the messages that wait for their time, the earliest first. It reads all of them.
+    #[command(after_help = "Example: weir scheduled list reminders --max 10")]
+    List {
+        /// Topic to which they will be published. Default: all topics.
+        #[arg(value_parser = args::name)]
+        topic: Option<String>,
+        /// Largest number of messages to print.
+        #[arg(long, default_value_t = 100, value_parser = args::count)]
+        max: u64,
+    },
     /// Cancels a message that `weir publish --delay` scheduled.
     #[command(after_help = "Example: weir scheduled cancel reminders 0 17 --topic-id 42")]
     Cancel(Cancel),
@@ -34,8 +57,81 @@ pub(crate) async fn scheduled(
     command: Scheduled,
     output: Output,
 ) -> anyhow::Result<()> {
-    let Scheduled::Cancel(message) = command;
-    cancel(client, message, output).await
+    match command {
+        Scheduled::List { topic, max } => list(client, topic, max, output).await,
+        Scheduled::Cancel(message) => cancel(client, message, output).await,
+    }
+}
+
+/// Returns the time of a message in the log of a topic's scheduled messages, and the message with
+/// the topic and the offset by which it is cancelled.
+fn unwrapped(mut message: Message, topic: &v1::Topic) -> (u64, Message) {
+    let number = |name| str::from_utf8(message.record.header(name)?).ok()?.parse::<u64>().ok();
+    let (due_ms, first_offset) = (number(DELIVER_AT), number(FIRST_OFFSET));
+    message.record.headers.retain(|(name, _)| ![DELIVER_AT, FIRST_OFFSET, OWNER].contains(&&**name));
+    message.offset = first_offset.unwrap_or(message.offset);
+    message.topic = topic.name.as_str().into();
+    message.topic_id = topic.id;
+    (due_ms.unwrap_or(0), message)
+}
+
+async fn list(
+    client: &Client,
+    topic: Option<String>,
+    max: u64,
+    output: Output,
+) -> anyhow::Result<()> {
+    let cluster = client.cluster();
+    let only = match topic {
+        Some(name) => Some(client.topic(&name, v1::Action::Read).await?.name),
+        None => None,
+    };
+    let progress = indicatif::ProgressBar::new_spinner();
+    let mut earliest = BTreeMap::new();
+    let mut count = 0;
+    for log in cluster.metadata.topics.iter().filter(|log| !log.scheduled_for.is_empty()) {
+        let is_wanted = only.as_ref().is_none_or(|name| *name == log.scheduled_for);
+        let topic = cluster.topic(&log.scheduled_for).filter(|_| is_wanted);
+        let Some((topic, position)) = topic.zip(cluster.subscription(&log.name)) else { continue };
+        let mut pending = Pending::open(client, position, None).await?;
+        while let Some(event) = pending.next().await? {
+            // a gap has messages that were published meanwhile
+            let Event::Message(message) = event else { continue };
+            let (due_ms, message) = unwrapped(message, topic);
+            count += 1;
+            progress.tick();
+            earliest.insert((due_ms, count), message);
+            if earliest.len() as u64 > max {
+                earliest.pop_last();
+            }
+        }
+    }
+    progress.finish_and_clear();
+    let mut text =
+        format!("{:<20} {:<32} {:>9} {:>10} KEY, VALUE", "DUE", "TOPIC", "PARTITION", "OFFSET");
+    let mut rows = Vec::new();
+    for ((due_ms, _), message) in earliest {
+        let due = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(due_ms));
+        let Message { topic, partition, offset, record, .. } = &message;
+        let (key, value) = (shown(record.key.as_deref()), shown(record.value.as_deref()));
+        text += &format!("\n{due} {topic:<32} {partition:>9} {offset:>10} {key}, {value}");
+        let mut row = to_json(&message);
+        row["topicId"] = message.topic_id.into();
+        row["deliverAtMs"] = due_ms.into();
+        rows.push(row);
+    }
+    output.done(text, rows.into())?;
+    if count > max {
+        let all = counted(count, "scheduled message");
+        output.note(format_args!("these are the first {max} of {all}; raise --max for more"));
+    }
+    Ok(())
+}
+
+fn shown(bytes: Option<&[u8]>) -> String {
+    let Some(text) = bytes.map(String::from_utf8_lossy) else { return "-".to_owned() };
+    let start: String = text.chars().take(SHOWN_CHARS_MAX).collect();
+    format!("{start:?}{}", if start.len() < text.len() { "..." } else { "" })
 }
 
 pub(crate) async fn cancel(client: &Client, message: Cancel, output: Output) -> anyhow::Result<()> {

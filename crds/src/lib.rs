@@ -12,6 +12,7 @@ pub mod cleanup;
 pub mod cluster;
 mod common;
 pub mod duration;
+pub mod fields;
 mod grants;
 mod ineffective;
 pub mod manifest;

@@ -4,6 +4,8 @@
 mod lines;
 mod pitfalls;
 
+pub use crate::subscription::NEEDS_OPERATOR;
+
 use self::lines::{line_from, line_of_field, line_with};
 use crate::access::{AccessPolicy, StreamUser};
 use crate::ineffective::Ineffective;

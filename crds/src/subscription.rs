@@ -12,6 +12,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_proto::{limits, names, v1};
 
+/// End of the error for a manifest that is valid, but only in Kubernetes.
+pub const NEEDS_OPERATOR: &str = "only the operator reads Secrets; apply the resource with kubectl";
+
 /// Where a new subscription starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -315,11 +318,11 @@ impl Subscription {
 
     /// As [`Self::validate`], for a manifest outside of Kubernetes, where there are no Secrets.
     pub(crate) fn validate_without_secrets(&self) -> Result<ValidatedSubscription, Invalid> {
+        let valid = self.validate()?;
         if self.spec.push.as_ref().is_some_and(|push| push.headers_secret_ref.is_some()) {
-            let text = "only the operator reads Secrets; apply the resource with kubectl";
-            return Err(limits::PUSH_HEADERS.refuse(text).into());
+            return Err(limits::PUSH_HEADERS.refuse(NEEDS_OPERATOR).into());
         }
-        self.validate()
+        Ok(valid)
     }
 
     /// Validates every field and converts the spec for the brokers, with all defaults.

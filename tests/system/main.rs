@@ -1,5 +1,6 @@
 //! Tests with broker processes, in one program: linking one for each file would take minutes.
 
+mod administration;
 mod away;
 mod backlogs;
 mod backup;

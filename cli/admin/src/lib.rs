@@ -9,3 +9,6 @@ pub mod redrive;
 pub mod seek;
 pub mod survey;
 pub mod words;
+pub mod change;
+pub mod pending;
+pub mod versions;

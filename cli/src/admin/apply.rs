@@ -1,25 +1,30 @@
 //! Applies files of manifests.
 
-use super::common::{DEAD_MISSING, is_missing, result};
+use super::common::{DEAD_MISSING, dry, is_missing, result};
 use crate::Output;
 use serde_json::json;
 use std::path::{Path, PathBuf};
-use weir_client::{Client, Error};
+use weir_admin::change;
+use weir_client::{Client, Cluster, Error};
 use weir_crds::{ValidatedSubscription, ValidatedTopic, manifest};
-use weir_proto::v1;
+use weir_proto::{levels, v1};
 use weir_stderr::outln;
 
 /// Arguments of `apply`.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
-  weir topic apply -f examples/orders.yaml
-  weir topic apply -f examples
-  cat examples/orders.yaml | weir topic apply -f -
+  weir apply -f examples/orders.yaml
+  weir topic apply -f examples --dry-run
+  cat examples/orders.yaml | weir subscription apply -f -
+The three commands are the same. A setting that a manifest omits returns to its default.
 If a file or resource is invalid, the others are still applied, and the exit code is 1.")]
 pub(crate) struct Apply {
     /// Manifest files, folders with manifest files, or - for standard input.
     #[arg(short, long, required = true)]
-    pub(super) file: Vec<PathBuf>,
+    file: Vec<PathBuf>,
+    /// Let the brokers check everything, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 pub(crate) fn topic_request(topic: &ValidatedTopic) -> v1::ApplyTopicRequest {
@@ -32,11 +37,44 @@ pub(crate) fn subscription_request(of: &ValidatedSubscription) -> v1::ApplySubsc
 }
 
 /// Applies a validated topic, and returns the version of the metadata that contains it.
-async fn apply_topic(client: &Client, topic: &ValidatedTopic) -> Result<u64, Error> {
+async fn apply_topic(
+    client: &Client,
+    topic: &ValidatedTopic,
+    is_dry_run: bool,
+) -> Result<u64, Error> {
+    if is_dry_run {
+        let (name, spec) = (topic.name.clone(), Some(topic.spec));
+        let check = v1::ChangeTopicRequest { name, spec, validate_only: true, ..Default::default() };
+        return change::send_topic(client, check).await.map(|()| 0);
+    }
     Ok(client.admin().await?.apply_topic(topic_request(topic)).await?.into_inner().version)
 }
 
-async fn apply_subscription(client: &Client, of: &ValidatedSubscription) -> Result<(), Error> {
+async fn apply_subscription(
+    client: &Client,
+    of: &ValidatedSubscription,
+    is_dry_run: bool,
+) -> Result<(), Error> {
+    // an older broker would ignore the field, and deliver
+    if of.spec.paused && client.cluster().metadata.feature_level < levels::PAUSE {
+        return Err(Error::Refused {
+            code: tonic::Code::FailedPrecondition,
+            reason: "FEATURE_NOT_ENABLED".to_owned(),
+            message: format!(
+                "paused needs feature level {}; upgrade all brokers and finalize the upgrade",
+                levels::PAUSE
+            ),
+        });
+    }
+    if is_dry_run {
+        let check = v1::ChangeSubscriptionRequest {
+            name: of.name.clone(),
+            spec: Some(of.spec.clone()),
+            validate_only: true,
+            ..Default::default()
+        };
+        return change::send_subscription(client, check).await;
+    }
     Ok(client.admin().await?.apply_subscription(subscription_request(of)).await.map(drop)?)
 }
 
@@ -89,12 +127,53 @@ fn start_note(
     }
 }
 
-pub(super) async fn apply_files(
-    client: &Client,
-    files: &[PathBuf],
+/// Gives a topic without a number of replicas as many as a small cluster can hold.
+pub(super) fn fit_replicas(cluster: &Cluster, topic: &mut ValidatedTopic, output: Output) {
+    let brokers = cluster.metadata.brokers.iter().filter(|b| b.phase == "active").count();
+    if !topic.has_explicit_replicas && brokers < topic.spec.replicas as usize {
+        topic.spec.replicas = replicas_on(brokers, topic.spec.replicas);
+        let v1::TopicSpec { replicas, .. } = topic.spec;
+        output.note(format_args!(
+            "topic {} gets replicas: {replicas} (active brokers: {brokers})",
+            topic.name
+        ));
+    }
+}
+
+pub(super) fn note_start(
+    stored: Option<&v1::SubscriptionSpec>,
+    new: &ValidatedSubscription,
     output: Output,
-) -> anyhow::Result<()> {
-    let (declared, mut wrong) = read(files);
+) {
+    if let Some(note) = start_note(stored, &new.spec, weir_records::now_ms()) {
+        output.note(format_args!("subscription {}: {note}", new.name));
+    }
+}
+
+pub(super) async fn note_dead_letters(
+    client: &Client,
+    name: &str,
+    spec: &v1::SubscriptionSpec,
+    output: Output,
+) {
+    let dead = &spec.dead_letter_topic;
+    if is_missing(client, dead).await {
+        output.note(format_args!(
+            "subscription {name}: dead-letter topic {dead} does not exist; {DEAD_MISSING}"
+        ));
+    }
+}
+
+/// Warns of a change of an object that the operator manages.
+fn note_owner(kind: &str, name: &str, owner_uid: Option<&String>, result: &str, output: Output) {
+    if result == "changed" && owner_uid.is_some_and(|uid| !uid.is_empty()) {
+        output.note(format_args!("a resource declares {kind} {name}, and will undo this change"));
+    }
+}
+
+pub(crate) async fn apply_files(client: &Client, args: Apply, output: Output) -> anyhow::Result<()> {
+    let Apply { file, dry_run } = args;
+    let (declared, mut wrong) = read(&file);
     let manifest::Declared { topics, subscriptions, policies, users, origins, notes } = declared;
     notes.iter().for_each(|note| output.note(note));
     if !policies.is_empty() || !users.is_empty() {
@@ -108,7 +187,8 @@ pub(super) async fn apply_files(
     let mut took = |kind: &str, name: &str, done: Result<&'static str, Error>| match done {
         Ok(result) => {
             applied.push(json!({"kind": kind, "name": name, "result": result}));
-            if output == Output::Json { Ok(()) } else { outln!("{kind} {name} {result}") }
+            let dry = dry(dry_run);
+            if output == Output::Json { Ok(()) } else { outln!("{kind} {name} {result}{dry}") }
         }
         Err(error) => {
             let what = format!("{kind} {name}");
@@ -120,39 +200,49 @@ pub(super) async fn apply_files(
         }
     };
     let before = client.cluster();
-    let brokers = before.metadata.brokers.iter().filter(|b| b.phase == "active").count();
+    // the topics that a dry run would have created
+    let mut planned = Vec::new();
     for mut topic in topics {
-        if !topic.has_explicit_replicas && brokers < topic.spec.replicas as usize {
-            topic.spec.replicas = replicas_on(brokers, topic.spec.replicas);
-            let v1::TopicSpec { replicas, .. } = topic.spec;
-            output.note(format_args!(
-                "topic {} gets replicas: {replicas} (active brokers: {brokers})",
-                topic.name
-            ));
+        fit_replicas(&before, &mut topic, output);
+        let done = apply_topic(client, &topic, dry_run).await;
+        let stored = before.topic(&topic.name);
+        let result = result(stored.and_then(|stored| stored.spec.as_ref()), &topic.spec);
+        if let Ok(applied) = done {
+            version = version.max(applied);
+            note_owner("topic", &topic.name, stored.map(|t| &t.owner_uid), result, output);
+            planned.extend((dry_run && stored.is_none()).then(|| topic.name.clone()));
         }
-        let done = apply_topic(client, &topic).await.map(|applied| version = version.max(applied));
-        let stored = before.topic(&topic.name).and_then(|stored| stored.spec.as_ref());
-        took("topic", &topic.name, done.map(|()| result(stored, &topic.spec)))?;
+        took("topic", &topic.name, done.map(|_| result))?;
     }
     for subscription in &subscriptions {
         let ValidatedSubscription { name, spec } = subscription;
-        let done = apply_subscription(client, subscription).await;
-        let stored = before.subscription(name).and_then(|stored| stored.spec.as_ref());
-        if let (Ok(()), Some(note)) = (&done, start_note(stored, spec, weir_records::now_ms())) {
-            output.note(format_args!("subscription {name}: {note}"));
+        let done = match apply_subscription(client, subscription, dry_run).await {
+            Err(Error::Refused { code: tonic::Code::NotFound, .. })
+                if planned.contains(&spec.topic) =>
+            {
+                Ok(())
+            }
+            done => done,
+        };
+        let found = before.subscription(name);
+        let stored = found.and_then(|found| found.spec.as_ref());
+        let result = result(stored, spec);
+        if done.is_ok() {
+            note_start(stored, subscription, output);
+            note_owner("subscription", name, found.map(|s| &s.owner_uid), result, output);
+            if stored.is_some_and(|stored| stored.paused) && !spec.paused {
+                output.note(format_args!("subscription {name}: the manifest ends its pause"));
+            }
         }
-        took("subscription", name, done.map(|()| result(stored, spec)))?;
+        took("subscription", name, done.map(|()| result))?;
     }
     if output == Output::Json {
-        outln!("{}", json!({"applied": applied, "wrong": wrong}))?;
+        outln!("{}", json!({"applied": applied, "wrong": wrong, "dryRun": dry_run}))?;
     }
     let _ = client.refresh_to(version, KNOWN_WITHIN).await;
     for ValidatedSubscription { name, spec } in &subscriptions {
-        let dead = &spec.dead_letter_topic;
-        if is_missing(client, dead).await {
-            output.note(format_args!(
-                "subscription {name}: dead-letter topic {dead} does not exist; {DEAD_MISSING}"
-            ));
+        if !planned.contains(&spec.dead_letter_topic) {
+            note_dead_letters(client, name, spec, output).await;
         }
     }
     match wrong.as_slice() {

@@ -40,6 +40,11 @@ pub(crate) fn result<Spec: PartialEq>(stored: Option<&Spec>, wanted: &Spec) -> &
     }
 }
 
+/// Returns the end of a result that says whether nothing was changed.
+pub(super) fn dry(is_dry_run: bool) -> &'static str {
+    if is_dry_run { " (dry run)" } else { "" }
+}
+
 pub(crate) fn deletion(name: &str) -> v1::DeleteRequest {
     v1::DeleteRequest { name: name.to_owned(), ..Default::default() }
 }

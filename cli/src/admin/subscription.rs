@@ -1,11 +1,19 @@
 //! `weir subscription`.
 
 use super::apply::{Apply, apply_files};
-use super::common::{DEAD_MISSING, Listed, deletion, is_missing, with_numbers};
+use super::common::{DEAD_MISSING, Listed, deletion, dry, is_missing, with_numbers};
+use super::declare::{self, Declare};
+use super::pause::set_paused;
+use super::peek::{Peek, peek};
+use super::removal;
+use super::resource::{self, Resource};
+use crate::confirm::Confirm;
 use crate::{Output, args, counted, group};
 use clap::Subcommand;
 use serde_json::json;
 use weir_admin::modes::{adopted_group, mode_of};
+use weir_admin::survey::{SubscriptionSummary, Survey};
+use weir_admin::words;
 use weir_client::consumer::From;
 use weir_client::{Client, Error, subscriber};
 use weir_crds::duration::text as time;
@@ -22,14 +30,50 @@ pub(crate) struct SubscriptionName {
 
 #[derive(Subcommand)]
 pub(crate) enum Subscription {
-    /// Lists all subscriptions.
+    /// Lists all subscriptions with their backlogs.
     List(Listed),
     /// Prints a subscription with its position and backlog in each partition.
     Describe(SubscriptionName),
+    /// Creates a subscription. Fails if it exists.
+    #[command(after_help = "Examples:
+  weir subscription create mail --topic orders --start earliest
+  weir subscription create work --topic jobs --mode shared --dead-letter-max-deliveries 5
+  weir subscription create mail --topic orders --dry-run -o yaml")]
+    Create(Declare<weir_crds::Subscription, false>),
+    /// Changes settings of a subscription, and keeps all others.
+    #[command(after_help = "Examples:
+  weir subscription alter mail --ack-deadline 2m
+  weir subscription alter mail --unset filter")]
+    Alter(Declare<weir_crds::Subscription, true>),
+    /// Stops delivery and push. Consumers stay connected, and can settle the messages that they hold.
+    #[command(after_help = "Example: weir subscription pause mail")]
+    Pause(SubscriptionName),
+    /// Continues delivery after a pause.
+    #[command(after_help = "Example: weir subscription resume mail")]
+    Resume(SubscriptionName),
+    /// Prints the oldest unacknowledged messages, including those that consumers hold. Delivery is
+    /// not affected.
+    Peek(Peek),
+    /// Discards all unacknowledged messages of a subscription. They stay in the topic.
+    #[command(after_help = "Example: weir subscription purge mail --yes")]
+    Purge {
+        #[command(flatten)]
+        of: SubscriptionName,
+        /// Show what would be discarded.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        confirm: Confirm,
+    },
     /// Creates or changes the topics and subscriptions of manifest files.
     Apply(Apply),
     /// Deletes a subscription with its position and its snapshots.
-    Delete(SubscriptionName),
+    Delete {
+        #[command(flatten)]
+        of: SubscriptionName,
+        #[command(flatten)]
+        confirm: Confirm,
+    },
     /// Moves the position of a subscription in all partitions. Messages after the new position are
     /// delivered, also if they were acknowledged; earlier messages are skipped. In the mode group,
     /// it sets the offsets of the consumer group, whose members must be stopped first.
@@ -49,6 +93,8 @@ A time in the future is refused, because all messages would be skipped.")]
         /// Snapshot whose position and acknowledgements are restored.
         #[arg(long, value_parser = args::snapshot)]
         to_snapshot: Option<String>,
+        #[command(flatten)]
+        confirm: Confirm,
     },
     /// Stores the current position and acknowledgements of a subscription under a name, for a later
     /// seek. The records after the position are retained until the snapshot is deleted.
@@ -62,6 +108,8 @@ A time in the future is refused, because all messages would be skipped.")]
         /// Delete the snapshot instead.
         #[arg(long)]
         delete: bool,
+        #[command(flatten)]
+        confirm: Confirm,
     },
     /// Lists the snapshots of a subscription with the size of the records that they retain.
     Snapshots(SubscriptionName),
@@ -77,31 +125,81 @@ A time in the future is refused, because all messages would be skipped.")]
     },
 }
 
+impl Subscription {
+    /// Returns true if the command can print a resource.
+    pub(crate) fn has_resource(&self) -> bool {
+        matches!(self, Self::List(_) | Self::Describe(_) | Self::Create(_) | Self::Alter(_))
+    }
+}
+
+/// `client` connects when it is awaited.
 pub(crate) async fn subscription(
-    client: &Client,
+    client: impl Future<Output = anyhow::Result<Client>>,
     command: Subscription,
     output: Output,
 ) -> anyhow::Result<()> {
+    if let Subscription::Create(create) = &command
+        && !create.needs_broker("Subscription", output)?
+    {
+        return Ok(());
+    }
+    let client = &client.await?;
     match command {
-        Subscription::List(Listed { all }) => list(&client.cluster(), all, output)?,
+        Subscription::Create(new) => declare::create_subscription(client, new, output).await?,
+        Subscription::Alter(alter) => declare::alter_subscription(client, alter, output).await?,
+        Subscription::Pause(of) => set_paused(client, &of.name, true, output).await?,
+        Subscription::Resume(of) => set_paused(client, &of.name, false, output).await?,
+        Subscription::Peek(extent) => peek(client, extent, output).await?,
+        Subscription::Purge { of, dry_run, confirm } => {
+            let found = client.subscription(&of.name, v1::Action::Seek).await?;
+            let name = &found.name;
+            let backlog = removal::backlog(client, &found).await?;
+            if !dry_run {
+                let what = format!("This discards the backlog of {name}, now {}.", backlog.text);
+                confirm.require(what, output)?;
+                seek(client, name, Some(From::Latest), None, output).await?;
+            }
+            let text = format!("{} of {name} purged{}", backlog.text, dry(dry_run));
+            output.done(text, json!({"name": name, "purged": backlog.messages, "dryRun": dry_run}))?;
+        }
+        Subscription::List(_) if output == Output::Yaml => {
+            let cluster = client.cluster();
+            print_resources(cluster.metadata.subscriptions.iter().filter(|s| !s.internal), output)?;
+        }
+        Subscription::Describe(of) if output == Output::Yaml => {
+            let found = client.subscription(&of.name, v1::Action::Describe).await?;
+            print_resources([&found].into_iter(), output)?;
+        }
+        Subscription::List(Listed { all }) => list(&Survey::take(client).await?, all, output)?,
         Subscription::Describe(SubscriptionName { name }) => {
             describe_subscription(client, &name, output).await?
         }
-        Subscription::Apply(apply) => apply_files(client, &apply.file, output).await?,
-        Subscription::Delete(SubscriptionName { name }) => {
+        Subscription::Apply(apply) => apply_files(client, apply, output).await?,
+        Subscription::Delete { of: SubscriptionName { name }, confirm } => {
+            if confirm.asks() {
+                confirm.require(removal::of_subscription(client, &name).await?, output)?;
+            }
             let request = deletion(&name);
             client.admin().await?.delete_subscription(request).await.map_err(Error::from)?;
             let json = json!({"name": client.full_name(&name), "deleted": true});
             output.done(format_args!("subscription {name} deleted"), json)?;
         }
-        Subscription::Seek { of: SubscriptionName { name }, to, to_snapshot } => {
+        Subscription::Seek { of: SubscriptionName { name }, to, to_snapshot, confirm } => {
+            if confirm.asks() {
+                confirm.require(removal::of_seek(client, &name, to).await?, output)?;
+            }
             seek(client, &name, to, to_snapshot, output).await?;
             output.done(
                 format_args!("{name} moved"),
                 json!({"name": client.full_name(&name), "moved": true}),
             )?;
         }
-        Subscription::Snapshot { of: SubscriptionName { name }, snapshot, delete } => {
+        Subscription::Snapshot { of: SubscriptionName { name }, snapshot, delete, confirm } => {
+            if delete && confirm.asks() {
+                let what = "Retention may then remove the records that it keeps.";
+                let what = format!("This deletes snapshot {snapshot} of {name}. {what}");
+                confirm.require(what, output)?;
+            }
             let mut admin = client.admin().await?;
             let request =
                 v1::SnapshotRequest { subscription: name.clone(), name: snapshot.clone() };
@@ -190,20 +288,51 @@ async fn take_from_snapshot(
     Ok(())
 }
 
-fn list(cluster: &weir_client::Cluster, all: bool, output: Output) -> anyhow::Result<()> {
-    let listed = cluster.metadata.subscriptions.iter().filter(|s| all || !s.internal);
-    let list: Vec<&v1::Subscription> = listed.collect();
-    if output == Output::Json {
-        let topic = |s: &v1::Subscription| s.spec.as_ref().map(|x| x.topic.clone());
-        let one = |s: &&v1::Subscription| json!({"name": s.name, "topic": topic(s)});
-        outln!("{}", serde_json::Value::Array(list.iter().map(one).collect()))?;
-        return Ok(());
+fn print_resources<'a>(
+    all: impl Iterator<Item = &'a v1::Subscription>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let mut resources = Vec::new();
+    for v1::Subscription { name, spec, .. } in all {
+        let spec = spec.clone().unwrap_or_default();
+        match &spec.push {
+            Some(push) if push.endpoint.is_empty() => {
+                output.note(format_args!("seeing the push endpoint of {name} needs Manage"));
+            }
+            Some(push) if !push.headers.is_empty() => {
+                output.note(format_args!("{name} has secret headers; add push.headersSecretRef"));
+            }
+            _ => {}
+        }
+        resources.push(Resource::of_subscription(name, &spec));
     }
-    outln!("{:<40} TOPIC", "NAME")?;
-    for s in &list {
-        outln!("{:<40} {}", s.name, s.spec.as_ref().map_or("", |x| &x.topic))?;
+    Ok(resource::print(&resources)?)
+}
+
+fn list(survey: &Survey, all: bool, output: Output) -> anyhow::Result<()> {
+    let mut text = format!(
+        "{:<32} {:<32} {:>10} {:>7} {:>9} MODE",
+        "NAME", "TOPIC", "BACKLOG", "OLDEST", "CONSUMERS"
+    );
+    let mut rows = Vec::new();
+    for summary in survey.subscriptions().into_iter().filter(|s| all || !s.subscription.internal) {
+        let SubscriptionSummary { subscription, backlog, consumers, unreported, .. } = summary;
+        let spec = subscription.spec.clone().unwrap_or_default();
+        text += &format!(
+            "\n{:<32} {:<32} {:>10} {:>7} {consumers:>9} {}{}",
+            subscription.name,
+            spec.topic,
+            format!("{}{backlog}", if unreported > 0 { ">=" } else { "" }),
+            summary.oldest_age_ms.map_or("-".to_owned(), words::age),
+            mode_of(&spec),
+            if spec.paused { ", paused" } else { "" }
+        );
+        rows.push(json!({"name": subscription.name, "topic": spec.topic, "mode": mode_of(&spec),
+            "paused": spec.paused, "backlog": backlog, "backlogBytes": summary.backlog_bytes,
+            "oldestUnackedMs": summary.oldest_age_ms.unwrap_or(0), "consumers": consumers,
+            "unreported": unreported}));
     }
-    Ok(())
+    Ok(output.done(text, rows.into())?)
 }
 
 async fn list_snapshots(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
@@ -250,7 +379,15 @@ fn when_full(quota: v1::BacklogQuota) -> &'static str {
     if quota.refuse_publish { "refusePublish" } else { "dropOldest" }
 }
 
-/// Returns the limits of a subscription and their effects, one line each.
+/// Returns the status of the partition in which a push request has failed last.
+fn last_push_error(
+    rows: &[(v1::PartitionStatus, v1::SubscriptionStatus)],
+) -> Option<&v1::SubscriptionStatus> {
+    let failed = rows.iter().map(|(_, status)| status).filter(|s| s.push_error_ms.is_some());
+    failed.max_by_key(|status| status.push_error_ms)
+}
+
+/// Returns the state of a subscription, its limits and their effects, one line each.
 fn limit_lines(
     spec: &v1::SubscriptionSpec,
     rows: &[(v1::PartitionStatus, v1::SubscriptionStatus)],
@@ -274,7 +411,23 @@ fn limit_lines(
     };
     let waiting = "too many messages wait for redelivery or for their keys; correct the consumers";
     let unmoved = "too many dead letters cannot be moved; check the dead-letter topic";
+    let (unselected, undecodable) = (sum(|s| s.skipped), sum(|s| s.undecodable));
+    let skipped = format!(
+        "{unselected} not selected, {undecodable} undecodable, since the leaders have started"
+    );
+    let push_error = last_push_error(rows).map(|last| {
+        let age_ms = weir_records::now_ms().saturating_sub(last.push_error_ms());
+        let is_failing = rows.iter().any(|(_, s)| s.push_failing);
+        let state = if is_failing { "still failing" } else { "recovered" };
+        format!("{} ({} ago, {state})", last.push_error, words::age(age_ms))
+    });
+    let refusal = rows.iter().map(|(_, s)| &s.push_refusal).find(|text| !text.is_empty());
+    let resume = "nothing is delivered until `weir subscription resume`";
     let lines = [
+        ("paused", spec.paused.then(|| resume.to_owned())),
+        ("push refused", refusal.cloned()),
+        ("push error", push_error),
+        ("skipped", (unselected + undecodable > 0).then_some(skipped)),
         ("stalled", stalled("waiting", waiting)),
         ("stalled", stalled("deadLetters", unmoved)),
         ("message ttl", spec.message_ttl_ms.map(time)),
@@ -398,6 +551,7 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
                 "end": p.high_watermark, "backlog": s.backlog, "backlogBytes": s.backlog_bytes,
                 "ackedAbove": s.acked_above, "oldestUnackedMs": age(s), "consumers": s.consumers,
                 "stalledBy": (!s.stalled_by.is_empty()).then_some(&s.stalled_by),
+                "inFlight": s.in_flight, "skipped": s.skipped, "undecodable": s.undecodable,
                 "backlogFull": s.backlog_full, "expired": s.expired, "overflowed": s.overflowed})
         };
         let partitions: Vec<_> = rows.iter().map(row).collect();
@@ -406,6 +560,11 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
             "filterWarning": filter_warning, "filterFailures": filter_failures,
             "deadLetterTopic": (!dead.is_empty()).then_some(dead),
             "deadLetterTopicExists": (!dead.is_empty()).then_some(!dead_missing)});
+        json["declared"] = (!found.owner_uid.is_empty()).into();
+        json["skipped"] = rows.iter().map(|(_, s)| s.skipped).sum::<u64>().into();
+        json["pushError"] = last_push_error(&rows).map(|last| &*last.push_error).into();
+        json["pushErrorMs"] = last_push_error(&rows).and_then(|last| last.push_error_ms).into();
+        json["pushFailing"] = rows.iter().any(|(_, s)| s.push_failing).into();
         for (name, value) in spec_json(&spec).as_object().into_iter().flatten() {
             json[name] = value.clone();
         }

@@ -2,16 +2,27 @@
 
 use super::apply::{Apply, apply_files};
 use super::common::{Listed, deletion, with_numbers};
+use super::declare::{self, Declare};
+use super::removal;
+use super::resource::{self, Resource, policy_of};
+use super::settings::Kind as _;
+use super::trim::{Trim, trim};
 use crate::confirm::Confirm;
 use crate::{Output, args, consume, scheduled};
 use clap::Subcommand;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::os::unix::ffi::OsStringExt as _;
-use weir_client::{Client, Error, consumer};
+use weir_client::consumer::{self, From};
+use weir_client::{Client, Error};
+use weir_crds::fields::FieldKind;
 use weir_proto::{limits, v1};
 use weir_stderr::outln;
+
+/// Limit of the partitions that are asked at one time.
+const CONCURRENT_MAX: usize = 16;
 
 /// Argument for an existing topic.
 #[derive(clap::Args)]
@@ -40,8 +51,29 @@ pub(crate) struct Get {
 pub(crate) enum Topic {
     /// Lists all topics.
     List(Listed),
-    /// Prints a topic with its partitions.
+    /// Prints the settings of a topic, and its partitions.
     Describe(TopicName),
+    /// Creates a topic. Fails if it exists.
+    #[command(after_help = "Examples:
+  weir topic create orders --partitions 6 --retention 7d
+  weir topic create addresses --cleanup-policy compact --dry-run -o yaml")]
+    Create(Declare<weir_crds::Topic, false>),
+    /// Changes settings of a topic, and keeps all others.
+    #[command(after_help = "Examples:
+  weir topic alter orders --partitions 12
+  weir topic alter orders --retention-bytes 10Gi --unset retention-time")]
+    Alter(Declare<weir_crds::Topic, true>),
+    /// Prints the first and the next offset of each partition.
+    #[command(after_help = "Example: weir topic offsets orders --at 2026-01-31T08:00:00Z")]
+    Offsets {
+        #[command(flatten)]
+        topic: TopicName,
+        /// Also print the offset of the first record that was appended at or after this time.
+        #[arg(long, value_name = "TIME", value_parser = time)]
+        at: Option<u64>,
+    },
+    /// Deletes the oldest records of a topic, or all of them.
+    Trim(Trim),
     /// Prints the latest value of a key in a compacted topic.
     Get(Get),
     /// Creates or changes the topics and subscriptions of manifest files.
@@ -55,6 +87,67 @@ pub(crate) enum Topic {
     },
     /// Deprecated: use `weir scheduled cancel`.
     Unschedule(scheduled::Cancel),
+}
+
+impl Topic {
+    /// Returns true if the command can print a resource.
+    pub(crate) fn has_resource(&self) -> bool {
+        matches!(self, Self::List(_) | Self::Describe(_) | Self::Create(_) | Self::Alter(_))
+    }
+}
+
+fn time(text: &str) -> Result<u64, String> {
+    match args::from(text) {
+        Ok(From::Time(ms)) => Ok(ms),
+        _ => Err("use a time in the past with its zone, such as 2026-01-31T08:00:00Z".to_owned()),
+    }
+}
+
+fn resource_of(topic: &v1::Topic) -> Resource {
+    Resource::of_topic(&topic.name, &topic.spec.unwrap_or_default())
+}
+
+/// Prints each setting under the name of its flag, also those that have their default.
+fn print_settings(topic: &v1::Topic) -> anyhow::Result<()> {
+    let resource = resource_of(topic);
+    let is_compacted = topic.spec.is_some_and(|spec| {
+        spec.cleanup.is_some_and(|cleanup| cleanup.policy() != v1::CleanupPolicy::Delete)
+    });
+    for flag in weir_crds::Topic::flags() {
+        let text = match (resource.get(&flag.field.path), &flag.field.kind, flag.limit()) {
+            (serde_json::Value::String(text), ..) => text.clone(),
+            (serde_json::Value::Number(number), ..) => number.to_string(),
+            (_, FieldKind::Choice(words), _) => words[0].clone(),
+            _ if flag.name.starts_with("cleanup-") && !is_compacted => continue,
+            (_, _, Some(limit)) if limit.default > 0 => limit.text(limit.default),
+            _ => "none".to_owned(),
+        };
+        outln!("  {:<32} {text}", flag.name)?;
+    }
+    Ok(())
+}
+
+async fn print_offsets(
+    client: &Client,
+    name: &str,
+    at: Option<u64>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let count = client.topic(name, v1::Action::Read).await?.partitions.len() as u32;
+    let offsets = |partition: u32| consumer::offsets(client, name, partition, at);
+    let logs = stream::iter(0..count).map(offsets).buffered(CONCURRENT_MAX);
+    let logs: Vec<v1::ListOffsetsResponse> = logs.try_collect().await?;
+    let column = |text: &str| at.map_or(String::new(), |_| format!(" {text:>12}"));
+    let mut text = format!("{:>9} {:>12} {:>12}{}", "PARTITION", "START", "END", column("AT"));
+    let mut rows = Vec::new();
+    for (partition, log) in logs.into_iter().enumerate() {
+        let v1::ListOffsetsResponse { start_offset, high_watermark, offset, .. } = log;
+        let found = column(&offset.to_string());
+        text += &format!("\n{partition:>9} {start_offset:>12} {high_watermark:>12}{found}");
+        rows.push(json!({"partition": partition, "startOffset": start_offset,
+            "highWatermark": high_watermark, "offset": at.map(|_| offset)}));
+    }
+    Ok(output.done(text, rows.into())?)
 }
 
 fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json::Value {
@@ -73,6 +166,7 @@ fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json
     };
     let mut json = spec_json(&spec);
     json["name"] = topic.name.clone().into();
+    json["declared"] = (!topic.owner_uid.is_empty()).into();
     json["assignment"] = topic.partitions.iter().map(partition).collect();
     json
 }
@@ -80,13 +174,10 @@ fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json
 pub(super) fn spec_json(spec: &v1::TopicSpec) -> serde_json::Value {
     let (of_cleanup, numbers): (Vec<_>, Vec<_>) =
         limits::of_topic(spec).into_iter().partition(|(of, _)| of.wire.starts_with("cleanup."));
-    let policy = spec.cleanup.map(|cleanup| match cleanup.policy() {
-        v1::CleanupPolicy::Delete => "delete",
-        v1::CleanupPolicy::Compact => "compact",
-        v1::CleanupPolicy::CompactAndDelete => "compactAndDelete",
-    });
+    let policy = spec.cleanup.map(policy_of);
     let others = json!({
         "cleanup": policy.map(|policy| with_numbers(json!({"policy": policy}), &of_cleanup)),
+        "maxMessageBytes": spec.message_bytes_max,
         "durability": if spec.quorum_memory { "quorumMemory" } else { "quorumSync" },
         "timestampType": if spec.log_append_time { "logAppendTime" } else { "createTime" },
     });
@@ -101,6 +192,9 @@ fn heading(topic: &v1::Topic) -> String {
     }
     if let Some(limit) = spec.publish_bytes_per_second {
         heading += &format!(", limited to {limit} published bytes per second");
+    }
+    if !topic.owner_uid.is_empty() {
+        heading += ", declared by a resource";
     }
     heading
 }
@@ -125,9 +219,31 @@ async fn print_latest(client: &Client, get: Get, output: Output) -> anyhow::Resu
     Ok(consume::print(&latest, output, false)?)
 }
 
-pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> anyhow::Result<()> {
+/// `client` connects when it is awaited.
+pub(crate) async fn topic(
+    client: impl Future<Output = anyhow::Result<Client>>,
+    command: Topic,
+    output: Output,
+) -> anyhow::Result<()> {
+    if let Topic::Create(create) = &command
+        && !create.needs_broker("Topic", output)?
+    {
+        return Ok(());
+    }
+    let client = &client.await?;
     let cluster = client.cluster();
     match command {
+        Topic::Create(create) => declare::create_topic(client, create, output).await?,
+        Topic::Alter(alter) => declare::alter_topic(client, alter, output).await?,
+        Topic::Offsets { topic, at } => print_offsets(client, &topic.name, at, output).await?,
+        Topic::Trim(extent) => trim(client, extent, output).await?,
+        Topic::List(_) if output == Output::Yaml => {
+            let own = cluster.metadata.topics.iter().filter(|topic| !topic.internal);
+            resource::print(&Vec::from_iter(own.map(resource_of)))?;
+        }
+        Topic::Describe(TopicName { name }) if output == Output::Yaml => {
+            resource::print(&[resource_of(&client.topic(&name, v1::Action::Describe).await?)])?;
+        }
         Topic::List(Listed { all }) => {
             let listed: Vec<&v1::Topic> =
                 cluster.metadata.topics.iter().filter(|t| all || !t.internal).collect();
@@ -152,6 +268,7 @@ pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> an
                 return Ok(());
             }
             outln!("{}", heading(topic))?;
+            print_settings(topic)?;
             outln!(
                 "{:>9} {:>7} {:<12} {:<12} {:>12} {:>12} {:>11} MOVING",
                 "PARTITION",
@@ -187,11 +304,10 @@ pub(crate) async fn topic(client: &Client, command: Topic, output: Output) -> an
             output.note(format_args!("`topic unschedule` is deprecated; use `scheduled cancel`"));
             scheduled::cancel(client, message, output).await?;
         }
-        Topic::Apply(apply) => apply_files(client, &apply.file, output).await?,
+        Topic::Apply(apply) => apply_files(client, apply, output).await?,
         Topic::Delete { topic: TopicName { name }, confirm } => {
             if confirm.asks() {
-                let what = format!("This deletes topic {name} with its records and subscriptions.");
-                confirm.require(what, output)?;
+                confirm.require(removal::of_topic(client, &name).await?, output)?;
             }
             client.admin().await?.delete_topic(deletion(&name)).await.map_err(Error::from)?;
             output.done(

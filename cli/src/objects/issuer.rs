@@ -1,6 +1,7 @@
 //! `weir issuer`.
 
 use super::{Broker, applied, broker, deletion, print_deleted};
+use crate::confirm::Confirm;
 use crate::{Output, args};
 use anyhow::Context as _;
 use clap::{ArgGroup, Args, Subcommand};
@@ -24,6 +25,8 @@ pub(crate) enum Issuer {
         /// Name of the issuer.
         #[arg(value_parser = args::part)]
         name: String,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 
@@ -120,7 +123,10 @@ pub(crate) async fn issuer(client: &Client, command: Issuer, output: Output) -> 
             }
             Ok(output.done(text, json.into())?)
         }
-        Issuer::Delete { name } => {
+        Issuer::Delete { name, confirm } => {
+            if confirm.asks() {
+                confirm.require(format!("This deletes issuer {name}, which ends its sessions."), output)?;
+            }
             broker.delete_issuer(deletion(&name)).await.map_err(Error::from)?;
             print_deleted("issuer", &name, output)
         }

@@ -1,6 +1,7 @@
 //! `weir policy`.
 
 use super::{Broker, applied, broker, deletion, found, list, note_owner, print_deleted};
+use crate::confirm::Confirm;
 use crate::{Output, admin, args};
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -29,6 +30,8 @@ If a policy is invalid, its stored rules stay in force, the others are applied, 
         /// Name of the policy, with or without its namespace.
         #[arg(value_parser = args::resource)]
         name: String,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 
@@ -37,7 +40,10 @@ pub(crate) async fn policy(client: &Client, command: Policy, output: Output) -> 
     match command {
         Policy::Apply { file } => apply_files(&mut broker, &file, output).await,
         Policy::List => list(&mut broker, |page| page.policies, output).await,
-        Policy::Delete { name } => {
+        Policy::Delete { name, confirm } => {
+            if confirm.asks() {
+                confirm.require(format!("This deletes policy {name}, which ends its grants."), output)?;
+            }
             let name = client.full_name(&name);
             let stored = found(broker.get_policy(v1::GetRequest { name: name.clone() }).await)?;
             broker.delete_policy(deletion(&name)).await.map_err(Error::from)?;

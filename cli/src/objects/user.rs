@@ -1,6 +1,7 @@
 //! `weir user`. Brokers receive verifiers, and never the password.
 
 use super::{applied, broker, deletion, found, list, note_owner, print_deleted};
+use crate::confirm::Confirm;
 use crate::{Output, args, private};
 use base64::Engine as _;
 use clap::Subcommand;
@@ -31,6 +32,8 @@ pub(crate) enum User {
         /// Name of the user, with or without its namespace.
         #[arg(value_parser = args::resource)]
         name: String,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 
@@ -70,7 +73,12 @@ pub(crate) async fn user(client: &Client, command: User, output: Output) -> anyh
     let (name, password_file) = match command {
         User::List => return list(&mut broker, |page| page.users, output).await,
         User::Apply { name, new_password_file } => (name, Some(new_password_file)),
-        User::Delete { name } => (name, None),
+        User::Delete { name, confirm } => {
+            if confirm.asks() {
+                confirm.require(format!("This deletes user {name}, which ends its sessions."), output)?;
+            }
+(name, None)
+}
     };
     let name = client.full_name(&name);
     let stored = found(broker.get_user(v1::GetRequest { name: name.clone() }).await)?;

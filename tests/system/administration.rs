@@ -1,0 +1,199 @@
+//! The commands that create, change, look into and empty topics and subscriptions.
+
+use crate::cluster::{good, run};
+use serde_json::{Value, json};
+use weir_harness::{Cluster, eventually_blocking, requests};
+use weir_proto::v1;
+
+/// Runs a command line whose arguments have no spaces.
+fn weir(cluster: &Cluster, line: &str) -> String {
+    good(cluster, &Vec::from_iter(line.split(' ')), "")
+}
+
+fn json_of(cluster: &Cluster, line: &str) -> Value {
+    serde_json::from_str(&weir(cluster, &format!("{line} -o json"))).unwrap()
+}
+
+/// Checks the exit code and the error of a command line.
+#[track_caller]
+fn fails(cluster: &Cluster, line: &str, code: i32, text: &str) {
+    let (ended, _, said) = run(cluster, &Vec::from_iter(line.split(' ')), "");
+    assert!(ended == code && said.contains(text), "weir {line}: {ended}: {said}");
+}
+
+fn publish(cluster: &Cluster, line: &str, values: &str) {
+    let words = Vec::from_iter(["publish"].into_iter().chain(line.split(' ')));
+    good(cluster, &words, values.replace(' ', "\n") + "\n");
+}
+
+fn values(cluster: &Cluster, line: &str) -> String {
+    weir(cluster, &format!("{line} -o raw")).trim_end().replace('\n', " ")
+}
+
+#[test]
+fn an_object_is_created_once_altered_in_part_and_printed_as_its_resource() {
+    let c = &Cluster::start(1);
+    assert!(weir(c, "topic create t --partitions 6 --dry-run").contains("created (dry run)"));
+    fails(c, "topic alter t --partitions 2", 1, "topic t does not exist");
+    weir(c, "topic create t --partitions 6 --retention 7d");
+    fails(c, "topic create t", 1, "already exists; change it with `weir topic alter`");
+    fails(c, "topic alter t", 2, "nothing to change");
+    fails(c, "topic alter t --retention soon", 2, "--retention-time: ");
+    fails(c, "topic alter t --partitions 5 --dry-run", 1, "cannot shrink");
+    fails(c, "topic alter t --replicas 3 --dry-run", 1, "broker");
+    let altered = json_of(c, "topic alter t --retention-bytes 1Gi");
+    assert_eq!(
+        altered["changes"],
+        json!([{"field": "spec.retention.bytes", "from": null, "to": "1Gi"}])
+    );
+    let topic = json_of(c, "topic describe t");
+    assert_eq!((&topic["partitions"], &topic["retentionMs"]), (&json!(6), &json!(604_800_000)));
+    let text = weir(c, "topic describe t");
+    assert!(text.lines().any(|l| l.split_whitespace().eq(["retention-time", "7d"])), "{text}");
+    weir(c, "topic alter t --unset retention");
+    assert_eq!(json_of(c, "topic describe t")["retentionBytes"], Value::Null);
+
+    fails(c, "subscription create s --topic none --dry-run", 1, "does not exist");
+    fails(c, "subscription create s --topic t --filter (", 2, "--filter: ");
+    weir(c, "subscription create S_1 --topic t --mode shared --routing-keys a.*,b --priorities");
+    fails(c, "subscription create S_1 --topic t", 1, "already exists");
+    weir(c, "subscription alter S_1 --redelivery-min-backoff 5m --unset priorities");
+    let stored = json_of(c, "subscription describe S_1");
+    assert_eq!(stored["routingKeys"], json!(["a.*", "b"]));
+    assert_eq!((&stored["priorities"], &stored["maxBackoffMs"]), (&json!(false), &json!(300_000)));
+
+    let yaml = weir(c, "topic list -o yaml") + "---\n" + &weir(c, "subscription list -o yaml");
+    assert_eq!(good(c, &["lint", "-"], &yaml), "2 valid resources, 0 errors\n");
+    assert_eq!(good(c, &["apply", "-f", "-"], &yaml).matches("unchanged").count(), 2, "{yaml}");
+    let renamed = yaml.replace(": t\n", ": u\n").replace("S_1", "S_2");
+    let dry = good(c, &["apply", "-f", "-", "--dry-run"], renamed);
+    assert_eq!(dry.matches("created (dry run)").count(), 2, "{dry}");
+    fails(c, "topic describe u", 1, "does not exist");
+    fails(c, "cluster status -o yaml", 2, "-o yaml");
+}
+
+#[test]
+fn a_resource_is_printed_and_checked_without_a_broker() {
+    let offline = |line: &str, input: &str| {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        std::io::Write::write_all(&mut file, input.as_bytes()).unwrap();
+        let mut weir = std::process::Command::new(weir_harness::programs().join("weir"));
+        weir.args(line.split(' ')).arg(format!("--server={}", weir_harness::free_address()));
+        let output = weir.stdin(file.reopen().unwrap()).output().unwrap();
+        (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
+    };
+    let (_, yaml) = offline("subscription create s --topic t --ack-deadline 1m --dry-run -o yaml", "");
+    let expected = "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata:\n  name: s\n\
+        spec:\n  ackDeadline: 1m\n  topic: t\n";
+    assert_eq!(yaml, expected);
+    let secret = "  push: {endpoint: 'http://a/', headersSecretRef: {name: a}}\n";
+    assert_eq!(offline("lint -", &format!("{yaml}{secret}")).0, 0);
+    for (more, error) in [("  mode: fast\n", ":8: spec.mode"), ("  filter: key ==\n", "filter")] {
+        let (code, said) = offline("lint -", &format!("{yaml}{more}"));
+        assert!(code == 1 && said.contains(error), "{said}");
+    }
+}
+
+#[test]
+fn concurrent_changes_at_different_brokers_are_all_kept() {
+    let c = &Cluster::start(3);
+    weir(c, "topic create t --partitions 3");
+    let on_subscription = [
+        ("--max-in-flight 7", "maxInFlight", 7),
+        ("--ack-deadline 8ms", "ackDeadlineMs", 8),
+        ("--message-ttl 9h", "messageTtlMs", 32_400_000),
+        ("--dead-letter-max-deliveries 10", "maxDeliveries", 10),
+    ];
+    eventually_blocking("the subscription is created", || {
+        run(c, &["subscription", "create", "s", "--topic", "t"], "");
+        run(c, &["subscription", "describe", "s"], "").0 == 0
+    });
+    std::thread::scope(|scope| {
+        for (flag, ..) in on_subscription {
+            let mut weir = c.weir();
+            weir.args(["subscription", "alter", "s"]).args(flag.split(' '));
+            scope.spawn(move || assert!(weir.status().unwrap().success()));
+        }
+    });
+    eventually_blocking("all changes are stored", || {
+        let stored = json_of(c, "subscription describe s");
+        on_subscription.iter().all(|(_, field, value)| stored[field] == *value)
+    });
+    // the leaders are different brokers
+    publish(c, "t", "a b c");
+    weir(c, "subscription pause s");
+    assert_eq!(weir(c, "subscription peek s").lines().count(), 3);
+    assert_eq!(json_of(c, "topic trim t --all --skip-backlogs --yes")["records"], 3);
+}
+
+#[tokio::test]
+async fn an_object_of_the_operator_is_not_altered() {
+    let c = &Cluster::start(1);
+    let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+    let owned = v1::ApplyTopicRequest { owner_uid: "uid".into(), ..requests::topic("t", spec) };
+    weir_client::Client::new(&c.servers).unwrap().admin().await.unwrap().apply_topic(owned).await.unwrap();
+    fails(c, "topic alter t --partitions 2", 1, "kubectl -n default edit topics.weir.dev");
+    assert_eq!(json_of(c, "topic describe t")["declared"], true);
+}
+
+#[test]
+fn a_subscription_is_paused_looked_into_and_purged() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create t");
+    weir(c, "subscription create s --topic t --filter key!='x'");
+    publish(c, "t --key x", "skipped");
+    publish(c, "t --key k", "a b c");
+    assert_eq!(values(c, "subscription peek s --max 2"), "a b");
+    assert_eq!(values(c, "consume --subscription s --max 1"), "a");
+    assert_eq!(values(c, "subscription peek s"), "b c");
+    weir(c, "subscription pause s");
+    let listed = &json_of(c, "subscription list")[0];
+    assert_eq!((&listed["backlog"], &listed["paused"]), (&json!(2), &json!(true)));
+    assert!(weir(c, "subscription describe s").contains("1 not selected"));
+    weir(c, "subscription resume s");
+    assert_eq!(values(c, "consume --subscription s --max 1"), "b");
+    fails(c, "subscription purge s", 1, "1 unacknowledged message");
+    assert_eq!(values(c, "subscription peek s"), "c");
+    assert_eq!(json_of(c, "subscription purge s --yes")["purged"], 1);
+    assert_eq!(values(c, "subscription peek s"), "");
+}
+
+#[test]
+fn records_are_deleted_only_after_confirmation_and_if_nobody_needs_them() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create t");
+    weir(c, "subscription create s --topic t");
+    publish(c, "t", "a b c d");
+    let start = || json_of(c, "topic offsets t")[0]["startOffset"].clone();
+    fails(c, "topic trim t --all --yes", 1, "add --skip-backlogs");
+    fails(c, "topic trim t --all --skip-backlogs", 1, "confirm with --yes");
+    fails(c, "topic trim t --before 5 --yes", 1, "ends at offset 4");
+    weir(c, "subscription snapshot s kept");
+    fails(c, "topic trim t --all --skip-backlogs --yes", 1, "snapshot kept");
+    weir(c, "subscription snapshot s kept --delete");
+    assert_eq!(json_of(c, "topic trim t --all --skip-backlogs --dry-run")["records"], 4);
+    assert_eq!((start(), values(c, "subscription peek s")), (json!(0), "a b c d".to_owned()));
+    weir(c, "topic trim t --before 3 --skip-backlogs --yes");
+    assert_eq!((start(), values(c, "subscription peek s")), (json!(3), "d".to_owned()));
+
+    weir(c, "group reset g --topic t --to earliest");
+    fails(c, "group delete g", 1, "confirm with --yes");
+    weir(c, "group delete g --yes");
+    fails(c, "group delete g --yes", 1, "does not exist");
+}
+
+#[test]
+fn scheduled_messages_are_listed_by_their_time_until_they_are_cancelled() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create t");
+    assert_eq!(json_of(c, "scheduled list t"), json!([]));
+    for (delay, value) in [("3h", "late"), ("1h", "soon"), ("2h", "cancelled")] {
+        publish(c, &format!("t --delay {delay}"), value);
+    }
+    weir(c, "scheduled cancel t 0 2");
+    let listed = json_of(c, "scheduled list");
+    let rows = listed.as_array().unwrap().iter().map(|m| json!([m["topic"], m["offset"], m["value"]]));
+    let expected = json!([["default/t", 1, "soon"], ["default/t", 0, "late"]]);
+    assert_eq!(Value::from_iter(rows), expected);
+    assert_eq!(json_of(c, "scheduled list t --max 1"), json!([listed[0]]));
+}

@@ -25,6 +25,10 @@ table! {
         /// Attached consumers, including those that have pulled recently
         consumers: SampledGauge = "weir_subscription_consumers"
             ["subscription", "topic", "partition"],
+        /// Messages that are leased to consumers
+        in_flight: SampledGauge = "weir_subscription_in_flight_messages" ["subscription"],
+        /// 1 while a subscription is paused
+        paused: SampledGauge = "weir_subscription_paused" ["subscription"],
         /// 1 while a backlog uses at least 90% of its quota
         full: SampledGauge = "weir_subscription_backlog_full" ["subscription", "topic", "partition"],
         /// 1 while too many waiting messages or unmoved dead letters stop later messages
@@ -44,6 +48,8 @@ impl BacklogMetrics {
             self.bytes.add(&labels, backlog.bytes as f64);
             self.oldest_seconds.raise(&labels, (age_ms / 1_000) as f64);
             self.consumers.raise(&labels, backlog.consumers as f64);
+            self.in_flight.add(&labels[..1], backlog.activity.in_flight as f64);
+            self.paused.raise(&labels[..1], backlog.is_paused.into());
             self.full.raise(&labels, backlog.is_full.into());
             self.stalled.raise(&labels, backlog.stall.is_some().into());
             // Prometheus sees an increase only in an existing series

@@ -2,7 +2,7 @@
 
 use super::histogram::Histogram;
 use super::series::{create_series, table};
-use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
+use prometheus::{IntCounter, IntCounterVec};
 
 table! {
     /// Metrics of deliveries.
@@ -15,8 +15,6 @@ table! {
         /// Messages that consumers have acknowledged
         acknowledged: IntCounterVec = "weir_subscription_acknowledged_messages_total"
             ["subscription"],
-        /// Messages that are leased to consumers
-        in_flight: IntGaugeVec = "weir_subscription_in_flight_messages" ["subscription"],
         /// Histogram of the time from a message's append to its first delivery by a subscription,
         /// measured in whole ms
         pub(crate) seconds: Histogram = "weir_delivery_seconds",
@@ -34,9 +32,6 @@ pub(crate) struct DeliveryCounters {
     pub(crate) delivered: IntCounter,
     pub(crate) redelivered: IntCounter,
     pub(crate) acknowledged: IntCounter,
-    in_flight: IntGauge,
-    /// this dispatcher's part of `in_flight`
-    leased: i64,
 }
 
 impl DeliveryMetrics {
@@ -45,8 +40,6 @@ impl DeliveryMetrics {
             delivered: self.delivered.with_label_values(&[subscription]),
             redelivered: self.redelivered.with_label_values(&[subscription]),
             acknowledged: self.acknowledged.with_label_values(&[subscription]),
-            in_flight: self.in_flight.with_label_values(&[subscription]),
-            leased: 0,
         }
     }
 
@@ -55,19 +48,5 @@ impl DeliveryMetrics {
         for metric in [&self.delivered, &self.redelivered, &self.acknowledged] {
             create_series(metric, &[subscription]);
         }
-        self.in_flight.with_label_values(&[subscription]);
-    }
-}
-
-impl DeliveryCounters {
-    pub(crate) fn set_leased(&mut self, messages: u64) {
-        self.in_flight.add(messages as i64 - self.leased);
-        self.leased = messages as i64;
-    }
-}
-
-impl Drop for DeliveryCounters {
-    fn drop(&mut self) {
-        self.set_leased(0);
     }
 }

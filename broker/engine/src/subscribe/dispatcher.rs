@@ -259,7 +259,6 @@ impl Dispatcher {
         self.consumers.expire_leases(&self.scope, &mut self.delivery);
         let has_unread = self.delivery.next() < partition.tail.stable_offset();
         self.consumers.report(&self.scope, self.delivery.stall().filter(|_| has_unread));
-        self.scope.counters.set_leased(self.delivery.leased());
         self.report_activity(!self.scope.policy.paused, self.delivery.leased());
         self.limits.tick();
         // skips messages that retention has removed

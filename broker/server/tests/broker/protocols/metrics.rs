@@ -134,6 +134,13 @@ async fn deliveries_leases_and_scheduled_messages_are_counted() {
         fixture.counts(&of(name), count).await;
     }
     fixture.counts("weir_delivery_seconds_count", 3.0).await;
+    let mut paused = subscription("s", "t");
+    let spec = paused.spec.get_or_insert_default();
+    spec.from_earliest = true;
+    spec.paused = true;
+    fixture.counts(&of("paused"), 0.0).await;
+    AdminClient::new(fixture.broker.operator().await).apply_subscription(paused).await.unwrap();
+    fixture.counts(&of("paused"), 1.0).await;
 
     let now_ms = weir_records::now_ms();
     for due_ms in [now_ms - 3_600_000, now_ms + 3_600_000] {

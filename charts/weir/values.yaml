@@ -111,6 +111,8 @@ pullSecrets: []
 openshift: auto
 # Whether a Job applies the resource definitions before an installation or upgrade. auto: if those in the cluster differ from the chart's.
 upgradeDefinitions: auto
+# Format of the logs of the operator and of the default cluster: text or json. A change replaces the brokers one at a time.
+logFormat: text
 
 # Labels of all objects of the chart, and of all pods. A change replaces the brokers one at a time.
 commonLabels: {}

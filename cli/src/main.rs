@@ -228,8 +228,8 @@ fn report(done: anyhow::Result<()>, output: Output) -> ExitCode {
             let error = json!({"reason": reason(&error), "message": message(&error)});
             output::note(json!({"error": error}));
         }
-        (_, Some(usage)) => output::note(usage.to_string().trim_end()),
-        (_, None) => output::note(format_args!("weir: {error:#}")),
+        (_, Some(usage)) => output::error(usage.to_string().trim_end()),
+        (_, None) => output::error(format_args!("weir: {error:#}")),
     }
     let is_address = matches!(error.downcast_ref(), Some(weir_client::Error::Address(_)));
     if usage.is_some() || is_address { ExitCode::from(WRONG_USAGE) } else { ExitCode::FAILURE }
@@ -273,7 +273,8 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     if cli.output == Output::Yaml && !has_resource {
         return Err(usage("-o yaml prints a topic or a subscription; use -o json here"));
     }
-    if let Command::Serve(_) = cli.command {
+    if let Command::Serve(serve) = &cli.command {
+        serve::start_log(serve);
         for flag in cli.connection.flags() {
             cli.output
                 .note(format_args!("--{flag} has no effect on `weir serve`; it is for clients"));

@@ -32,7 +32,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use weir_broker::config::{self, Config};
 pub(crate) use weir_broker::runtime;
-use weir_stderr::output::{Unwritten, flush, line, note};
+use weir_proto::log_filter;
+use weir_stderr::log;
+use weir_stderr::output::{Unwritten, flush, line, note, warning};
 
 /// First argument of a broker process that `weir serve` starts.
 pub(crate) const BROKER: &str = "__broker";
@@ -69,14 +71,18 @@ fn check(serve: &Serve) -> anyhow::Result<()> {
         )));
     }
     if !serve.secure && args::token_lifetime(TOKEN_LIFETIME) != Ok(serve.token_lifetime) {
-        note("weir: --token-lifetime has no effect without --secure");
+        warning("weir: --token-lifetime has no effect without --secure");
     }
     Ok(())
 }
 
+/// Starts the log, after which notes and errors have its format, too.
+pub(crate) fn start_log(serve: &Serve) {
+    serve.log.start(log_filter::from_env());
+}
+
 pub(crate) async fn run(serve: Serve, output: Output) -> anyhow::Result<()> {
     check(&serve)?;
-    weir_broker::logging::start();
     let end = Instant::now() + FREE_WITHIN;
     let _folder = folder::take(&serve, end)?;
     for folder in folder::with_space(&serve.data, serve.brokers) {
@@ -208,7 +214,7 @@ impl Brokers<'_> {
     fn command(&self, program: PathBuf, at: usize) -> Command {
         let config = config(self.serve, self.list, at);
         let mut command = Command::new(program);
-        for variable in Config::command().get_arguments().filter_map(clap::Arg::get_env) {
+        for variable in BrokerArguments::command().get_arguments().filter_map(clap::Arg::get_env) {
             command.env_remove(variable);
         }
         command.args([BROKER, WITH_PARENT, "--name", &config.name]).arg("--data").arg(&config.data);
@@ -218,6 +224,9 @@ impl Brokers<'_> {
         command.args(["--metrics-listen", &config.metrics_listen.to_string()]);
         if let Some(path) = &config.settings {
             command.arg("--settings").arg(path);
+        }
+        if self.serve.log.log_format == log::Format::Json {
+            command.args(["--log-format", "json"]);
         }
         command.args(["--peers", &config.peers.join(",")]);
         command.args(config.advertise_host.iter().flat_map(|host| ["--advertise-host", host]));
@@ -272,7 +281,7 @@ impl Brokers<'_> {
             let name = &self.list[at].name;
             let starts = self.running[at].starts + 1;
             if self.serve.no_restart {
-                note(format_args!("weir: broker {name} ended ({status}); it is not restarted"));
+                warning(format_args!("weir: broker {name} ended ({status}); it is not restarted"));
                 continue;
             }
             let is_futile = self
@@ -284,7 +293,7 @@ impl Brokers<'_> {
                 answers || !is_futile,
                 "no broker could be started ({name}: {status}); the reasons are printed above"
             );
-            note(format_args!("weir: broker {name} ended ({status}); restarting it"));
+            warning(format_args!("weir: broker {name} ended ({status}); restarting it"));
             tokio::time::sleep(Duration::from_secs(1)).await;
             self.running[at] = Running { starts, ..self.spawn(at)? };
             note(format_args!(
@@ -306,13 +315,25 @@ impl Brokers<'_> {
     }
 }
 
+#[derive(clap::Parser)]
+struct BrokerArguments {
+    #[command(flatten)]
+    config: Config,
+    #[command(flatten)]
+    log: log::Flags,
+}
+
 /// Runs one broker of `weir serve --brokers N`, in its own process with these arguments.
 pub(crate) fn broker(mut arguments: Vec<OsString>) -> anyhow::Result<()> {
-    if arguments.get(1).is_some_and(|first| first == WITH_PARENT) {
+    let has_parent = arguments.get(1).is_some_and(|first| first == WITH_PARENT);
+    if has_parent {
         arguments.remove(1);
+    }
+    let BrokerArguments { config, log } = BrokerArguments::parse_from(arguments);
+    log.start(log_filter::from_env());
+    if has_parent {
         std::thread::spawn(end_with_parent);
     }
-    let config = Config::parse_from(arguments);
     let runtime = runtime()?;
     runtime.block_on(runtime.spawn(run_broker(config)))?
 }
@@ -321,7 +342,7 @@ pub(crate) fn broker(mut arguments: Vec<OsString>) -> anyhow::Result<()> {
 fn end_with_parent() {
     let mut byte = [0];
     while let Ok(1) = std::io::stdin().read(&mut byte) {}
-    note("weir: stopping a broker, because its `weir serve` has ended");
+    warning("weir: stopping a broker, because its `weir serve` has ended");
     flush();
     // The process is killed, because an orderly exit would wait for background work of the store.
     // The store tolerates crashes.
@@ -329,7 +350,6 @@ fn end_with_parent() {
 }
 
 async fn run_broker(config: Config) -> anyhow::Result<()> {
-    weir_broker::logging::start();
     let mut terminate = signal(SignalKind::terminate())?;
     // An interrupt from the terminal reaches the whole process group. It is ignored here, because
     // the parent stops the brokers.

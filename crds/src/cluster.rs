@@ -177,6 +177,10 @@ pub struct StreamClusterSpec {
     #[schemars(length(min = limits::LOG_FILTER.min, max = limits::LOG_FILTER.max))]
     #[schemars(regex(pattern = log_filter::PATTERN))]
     pub log_level: String,
+    /// Format of the brokers' logs: `text` (the default), or `json` for one object on each line. A
+    /// change replaces the brokers one at a time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log_format: Option<LogFormat>,
 }
 
 impl StreamClusterSpec {
@@ -196,6 +200,16 @@ impl StreamCluster {
     pub fn audience(&self) -> String {
         format!("weir.dev/{}/{}", self.namespace().unwrap_or_default(), self.name_any())
     }
+}
+
+/// Format of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum LogFormat {
+    /// Text for users.
+    Text,
+    /// One JSON object on each line.
+    Json,
 }
 
 /// Who finalizes an upgrade.

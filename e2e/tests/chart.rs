@@ -353,6 +353,7 @@ fn a_wrong_value_is_refused_with_its_path() {
         ("openshift=maybe", "openshift"),
         ("monitoring.rules.runbookUrl=docs/runbook.md", "monitoring.rules.runbookUrl"),
         ("cluster.networkPolicy.form=x", "cluster.networkPolicy"),
+        ("logFormat=xml", "logFormat"),
         ("operator.logLevel=inof", "operator.logLevel"),
         ("security.mode=false", "security.mode"),
         ("security.sameNamespace={Administer}", "security.sameNamespace"),
@@ -577,6 +578,17 @@ fn the_operator_and_its_jobs_get_further_variables_and_volumes() {
         }
         // Helm reads YAML 1.1, in which the plain word is a boolean
         assert!(text.contains("value: \"off\"") && !text.contains("value: off"));
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
+fn the_format_of_logs_reaches_the_operator_its_jobs_and_the_cluster() {
+    for text in with(&json!({"logFormat": "json"})) {
+        for pod in &pods(&text)[..3] {
+            assert_eq!(variable(pod, "WEIR_LOG_FORMAT"), "json");
+        }
+        assert_eq!(cluster(&text)["logFormat"], "json");
     }
 }
 

@@ -67,6 +67,8 @@ struct Options {
     /// Listen at [::] in place of 0.0.0.0: on IPv4 and, if the system has it, on IPv6.
     #[arg(long, env = "WEIR_DUAL_STACK")]
     dual_stack: bool,
+    #[command(flatten)]
+    log: weir_stderr::log::Flags,
 }
 
 /// Longest image reference: a repository of 255 characters, a tag and a digest.
@@ -107,10 +109,10 @@ const RELEASE: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    weir_stderr::start();
+    options.log.start(log_filter::from_env());
     let done = run(options);
     if let Err(error) = &done {
-        weir_stderr::line(format_args!("Error: {error:?}"));
+        weir_stderr::output::error(format_args!("Error: {error:?}"));
     }
     weir_stderr::flush();
     if done.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -118,15 +120,6 @@ fn main() -> ExitCode {
 
 #[tokio::main(flavor = "current_thread")]
 async fn run(options: Options) -> anyhow::Result<()> {
-    let (filter, refusal) = log_filter::from_env();
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(|| weir_stderr::Lines)
-        .with_target(false)
-        .init();
-    if let Some(why) = refusal {
-        tracing::warn!("WEIR_LOG is ignored: {why}");
-    }
     let client = kube::Client::try_default()
         .await
         .context("no configuration for a Kubernetes API server found")?;

@@ -27,6 +27,7 @@ fn each_invalid_value_of_an_option_is_refused_with_a_valid_example() {
         (&["--openshift", "auto", "--openshift", "true"], 2, "cannot be used multiple times"),
         (&["--image-pull-policy", "always"], 2, "possible values: Always, IfNotPresent, Never"),
         (&["--metrics-listen", "localhost:9464"], 2, "use an IP address and a port"),
+        (&["--log-format", "json"], 1, r#""level":"ERROR","message":"Error: no configuration"#),
         (&["now"], 2, "unexpected argument"),
     ]);
     let misspelt = [("KUBECONFIG", "nowhere"), ("WEIR_LOG", "inof")];

@@ -300,3 +300,31 @@ async fn brokers_serve_and_end_while_nobody_reads_their_log() {
         serving.stop();
     }
 }
+
+#[test]
+fn every_line_of_a_log_in_json_is_an_object() {
+    let entries = |log: &str| -> Vec<Value> {
+        log.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
+    };
+    let has = |all: &[Value], level: &str, text: &str| {
+        let says = |entry: &Value| entry["message"].as_str().is_some_and(|m| m.contains(text));
+        all.iter().any(|entry| entry["level"] == level && says(entry))
+    };
+    for brokers in [1, 3] {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        // only brokers with settings, such as a further listener, write their audit log
+        let json = Cluster::builder().brokers(brokers).http();
+        let json = json.args(["--log-format", "json", "--token-lifetime", "2h"]);
+        let serving = json.env("WEIR_LOG", "info").start_logging_to(log.reopen().unwrap());
+        good(&serving, APPLY, TOPIC);
+        let stopped = serving.stop();
+        let all = entries(&std::fs::read_to_string(&log).unwrap());
+        assert!(has(&all, "WARN", "--token-lifetime has no effect"), "{all:?}");
+        assert!(all.iter().any(|entry| entry["action"] == "ApplyTopic"), "{all:?}");
+        assert!(all.iter().any(|entry| entry["target"] == "weir_broker"), "{all:?}");
+
+        let (code, said) = stopped.brokers(4 - brokers).refused();
+        assert!(code == 1 && said.contains("holds the data of"), "{said}");
+        entries(&said);
+    }
+}

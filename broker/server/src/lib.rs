@@ -11,7 +11,7 @@ pub mod files;
 mod identity;
 mod issuer_keys;
 mod listen;
-pub mod logging;
+mod logging;
 pub mod memory;
 mod reload;
 mod settings;

@@ -43,6 +43,8 @@ struct Program {
     #[arg(long, env = memory::VARIABLE, value_name = "SIZE", value_parser = memory::parse)]
     #[arg(allow_negative_numbers = true)]
     memory_limit: Option<u64>,
+    #[command(flatten)]
+    log: weir_stderr::log::Flags,
 }
 
 #[derive(Subcommand)]
@@ -76,10 +78,10 @@ fn main() -> ExitCode {
     let loaded = program.variables.map_or(Ok(()), |folder| {
         restart_with_variables(&folder).with_context(|| format!("--variables {}", folder.display()))
     });
-    weir_broker::logging::start();
+    program.log.start(weir_proto::log_filter::from_env());
     let done = loaded.and_then(|()| run(config, program.memory_limit));
     if let Err(error) = &done {
-        output::note(verify::Output::Text.error(error));
+        output::error(verify::Output::Text.error(error));
     }
     output::flush();
     if done.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }

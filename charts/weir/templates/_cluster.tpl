@@ -45,6 +45,9 @@ authorization:
 monitoring: {{- pick .Values.monitoring "namespaces" "authentication" "readers" | toYaml | nindent 2 }}
 {{- end }}
 deletionPolicy: {{ .Values.cluster.deletionPolicy }}
+{{- if eq (toString .Values.logFormat) "json" }}
+logFormat: json
+{{- end }}
 {{- with .Values.cluster.finalizeUpgrade }}
 finalizeUpgrade: {{ . }}
 {{- end }}

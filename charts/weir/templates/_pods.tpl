@@ -58,6 +58,10 @@ env:
     value: {{ .Values.openshift | quote }}
   - name: WEIR_LOG
     value: {{ .Values.operator.logLevel | quote }}
+  {{- if eq (toString .Values.logFormat) "json" }}
+  - name: WEIR_LOG_FORMAT
+    value: json
+  {{- end }}
   - name: WEIR_DUAL_STACK
     value: "true"
   {{- with include "weir.watched" . | fromYamlArray }}

@@ -16,6 +16,8 @@ pub(crate) struct Serve {
     ignored: Vec<OsString>,
 }
 
+pub(crate) fn start_log(_: &Serve) {}
+
 pub(crate) async fn run(_: Serve, _: Output) -> anyhow::Result<()> {
     anyhow::bail!(ABSENT)
 }

@@ -83,4 +83,6 @@ pub(crate) struct Serve {
     #[arg(long, env = "WEIR_ACCEPT_LOSS", value_name = "WRITE")]
     #[arg(value_parser = args::number::<u64>(0..=u64::MAX))]
     pub(super) accept_loss: Option<u64>,
+    #[command(flatten)]
+    pub(super) log: weir_stderr::log::Flags,
 }

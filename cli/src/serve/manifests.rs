@@ -16,7 +16,7 @@ use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::security_client::SecurityClient;
 use weir_security::scram;
-use weir_stderr::output::note;
+use weir_stderr::output::{note, warning};
 
 /// Interval at which the folder is read.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -139,7 +139,7 @@ impl Manifests {
             }
         };
         let new = found.difference(&self.reported);
-        new.for_each(|(_, _, text)| note(format_args!("weir: {text}")));
+        new.for_each(|(_, _, text)| warning(format_args!("weir: {text}")));
         self.reported = found;
     }
 
@@ -247,7 +247,9 @@ impl Manifests {
 
     fn on_deleted(&mut self, subject: &str) {
         self.owned.remove(subject);
-        note(format_args!("weir: {subject} is withdrawn, because no valid manifest declares it"));
+        warning(format_args!(
+            "weir: {subject} is withdrawn, because no valid manifest declares it"
+        ));
     }
 }
 

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use weir_security::settings::{DEFAULT_LISTENER, Listener, Mechanism, Settings, TlsMode};
 use weir_security::{Action, Subject};
-use weir_stderr::output::note;
+use weir_stderr::output::warning;
 
 /// Interval at which `--settings` and the age of the tokens are checked.
 pub(super) const INTERVAL: Duration = Duration::from_millis(250);
@@ -113,7 +113,7 @@ pub(super) fn follow(serve: &Serve, list: &[Addresses], mut secrets: Option<Secr
         let results = secrets.iter_mut().map(Secrets::renew_tokens).chain([write(serve, list)]);
         let errors: Vec<_> = results.filter_map(Result::err).map(|e| format!("{e:#}")).collect();
         for error in errors.iter().filter(|error| !reported.contains(*error)) {
-            note(format_args!("weir: {error}; the previous content stays in use"));
+            warning(format_args!("weir: {error}; the previous content stays in use"));
         }
         reported = errors;
     }

@@ -1,20 +1,24 @@
 //! Standard error of servers. A write to it blocks while nobody reads, for example after Ctrl-S in
 //! a terminal or while a pipe is full, and no thread of a server may wait for that. After
 //! [`start`], a thread of its own writes the lines. In programs that never call it, the caller
-//! does. [`output`] has what commands print.
+//! does. [`log`] starts the log of a server, and [`output`] has what commands print.
 //!
 //! `tracing-appender` cannot keep these bounds. It limits waiting lines by number and not by bytes.
 //! It flushes only by ending its thread, so nothing is logged after a panic that the process
 //! survives. With a full queue, that flush prints to standard output, which may block as well.
 
+mod format;
+pub mod log;
 pub mod output;
 
+use self::format::Format;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::sync::{Condvar, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 use std::{mem, panic, thread};
+use tracing::Level;
 
 /// Limit of the lines that wait for a reader, in bytes. Further lines are dropped.
 const WAITING_BYTES_MAX: usize = 1 << 20;
@@ -60,8 +64,8 @@ impl Queue {
         let mut lines = mem::take(&mut self.waiting);
         let dropped = mem::take(&mut self.dropped);
         if dropped > 0 {
-            let note = format!("weir: {dropped} lines were dropped, because nobody read them\n");
-            lines.extend_from_slice(note.as_bytes());
+            let note = format!("weir: {dropped} lines were dropped, because nobody read them");
+            lines.extend_from_slice(Format::current().line(Level::WARN, note).as_bytes());
         }
         lines
     }
@@ -97,9 +101,9 @@ pub fn start() {
             let backtrace = Backtrace::capture();
             match backtrace.status() {
                 BacktraceStatus::Captured => {
-                    line(format_args!("thread '{thread}' {panic}\n{backtrace}"));
+                    line_at(Level::ERROR, format_args!("thread '{thread}' {panic}\n{backtrace}"));
                 }
-                _ => line(format_args!("thread '{thread}' {panic}")),
+                _ => line_at(Level::ERROR, format_args!("thread '{thread}' {panic}")),
             }
             flush(); // the panic may end the process
         }));
@@ -108,7 +112,12 @@ pub fn start() {
 
 /// Writes a line. Errors are ignored, since they cannot be reported.
 pub fn line(text: impl Display) {
-    let _ = Lines.write_all(format!("{text}\n").as_bytes());
+    line_at(Level::INFO, text);
+}
+
+/// Only a log in JSON shows the level.
+fn line_at(level: Level, text: impl Display) {
+    let _ = Lines.write_all(Format::current().line(level, text).as_bytes());
 }
 
 /// Waits until all lines are written, but not longer than a second if nobody reads them.
@@ -118,7 +127,7 @@ pub fn flush() {
 }
 
 /// Writer for logs. Each write is one line or several, never a part of one.
-pub struct Lines;
+struct Lines;
 
 impl Write for Lines {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {

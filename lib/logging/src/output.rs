@@ -7,6 +7,7 @@ pub use crate::flush;
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Write as _};
 use thiserror::Error;
+use tracing::Level;
 
 /// Exit code of a command whose output was closed by its reader: the code that shells report for a
 /// program ended by SIGPIPE.
@@ -45,6 +46,16 @@ pub fn escaped(text: String) -> String {
 /// Writes a line to standard error.
 pub fn note(text: impl Display) {
     crate::line(escaped(text.to_string()));
+}
+
+/// Writes a [`note`] that has the level `WARN` in a log in JSON.
+pub fn warning(text: impl Display) {
+    crate::line_at(Level::WARN, escaped(text.to_string()));
+}
+
+/// Writes a [`note`] that has the level `ERROR` in a log in JSON.
+pub fn error(text: impl Display) {
+    crate::line_at(Level::ERROR, escaped(text.to_string()));
 }
 
 /// Writes bytes to standard output as they are.

@@ -29,7 +29,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use std::collections::BTreeMap;
-use weir_crds::cluster::WhenUnsatisfiable;
+use weir_crds::cluster::{LogFormat, WhenUnsatisfiable};
 use weir_crds::{DeletionPolicy, StreamCluster};
 use weir_proto::log_filter;
 
@@ -311,7 +311,7 @@ fn variables(names: &Names) -> Volume {
     Volume { name: "variables".to_owned(), config_map, ..Default::default() }
 }
 
-fn environment() -> Vec<EnvVar> {
+fn environment(cluster: &StreamCluster) -> Vec<EnvVar> {
     let pod_name = EnvVar {
         name: "WEIR_NAME".to_owned(),
         value_from: Some(EnvVarSource {
@@ -323,7 +323,7 @@ fn environment() -> Vec<EnvVar> {
         }),
         ..Default::default()
     };
-    vec![
+    let mut all = vec![
         pod_name,
         EnvVar {
             name: "WEIR_SETTINGS".to_owned(),
@@ -336,7 +336,14 @@ fn environment() -> Vec<EnvVar> {
             value: Some("true".to_owned()),
             value_from: None,
         },
-    ]
+    ];
+    // not an argument, which a broker of 0.1.0 would refuse
+    all.extend((cluster.spec.log_format == Some(LogFormat::Json)).then(|| EnvVar {
+        name: "WEIR_LOG_FORMAT".to_owned(),
+        value: Some("json".to_owned()),
+        value_from: None,
+    }));
+    all
 }
 
 fn container(cluster: &StreamCluster, names: &Names, settings: &Settings) -> Container {
@@ -374,7 +381,7 @@ fn container(cluster: &StreamCluster, names: &Names, settings: &Settings) -> Con
         ),
         command: Some(vec!["/usr/local/bin/weir-broker".to_owned()]),
         args: Some(args.into()),
-        env: Some(environment()),
+        env: Some(environment(cluster)),
         ports: Some(PORTS.into_iter().map(port).collect()),
         // a broker with a large log needs time to open it, and does not respond before that
         startup_probe: Some(probe("/livez", 2, 150)),
@@ -562,6 +569,16 @@ logLevel: warn,weir=debug
         let children = built(spec("{imagePullSecrets: [{name: registry}]}"));
         let pod = children.brokers.spec.and_then(|s| s.template.spec).unwrap();
         assert_eq!(pod.image_pull_secrets.unwrap()[0].name, "registry");
+    }
+
+    #[test]
+    fn only_a_log_in_json_changes_the_pods() {
+        let pod = |text: &str| built(spec(text)).brokers.spec.unwrap().template.spec.unwrap();
+        assert_eq!(pod("{logFormat: text}"), pod("{}"));
+        let mut json = pod("{logFormat: json}");
+        let added = json.containers[0].env.as_mut().unwrap().pop().unwrap();
+        assert_eq!((&*added.name, added.value.as_deref()), ("WEIR_LOG_FORMAT", Some("json")));
+        assert_eq!(json, pod("{}"));
     }
 
     #[test]

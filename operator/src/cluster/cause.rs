@@ -192,6 +192,8 @@ mod tests {
         assert_eq!(ended("OOMKilled", "", 3), format!("{said} (OOMKilled)"));
         assert_eq!(ended("Error", "a\nb\n\n", 3), format!("{said} (Error): b"));
         assert_eq!(ended("Error", "weir-broker: a\nb\n", 2), format!("{said} (Error): a"));
+        let json = "{\"message\":\"weir-broker: a\"}\n{\"message\":\"b\"}\n";
+        assert_eq!(ended("Error", json, 2), format!("{said} (Error): a"));
         assert!(ended("Error", &"€".repeat(2_000), 3).len() < 1_000);
         assert_eq!(ended("Error", "a", 1), "");
     }

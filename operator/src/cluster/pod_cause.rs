@@ -67,10 +67,17 @@ fn of_container(
     );
     // the message has the end of the log, in which other lines may follow the error
     let log = ended.message.unwrap_or_default();
-    let mut lines = log.lines().rev();
-    let error = lines.find_map(|l| l.strip_prefix("weir-broker: ").or(l.strip_prefix("error: ")));
-    if let Some(line) = error.or_else(|| log.trim_end().lines().next_back()) {
+    let lines = Vec::from_iter(log.trim_end().lines().rev().map(message_of));
+    let error =
+        lines.iter().find_map(|l| l.strip_prefix("weir-broker: ").or(l.strip_prefix("error: ")));
+    if let Some(line) = error.or(lines.first().map(String::as_str)) {
         text = format!("{text}: {}", quote(line));
     }
     cause(Reason::Crashed, text)
+}
+
+/// Returns the message of a line of a log in JSON, and any other line as it is.
+fn message_of(line: &str) -> String {
+    let entry: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
+    entry["message"].as_str().unwrap_or(line).to_owned()
 }

@@ -26,7 +26,7 @@ pub fn exit(code: i32) -> ! {
 }
 
 fn report(why: impl Display) {
-    weir_stderr::line(format_args!("weir-broker: {why}"));
+    weir_stderr::output::error(format_args!("weir-broker: {why}"));
 }
 
 /// Exits after an I/O error or a panic in a critical thread. A write is not retried, because

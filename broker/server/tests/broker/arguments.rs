@@ -45,6 +45,7 @@ fn each_invalid_value_of_an_option_is_refused_with_the_valid_ones() {
         ),
         (&["--data", PATH], 1, "is not a folder"),
         (&["--name", "a", "verify", "data"], 2, "cannot be used with"),
+        (&["--log-format", "json"], 1, r#""level":"ERROR","message":"weir-broker: "#),
         (&["data"], 2, "unrecognized subcommand"),
     ]);
     let alone = Program { variables: &[], ..broker };

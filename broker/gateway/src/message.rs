@@ -58,6 +58,18 @@ pub fn trace(record: &Record, prefix: &str) -> Vec<(&'static str, Bytes)> {
     [TRACEPARENT, TRACESTATE].into_iter().map_while(header).collect()
 }
 
+/// Adds a header of a request to a record. HTTP and gRPC may split a trace's state among several
+/// headers, of which most protocols would keep the last, so its parts are joined.
+pub fn add_request_header(record: &mut Record, name: &str, value: &[u8]) {
+    match (name == TRACESTATE).then(|| record.header(name)).flatten() {
+        Some(before) => {
+            let joined = [&before[..], b",", value].concat();
+            record.set_header(name, joined);
+        }
+        None => record.headers.push((name.to_owned(), Some(Bytes::copy_from_slice(value)))),
+    }
+}
+
 /// Adds a [`trace`] to a record under names with `prefix`, unless the record has a parent there.
 pub fn add_trace(record: &mut Record, prefix: &str, trace: &[(&str, Bytes)]) {
     if !trace.is_empty() && record.header(&format!("{prefix}{TRACEPARENT}")).is_none() {

@@ -389,6 +389,21 @@ fn standard_header(lower: &str, value: &[u8]) -> Option<(HeaderName, HeaderValue
     Some((HeaderName::try_from(name).ok()?, HeaderValue::from_bytes(value).ok()?))
 }
 
+/// Gives a request without a trace that of its event. The SDKs of CloudEvents for Kafka write only
+/// the attributes, and instrumented HTTP servers read only the headers.
+fn trace_of_event(of_message: &[(String, Option<Bytes>)], headers: &mut hyper::HeaderMap) {
+    if headers.contains_key("traceparent") || !headers.contains_key("ce-traceparent") {
+        return;
+    }
+    for (name, value) in of_message {
+        if let Some(name @ ("traceparent" | "tracestate")) = attribute(&name.to_ascii_lowercase())
+            && let Some((name, value)) = standard_header(name, value.as_deref().unwrap_or_default())
+        {
+            headers.insert(name, value);
+        }
+    }
+}
+
 /// Builds the request for a message. Its headers become attributes of the CloudEvent, the type and
 /// encoding of its data, and its trace. Headers other than `ce_…` and `content-type` are also sent
 /// as `x-weir-…`. A key that no attribute holds becomes `x-weir-key`.
@@ -442,6 +457,7 @@ pub fn to_request(
             .map_err(|_| "the name of a header is too long to be pushed".to_owned())?;
         headers.append(name, encoded(value));
     }
+    trace_of_event(&body.headers, headers);
     if !key.is_empty() && headers.get("ce-partitionkey") != Some(&encoded(key)) {
         headers.insert("x-weir-key", encoded(key));
     }

@@ -3,10 +3,12 @@
 use crate::GrpcContext;
 use futures::Stream;
 use std::pin::Pin;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::fetch::Position;
 use weir_engine::publish::{Batch, Outcomes, StreamAppender};
+use weir_gateway::message::{self, TRACEPARENT, TRACESTATE};
 use weir_gateway::{Outgoing, Publish, Published};
 use weir_proto::v1;
 use weir_proto::v1::publisher_server::Publisher;
@@ -32,7 +34,9 @@ impl Publisher for GrpcContext {
     ) -> Result<Response<v1::PublishResponse>, Status> {
         let session = &self.session(&request);
         let connection = self.connection(&request);
-        let request = publication(session, request.into_inner()).or_status()?;
+        let (metadata, _, request) = request.into_parts();
+        let mut request = publication(session, request).or_status()?;
+        share_trace(&metadata, &mut request.messages);
         let topic = request.topic.clone();
         let results = self.gateway.publish(session, request).await.or_status()?;
         let mut response = response(results).or_status()?;
@@ -133,6 +137,20 @@ fn publication(session: &Session, request: v1::PublishRequest) -> Result<Publish
         is_atomic: true,
         messages: messages.into_iter().map(outgoing).collect(),
     })
+}
+
+/// Gives the trace of a call to those of its messages that have none.
+fn share_trace(metadata: &MetadataMap, messages: &mut [Outgoing]) {
+    let mut of_call = Record::default();
+    for name in [TRACEPARENT, TRACESTATE] {
+        for value in metadata.get_all(name).iter() {
+            message::add_request_header(&mut of_call, name, value.as_encoded_bytes());
+        }
+    }
+    if !of_call.headers.is_empty() {
+        let trace = message::trace(&of_call, "");
+        messages.iter_mut().for_each(|next| message::add_trace(&mut next.record, "", &trace));
+    }
 }
 
 /// Returns the positions of all messages of a call, or the first error.

@@ -80,6 +80,10 @@ pub fn to_record(message: v2::Message) -> Result<Record, MqError> {
     system.body_digest = None;
     system.queue_id = 0;
     check(&system, &user_properties)?;
+    // OpenTelemetry's Java agent reads the property, so it must not be taken for a copy of the field
+    system.trace_context.take_if(|field| {
+        field.len() <= ID_BYTES_MAX && user_properties.get(TRACEPARENT) == Some(field)
+    });
     for (name, value) in derived(&system) {
         // a consumer that sends a message again copies the properties, but sets these fields anew
         if [DELIVER_AT, PRIORITY].contains(&name) || !user_properties.contains_key(name) {
@@ -104,7 +108,6 @@ fn of_headers(headers: &BTreeMap<String, String>, has_key: bool) -> SystemProper
         message_id: header(MESSAGE_ID).unwrap_or_default(),
         tag: header(TAG),
         keys: header(KEYS).unwrap_or_default().split_whitespace().map(Into::into).collect(),
-        trace_context: header(TRACEPARENT),
         priority: header(PRIORITY).and_then(|text| text.parse().ok()),
         delivery_timestamp: header(DELIVER_AT)
             .and_then(|text| text.parse::<u64>().ok().map(time::timestamp)),
@@ -125,6 +128,10 @@ pub fn of_record(topic: Option<v2::Resource>, partition: u32, stored: LogRecord)
         }
     }
     let mut system = own.unwrap_or_else(|| of_headers(&headers, record.key.is_some()));
+    if system.trace_context.is_none() {
+        system.trace_context =
+            headers.get(TRACEPARENT).filter(|t| t.len() <= ID_BYTES_MAX).cloned();
+    }
     if system.message_id.is_empty() {
         system.message_id = format!("{partition}-{offset}");
     }

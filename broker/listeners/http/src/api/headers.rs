@@ -39,7 +39,7 @@ pub(super) fn record(headers: &HeaderMap) -> Result<Record, Error> {
             let ms = ms.map(|ms| Bytes::from(ms.to_string()));
             record.headers.push((name.to_owned(), ms.or_else(bytes)));
         } else if COMMON.contains(&name) {
-            record.headers.push((name.to_owned(), bytes()));
+            message::add_request_header(&mut record, name, value.as_bytes());
         } else if let Some(name) = name.strip_prefix("weir-header-") {
             record.headers.push((name.to_owned(), bytes()));
         } else if name.starts_with("weir-") {

@@ -2,6 +2,7 @@
 //! out. A new protocol adds its rows to `ways_in::ALL` and `ways_out::ALL`.
 
 mod metrics;
+mod traces;
 mod ways_in;
 mod ways_out;
 

@@ -59,6 +59,7 @@ unit: build nextest buf ## run the tests of all crates, the simulations, and the
 QUICK_KAFKA := every_client_reads_what each_member_of_a_group_continues
 system: examples nextest ## run the tests with clusters of broker processes, the examples, and the tests of the packages and the image
 	$(NEXTEST) --test system
+	$(NEXTEST) --features weir-client/opentelemetry --test opentelemetry
 	./tests/clients/packages/run.sh
 	$(call install,skopeo)
 	./packaging/test.sh

@@ -1,5 +1,5 @@
 // Package weir is a client of the message broker Weir. The package weirv1 has the messages and
-// stubs of the whole API.
+// stubs of the whole API, and the package otel adds the traces of OpenTelemetry to messages.
 package weir
 
 import (
@@ -92,7 +92,7 @@ func (c *Client) PublishWithID(ctx context.Context, topic, id string, messages .
 	if id == "" {
 		id = rand.Text()
 	}
-	request := &weirv1.PublishRequest{Topic: topic, Messages: messages, MessageId: id}
+	request := &weirv1.PublishRequest{Topic: topic, Messages: withTrace(ctx, messages), MessageId: id}
 	var response *weirv1.PublishResponse
 	err := c.repeat(ctx, func(connection *grpc.ClientConn) (err error) {
 		response, err = weirv1.NewPublisherClient(connection).Publish(ctx, request)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 import grpc
 
-from . import v1
+from . import _trace, v1
 from ._brokers import Brokers
 from ._consumer import Consumer
 from ._settings import FilePath, endpoints
@@ -73,9 +73,12 @@ class Client:
 
         The call is repeated for `timeout` seconds with the same `message_id`, by default a random
         one, so the messages are stored once. Raises Error.
+
+        With OpenTelemetry, messages without a trace are stored with that of the current span.
         """
         message_id = message_id or uuid.uuid4().hex
         request = v1.PublishRequest(topic=topic, messages=messages, message_id=message_id)
+        _trace.add_current(request.messages)
         return self._brokers.repeat(
             timeout, lambda channel, left: v1.PublisherStub(channel).Publish(request, timeout=left)
         )

@@ -20,6 +20,7 @@ pub mod producer;
 pub mod requester;
 pub mod schedule;
 pub mod subscriber;
+mod trace;
 pub mod transport;
 
 pub use builder::{Builder, POD_VOLUME};

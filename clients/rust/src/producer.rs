@@ -99,7 +99,8 @@ impl Producer {
     }
 
     /// Accepts a record like [`Self::send`], for the given partition.
-    pub async fn send_to(&self, partition: u32, record: Record) -> Result<Receipt, Error> {
+    pub async fn send_to(&self, partition: u32, mut record: Record) -> Result<Receipt, Error> {
+        crate::trace::add_current(&mut record);
         let bytes = size(&record);
         if bytes > weir_proto::REQUEST_BYTES_MAX {
             let most = weir_proto::REQUEST_BYTES_MAX;

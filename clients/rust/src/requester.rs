@@ -163,6 +163,7 @@ pub async fn reply(client: &Client, request: &Record, mut reply: Record) -> Resu
     let address = request.header(REPLY_TO).ok_or_else(|| missing(REPLY_TO))?;
     let id = request.header(CORRELATION_ID).ok_or_else(|| missing(CORRELATION_ID))?.clone();
     reply.set_header(CORRELATION_ID, id);
+    crate::trace::add_current(&mut reply);
     let request = v1::ReplyRequest {
         address: String::from_utf8_lossy(address).into_owned(),
         message: Some(reply.into()),

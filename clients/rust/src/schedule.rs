@@ -24,7 +24,8 @@ pub struct Scheduled {
     pub topic_id: u64,
 }
 
-fn message(record: Record, at: SystemTime) -> v1::Message {
+fn message(mut record: Record, at: SystemTime) -> v1::Message {
+    crate::trace::add_current(&mut record);
     // Like the epoch, times before it are in the past, and the message is published immediately.
     let ms = at
         .duration_since(UNIX_EPOCH)

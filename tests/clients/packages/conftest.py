@@ -3,6 +3,8 @@
 The programs in driver/ find their settings in the environment, and exchange lines with the test:
 
     --publish=TOPIC    publishes each line, and answers `stored OFFSET`
+    --trace=TOPIC      publishes a message and one with its own trace in a span, and the first one again
+                       outside of it. It prints the ids of the trace and the span.
     --subscribe=NAME   prints `got VALUE ATTEMPT`; its handler then waits for `ack`, `fail` or `reject`.
                        It prints `stopping` after SIGTERM.
 

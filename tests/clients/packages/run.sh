@@ -7,7 +7,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../.." && pwd)
 venv=$("$root/clients/venv.sh" test grpcio==1.76.0 protobuf==6.31.1 googleapis-common-protos==1.70.0 \
-  pytest==8.4.2 pytest-xdist==3.8.0)
+  pytest==8.4.2 pytest-xdist==3.8.0 opentelemetry-sdk==1.46.2)
 WEIR_BIN_DIR=$(realpath "${WEIR_BIN_DIR:-$root/target/release}")
 export WEIR_BIN_DIR GO_PROGRAMS=$HOME/.cache/weir/clients/go-programs PYTHONPATH=$root/clients/python PYTHONDONTWRITEBYTECODE=1
 quickly() { # FOLDER COMMAND ARGUMENT…: with the flags of .ci/lint, so that Go compiles gRPC once for both

@@ -26,6 +26,21 @@ def test_a_publish_whose_answer_is_lost_is_stored_once(serve: Serve, drive: Driv
     assert (message.headers[0].name, message.headers[0].value) == ("h", b"v")
 
 
+def test_a_message_without_a_trace_gets_that_of_the_current_span(serve: Serve, drive: Drive) -> None:
+    cluster = serve()
+    publisher = drive(cluster.variables, "--trace=orders")
+    ids = publisher.read()
+    assert publisher.read() == "ended"
+    cluster.subscription("mailer")
+    got = []
+    until(lambda: got.extend(cluster.pull("mailer")) or len(got) == 3)
+    assert [[(h.name, h.value.decode()) for h in each.message.headers if h.name != "message-id"] for each in got] == [
+        [("traceparent", f"00-{ids}-01"), ("tracestate", "a=1")],
+        [("traceparent", "own")],
+        [],
+    ]
+
+
 def test_clients_follow_a_new_ca_through_a_restart_of_their_broker(serve: Serve, drive: Drive) -> None:
     cluster = serve()
     cluster.subscription("mailer")

@@ -12,11 +12,15 @@ import (
 	"syscall"
 	"time"
 
+	"go.opentelemetry.io/otel/propagation"
+	sdk "go.opentelemetry.io/otel/sdk/trace"
 	weir "weir.dev/client"
+	_ "weir.dev/client/otel"
 )
 
 var (
 	topic        = flag.String("publish", "", "")
+	tracedTopic  = flag.String("trace", "", "")
 	subscription = flag.String("subscribe", "", "")
 	timeout      = flag.Float64("timeout", 60, "")
 	leaseMax     = flag.Float64("lease-max", 3600, "")
@@ -41,6 +45,19 @@ func publish(client *weir.Client) error {
 	return nil
 }
 
+func publishTraced(client *weir.Client) error {
+	parent := propagation.MapCarrier{"traceparent": "00-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa-bbbbbbbbbbbbbbbb-01", "tracestate": "a=1"}
+	ctx := propagation.TraceContext{}.Extract(context.Background(), parent)
+	ctx, span := sdk.NewTracerProvider().Tracer("driver").Start(ctx, "publish")
+	defer span.End()
+	message := &weir.Message{}
+	own := &weir.Message{Headers: []*weir.Header{{Name: "traceparent", Value: []byte("own")}}}
+	_, inside := client.Publish(ctx, *tracedTopic, message, own)
+	_, outside := client.Publish(context.Background(), *tracedTopic, message)
+	fmt.Printf("%s-%s\n", span.SpanContext().TraceID(), span.SpanContext().SpanID())
+	return errors.Join(inside, outside)
+}
+
 func handle(_ context.Context, got *weir.ReceivedMessage) error {
 	fmt.Println("got", string(got.Message.Value), got.DeliveryAttempt)
 	input.Scan()
@@ -62,6 +79,9 @@ func run() error {
 	defer client.Close()
 	if *topic != "" {
 		return publish(client)
+	}
+	if *tracedTopic != "" {
+		return publishTraced(client)
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()

@@ -10,6 +10,7 @@ import weir
 
 parser = argparse.ArgumentParser()
 parser.add_argument("--publish")
+parser.add_argument("--trace")
 parser.add_argument("--subscribe")
 parser.add_argument("--timeout", type=float, default=60)
 parser.add_argument("--lease-max", type=float, default=3600)
@@ -21,6 +22,21 @@ def publish(client: weir.Client) -> None:
     for line in sys.stdin:
         stored = client.publish(flags.publish, line.strip(), key="k", headers={"h": "v"}, timeout=flags.timeout)
         print("stored", stored.base_offset, flush=True)
+
+
+def publish_traced(client: weir.Client) -> None:
+    from opentelemetry.propagate import extract
+    from opentelemetry.sdk.trace import TracerProvider
+
+    parent = extract({"traceparent": f"00-{'a' * 32}-{'b' * 16}-01", "tracestate": "a=1"})
+    tracer = TracerProvider().get_tracer("driver")
+    message = weir.v1.Message()
+    own = weir.v1.Message(headers=[weir.v1.Header(name="traceparent", value=b"own")])
+    with tracer.start_as_current_span("publish", parent) as span:
+        client.publish_all(flags.trace, [message, own])
+    client.publish_all(flags.trace, [message])
+    ids = span.get_span_context()
+    print(f"{ids.trace_id:032x}-{ids.span_id:016x}", flush=True)
 
 
 def handle(got: weir.v1.ReceivedMessage) -> None:
@@ -41,6 +57,8 @@ try:
     with weir.Client() as client:
         if flags.publish:
             publish(client)
+        elif flags.trace:
+            publish_traced(client)
         else:
             signal.signal(signal.SIGTERM, terminate)
             client.subscribe(flags.subscribe, handle, stop=stop, lease_max=flags.lease_max)

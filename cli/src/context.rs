@@ -1,6 +1,7 @@
 //! The cluster that a command calls, and the identity that it uses: flags, then either a context of
 //! the configuration file or the environment.
 
+pub(crate) mod command;
 mod exec;
 
 pub(crate) use self::exec::Exec;
@@ -8,7 +9,10 @@ pub(crate) use self::exec::Exec;
 use anyhow::Context as _;
 use clap::Args;
 use serde::{Deserialize, Serialize};
+use serde_yaml_ng::{Mapping, Value};
 use std::collections::BTreeMap;
+use std::fs::{DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use weir_client::{Client, Error};
 
@@ -63,7 +67,7 @@ pub(crate) struct Connection {
 }
 
 /// The configuration file.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Contexts {
     pub(crate) current_context: Option<String>,
@@ -91,14 +95,64 @@ impl Contexts {
         read().with_context(|| format!("cannot read the contexts of {}", path.display()))
     }
 
-    /// Replaces the file, and omits the fields that are not set.
-    pub(crate) fn write(&self, path: &Path) -> anyhow::Result<()> {
-        let mut file = serde_yaml_ng::to_value(self)?;
-        let contexts = file["contexts"].as_mapping_mut().into_iter().flat_map(|c| c.values_mut());
-        for fields in contexts.filter_map(serde_yaml_ng::Value::as_mapping_mut) {
-            fields.retain(|_, value| !value.is_null() && *value != false);
+    /// Changes the file as a document, so that other contexts keep their order and the fields that
+    /// this program ignores. Of the comments, those at the top are kept.
+    pub(crate) fn edit(
+        path: &Path,
+        change: impl FnOnce(&Self, &mut Document) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        // a link stays a link
+        let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
+        let lock = || {
+            let folder = path.parent().unwrap_or(&path);
+            DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+            let lock = File::create(path.with_added_extension("lock"))?;
+            lock.lock().map(|()| lock)
+        };
+        let _lock = lock().with_context(|| format!("cannot write {}", path.display()))?;
+        let before = Self::read(&path)?;
+        let text = if path.exists() { std::fs::read_to_string(&path)? } else { String::new() };
+        let fields: Option<Mapping> = serde_yaml_ng::from_str(&text)?;
+        let mut document = Document(fields.unwrap_or_default());
+        change(&before, &mut document)?;
+        let comments = text.lines().take_while(|line| line.is_empty() || line.starts_with('#'));
+        let comments = String::from_iter(comments.flat_map(|line| [line, "\n"]));
+        crate::private::write(&path, comments + &serde_yaml_ng::to_string(&document.0)?)
+    }
+
+    fn find(&self, name: &str, path: &Path) -> Result<&Connection, Error> {
+        self.contexts.get(name).ok_or_else(|| {
+            let names = Vec::from_iter(self.contexts.keys().cloned()).join(", ");
+            Error::Setup(format!("{} has no context '{name}'; it has [{names}]", path.display()))
+        })
+    }
+}
+
+/// The configuration file while it is changed.
+pub(crate) struct Document(Mapping);
+
+impl Document {
+    /// Adds or replaces a context, and omits the fields that are not set.
+    pub(crate) fn insert(&mut self, name: &str, context: &Connection) -> anyhow::Result<()> {
+        let mut fields: Mapping = serde_yaml_ng::from_value(serde_yaml_ng::to_value(context)?)?;
+        fields.retain(|_, value| !value.is_null() && *value != false);
+        self.0.entry("contexts".into()).or_insert(Value::Null)[name] = Value::Mapping(fields);
+        Ok(())
+    }
+
+    fn remove(&mut self, name: &str) {
+        if let Some(contexts) = self.0.get_mut("contexts").and_then(Value::as_mapping_mut) {
+            // YAML reads a name such as 2027 as a number
+            let plain: Option<Value> = serde_yaml_ng::from_str(name).ok();
+            contexts.retain(|key, _| *key != name && Some(key) != plain.as_ref());
         }
-        crate::private::write(path, serde_yaml_ng::to_string(&file)?)
+    }
+
+    pub(crate) fn set_current(&mut self, name: Option<&str>) {
+        match name {
+            Some(name) => self.0.insert("current-context".into(), name.into()),
+            None => self.0.shift_remove("current-context"),
+        };
     }
 }
 
@@ -131,21 +185,20 @@ impl Connection {
             return Ok(None);
         }
         let path = Contexts::path();
-        let Contexts { current_context, mut contexts } = Contexts::read(&path)?;
-        let Some(name) = self.context.clone().or(current_context) else { return Ok(None) };
-        let Some(mut context) = contexts.remove(&name) else {
-            let path = path.display();
-            let names = Vec::from_iter(contexts.into_keys()).join(", ");
-            anyhow::bail!(Error::Setup(format!(
-                "{path} has no context '{name}'; it has [{names}]"
-            )));
+        let file = Contexts::read(&path)?;
+        let Some(name) = self.context.as_ref().or(file.current_context.as_ref()) else {
+            return Ok(None);
         };
-        let Self { ca_file, token_file, cert_file, key_file, password_file, .. } = &mut context;
-        for file in [ca_file, token_file, cert_file, key_file, password_file].into_iter().flatten()
-        {
+        let mut context = file.find(name, &path)?.clone();
+        for file in context.files() {
             *file = path.with_file_name(&file);
         }
         Ok(Some(context))
+    }
+
+    fn files(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+        let Self { ca_file, token_file, cert_file, key_file, password_file, .. } = self;
+        [ca_file, token_file, cert_file, key_file, password_file].into_iter().flatten()
     }
 
     /// Completes flags with a context. The identity comes from only one of them.

@@ -113,6 +113,9 @@ The exit code is 1 if a check fails or the cluster is unhealthy.")]
     Doctor,
     /// Shows the busiest topics, the largest backlogs, and what is wrong.
     Top(top::Top),
+    /// Stores the addresses and credentials of clusters under names. It calls no broker.
+    #[command(subcommand)]
+    Context(context::command::Command),
     /// Prints the identity that brokers see.
     #[command(after_help = "Example: weir whoami --ca-file ca.crt --token-file token")]
     Whoami,
@@ -301,6 +304,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Doctor => doctor::doctor(connection, cli.output).await,
         Command::Top(top) => top::top(&client.await?, top, cli.output).await,
         Command::Cluster(command) => cluster::cluster(&client.await?, command, cli.output).await,
+        Command::Context(command) => context::command::run(command, connection, cli.output),
         Command::Whoami => security::whoami(&client.await?, cli.output).await,
         Command::Access(command) => access::access(&client.await?, command, cli.output).await,
         Command::Security(command) => security::security(&client.await?, command, cli.output).await,

@@ -964,6 +964,7 @@ fn writes_to(cluster: &Cluster, args: &[&str], path: &str) -> (i32, String) {
     let file = std::fs::OpenOptions::new().write(true).open(path).unwrap();
     let mut command = cluster.weir();
     command.args(args).env("WEIR_LOG", "warn");
+    command.env("WEIR_CONFIG", cluster.data.path().join("contexts.yaml"));
     command.stdin(Stdio::piped()).stdout(file).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     give_input(&mut child, b"a message\n");

@@ -10,6 +10,7 @@ mod commands;
 mod compaction;
 mod compat;
 mod console;
+mod contexts;
 mod delivery;
 mod diagnosis;
 mod faults;

@@ -17,7 +17,7 @@ const KEPT_MIN: Duration = Duration::from_secs(20);
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Exec {
-    command: String,
+    pub(super) command: String,
     #[serde(default)]
     args: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

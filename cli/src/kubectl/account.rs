@@ -145,17 +145,18 @@ impl Account {
     pub(super) async fn write_context(&self, name: String) -> anyhow::Result<()> {
         let path = Contexts::path();
         let ca_file = format!("{name}-ca.crt");
-        let mut file = Contexts::read(&path)?;
         let context = Connection {
             server: Some(self.flags.server().await?),
             ca_file: Some(ca_file.clone().into()),
             exec: Some(self.exec().await?),
             ..Default::default()
         };
-        crate::private::write(&path.with_file_name(ca_file), self.ca().await?)?;
-        file.contexts.insert(name.clone(), context);
-        file.current_context = Some(name.clone());
-        file.write(&path)?;
+        let ca = self.ca().await?;
+        Contexts::edit(&path, |_, file| {
+            crate::private::write(&path.with_file_name(ca_file), ca)?;
+            file.set_current(Some(&name));
+            file.insert(&name, &context)
+        })?;
         Ok(outln!("{name} is the current context of {}", path.display())?)
     }
 }

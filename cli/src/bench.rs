@@ -32,17 +32,24 @@ use weir_stderr::outln;
   weir bench verify --topic load --seconds 60         # cause failures meanwhile")]
 pub(crate) enum Bench {
     /// Publishes at the highest possible rate, or at --rate.
+    #[command(
+        after_help = "Example: weir bench produce --topic load --records 10000000 --size 100"
+    )]
     Produce(Load),
     /// Reads a topic from its beginning.
+    #[command(after_help = "Example: weir bench consume --topic load --records 10000000")]
     Consume(Reading),
     /// Measures the latency of single messages, with one in flight at a time. With --rate, the time
     /// is measured from when a message was due.
+    #[command(after_help = "Example: weir bench latency --topic load --records 10000")]
     Latency(Single),
     /// Processes the backlog of a subscription with many consumers, which acknowledge each message
     /// individually.
+    #[command(after_help = "Example: weir bench share --subscription work --consumers 100")]
     Share(share::Share),
     /// Publishes numbered records for some time. Then reads the topic, and reports acknowledged
     /// records that are missing, duplicated or out of order.
+    #[command(after_help = "Example: weir bench verify --topic load --seconds 60")]
     Verify(crate::verify::Verify),
 }
 

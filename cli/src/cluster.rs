@@ -12,11 +12,13 @@ use weir_stderr::output::{self, Unwritten};
 #[derive(Subcommand)]
 pub(crate) enum Cluster {
     /// Prints the brokers, whether they answer, and the distribution of partitions among them.
+    #[command(after_help = "Example: weir cluster status")]
     Status,
     /// Says whether the cluster is healthy, and otherwise what is wrong and what to do.
     Health(health::Health),
     /// Registers a broker, which may then join. To keep a broker that is being drained, use `weir
     /// cluster drain ID --cancel`.
+    #[command(after_help = "Example: weir cluster add b4")]
     Add {
         /// Name of the broker, as in `weir-broker --name`.
         #[arg(value_parser = args::part)]
@@ -37,6 +39,7 @@ pub(crate) enum Cluster {
     },
     /// Raises the feature level of the cluster to the highest one that all its brokers support.
     /// This ends an upgrade: from then on no broker can return to an earlier version.
+    #[command(after_help = "Example: weir cluster finalize-upgrade")]
     FinalizeUpgrade,
 }
 

@@ -19,8 +19,10 @@ use weir_stderr::outln;
 #[derive(Subcommand)]
 pub(crate) enum Group {
     /// Lists the consumer groups of the caller's namespace with their lag.
+    #[command(after_help = "Example: weir group list")]
     List,
     /// Prints the members of a consumer group, and its offset and lag in each partition.
+    #[command(after_help = "Example: weir group describe billing")]
     Describe {
         /// Id of the group, with `/ % * # @` written as `%XX`.
         #[arg(value_parser = args::name)]

@@ -55,19 +55,23 @@ The exit code is 1 if the cluster needs attention.")]
         file: Option<std::path::PathBuf>,
     },
     /// Prints a token for the cluster, which is valid for an hour.
+    #[command(after_help = "Example: kubectl weir token --service-account shop/checkout > token")]
     Token,
     /// Writes a context for `weir` that gets its tokens from kubectl, and makes it the current one.
+    #[command(after_help = "Example: kubectl weir context prod --service-account shop/checkout")]
     Context {
         /// Name of the context.
         #[arg(default_value = "kubernetes", value_parser = args::part)]
         name: String,
     },
     /// Asks the brokers, from a pod, whether the ServiceAccount may take an action.
+    #[command(after_help = "Example: kubectl weir can-i Publish shop/orders")]
     CanI(Permission),
     /// Prepares grants.
     #[command(subcommand)]
     Access(AccessCommand),
     /// Runs `weir` in a pod that has a token and the CA, and deletes the pod afterwards.
+    #[command(after_help = "Example: kubectl weir -n shop run -- topic list")]
     Run {
         /// Arguments of `weir`.
         #[arg(last = true, required = true)]
@@ -95,6 +99,7 @@ The exit code is 1 if the cluster needs attention.")]
     )]
     Restore(Passed),
     /// Runs `weir` on this machine, through a forwarded port to each broker.
+    #[command(after_help = "Example: kubectl weir -n shop port-forward -- consume --topic orders")]
     PortForward {
         /// Runs no command, but forwards the ports of this listener for other clients, such as
         /// Kafka's, until it is interrupted. Its exposure must have the type PortForward.
@@ -128,6 +133,7 @@ impl Passed {
 #[derive(Subcommand)]
 enum AccessCommand {
     /// Prints the AccessPolicy that allows an action to the ServiceAccount.
+    #[command(after_help = "Example: kubectl weir -n billing access request Publish shop/orders")]
     Request(Permission),
 }
 

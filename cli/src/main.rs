@@ -16,6 +16,8 @@ mod confirm;
 mod consume;
 mod context;
 mod doctor;
+#[cfg(test)]
+mod examples;
 mod group;
 mod health;
 mod kubectl;

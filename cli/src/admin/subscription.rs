@@ -31,8 +31,10 @@ pub(crate) struct SubscriptionName {
 #[derive(Subcommand)]
 pub(crate) enum Subscription {
     /// Lists all subscriptions with their backlogs.
+    #[command(after_help = "Example: weir subscription list")]
     List(Listed),
     /// Prints a subscription with its position and backlog in each partition.
+    #[command(after_help = "Example: weir subscription describe mail")]
     Describe(SubscriptionName),
     /// Creates a subscription. Fails if it exists.
     #[command(after_help = "Examples:
@@ -68,6 +70,7 @@ pub(crate) enum Subscription {
     /// Creates or changes the topics and subscriptions of manifest files.
     Apply(Apply),
     /// Deletes a subscription with its position and its snapshots.
+    #[command(after_help = "Example: weir subscription delete mail")]
     Delete {
         #[command(flatten)]
         of: SubscriptionName,
@@ -112,6 +115,7 @@ A time in the future is refused, because all messages would be skipped.")]
         confirm: Confirm,
     },
     /// Lists the snapshots of a subscription with the size of the records that they retain.
+    #[command(after_help = "Example: weir subscription snapshots mail")]
     Snapshots(SubscriptionName),
     /// Returns the dead letters of a subscription to the topic from which they came.
     #[command(after_help = "Example: weir subscription redrive recommendation --max 10")]

@@ -50,8 +50,10 @@ pub(crate) struct Get {
 #[derive(Subcommand)]
 pub(crate) enum Topic {
     /// Lists all topics.
+    #[command(after_help = "Example: weir topic list")]
     List(Listed),
     /// Prints the settings of a topic, and its partitions.
+    #[command(after_help = "Example: weir topic describe orders")]
     Describe(TopicName),
     /// Creates a topic. Fails if it exists.
     #[command(after_help = "Examples:
@@ -79,6 +81,7 @@ pub(crate) enum Topic {
     /// Creates or changes the topics and subscriptions of manifest files.
     Apply(Apply),
     /// Deletes a topic with its records, its subscriptions and their snapshots.
+    #[command(after_help = "Example: weir topic delete orders")]
     Delete {
         #[command(flatten)]
         topic: TopicName,
@@ -86,6 +89,7 @@ pub(crate) enum Topic {
         confirm: Confirm,
     },
     /// Deprecated: use `weir scheduled cancel`.
+    #[command(after_help = "Example: weir topic unschedule reminders 0 17")]
     Unschedule(scheduled::Cancel),
 }
 

@@ -9,7 +9,7 @@ fn a_restore_keeps_offsets_and_positions_through_failovers() {
         let mut world = healthy(seed, 2_000);
         let is_committed = (0..2_000).any(|round| {
             if round % 7 == 6 {
-                let broker = world.pick(&world.brokers()).unwrap();
+                let broker = world.brokers()[(seed as usize + round) % 3];
                 isolate(&mut world, broker);
                 world.continue_restore();
                 world.run(1_500, Faults::None);

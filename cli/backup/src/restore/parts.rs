@@ -230,9 +230,7 @@ impl Parts<'_> {
     }
 
     fn flush(&mut self) -> anyhow::Result<()> {
-        match self.open.take().map(|part| self.sender.blocking_send(part)) {
-            Some(Err(_)) => bail!("the restore has ended"),
-            _ => Ok(()),
-        }
+        let Some(part) = self.open.take() else { return Ok(()) };
+        self.sender.blocking_send(part).ok().context("the restore has ended")
     }
 }

@@ -422,3 +422,21 @@ async fn a_backup_that_fails_keeps_the_file_of_the_previous_one() {
     );
     assert_eq!(std::fs::read(Path::new(&backup)).unwrap(), b"previous");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn secret_headers_are_not_in_a_backup_and_their_subscription_is_restored_paused() {
+    let (from, source) = start(1).await;
+    let headers = vec![v1::PushHeader { name: "authorization".into(), value: "secret".into() }];
+    // nothing is published, so nothing is sent there
+    let endpoint = format!("http://{}/", weir_harness::free_address());
+    let push = Some(v1::Push { endpoint, headers, ..Default::default() });
+    let pushed = v1::SubscriptionSpec { push, ..spec("t", v1::SubscriptionMode::Shared) };
+    subscribe(&source, "s", pushed).await.unwrap();
+    let backup = file(&from, "full");
+    good(&from, &["backup", &backup], "");
+    let (to, copy) = empty(1);
+    let (code, _, said) = run(&to, &["restore", &backup], "");
+    assert!(code == 0 && said.contains("subscription default/s is paused"), "{said}");
+    let restored = refreshed(&copy).await.subscription("s").unwrap().spec.clone().unwrap();
+    assert!(restored.paused && restored.push.unwrap().headers.is_empty());
+}

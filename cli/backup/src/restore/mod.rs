@@ -353,7 +353,7 @@ impl Restore<'_> {
         if headers.is_some_and(|all| !all.is_empty())
             && self.client.cluster().subscription(name).is_none()
         {
-            // PAUSE
+            spec.paused = true;
             observer.note(format!(
                 "subscription {name} is paused, because a backup has no secret headers; \
                  apply it with them to continue"

@@ -36,6 +36,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Failure> {
     let own = view.findings.iter().filter(|finding| finding.subject.kind() == "subscription");
     let own = Vec::from_iter(own.filter(|finding| finding.subject.name() == name));
     let age = summary.oldest_age_ms.map_or(f64::NAN, |ms| ms as f64);
+    let in_flight = summary.positions.iter().map(|(_, status)| status.in_flight).sum();
     let body = html! {
         (heading(name, "Overview"))
         div.optional {
@@ -54,9 +55,9 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Failure> {
             (tile("Backlog", &at_least(summary.backlog, summary.unreported),
                 &trend(summary.backlog, rate)))
             (tile("Oldest message", &format::age(age),
-                &format!("of about {}", format::bytes(summary.backlog_bytes as f64))))
+                "that is not acknowledged"))
             (tile("Consumers", &format::count(summary.consumers.into()),
-                &format!("in the mode {}", mode_of(&spec))))
+                &format!("hold {}", counted(in_flight, "message"))))
             (tile("Published / s", &format::rate(rate.published),
                 &format!("to {}", counted(summary.subscription.topics.len() as u64, "topic"))))
             (tile("Acknowledged / s", &format::rate(rate.acknowledged), "or skipped"))
@@ -108,6 +109,9 @@ async fn oldest(visit: &Visit, summary: &SubscriptionSummary<'_>) -> Option<Mark
     let seek = seek.with("topic", &log.topic).with("partition", partition).with("to", "offset");
     let tools = html! {
         span.links {
+            @if status.oldest_failures > 0 {
+                (badge("warning", &format!("Failed {}", counted(status.oldest_failures.into(), "time"))))
+            }
             a href=(record::address(&log.topic, partition, offset)) {
                 "Partition " (partition) ", offset " (offset)
             }
@@ -141,6 +145,8 @@ fn partitions(visit: &Visit, summary: &SubscriptionSummary<'_>) -> Result<Markup
         .minor()
         .number("Acknowledged above", |(_, status)| status.acked_above as f64, format::count)
         .minor()
+        .number("In flight", |(_, status)| status.in_flight as f64, format::count)
+        .minor()
         .number("Consumers", |(_, status)| status.consumers.into(), format::count)
         .minor()
         .paged(&visit.address, "")
@@ -155,6 +161,7 @@ fn settings(subscription: &v1::Subscription, spec: &v1::SubscriptionSpec) -> Mar
     let texts = [
         ("topic", spec.topic.as_str()),
         ("mode", mode_of(spec)),
+        ("paused", if spec.paused { "true" } else { "" }),
         ("priorities", if spec.priorities { "true" } else { "" }),
         ("filter", spec.filter.as_str()),
         ("selector", spec.selector.as_str()),
@@ -179,7 +186,9 @@ fn undelivered(summary: &SubscriptionSummary<'_>) -> Markup {
         dl.fields {
             dt { "Expired" } dd { (sum(|status| status.expired)) }
             dt { "Removed from a full backlog" } dd { (sum(|status| status.overflowed)) }
-            dt { "Skipped because the filter failed" } dd { (sum(|status| status.filter_failures)) }
+            dt { "Not selected by its filters" } dd { (sum(|status| status.skipped)) }
+            dt { "Of these, because the filter failed" } dd { (sum(|status| status.filter_failures)) }
+            dt { "Not decodable" } dd { (sum(|status| status.undecodable)) }
         }
     }
 }

@@ -15,8 +15,10 @@ mod subscription;
 mod topic;
 mod trim;
 
-pub(crate) use self::lint::{Lint, lint};
-pub(crate) use self::apply::{Apply, apply_files, read, replicas_on, subscription_request, topic_request};
+pub(crate) use self::apply::{
+    Apply, apply_files, read, replicas_on, subscription_request, topic_request,
+};
 pub(crate) use self::common::{deletion, result};
+pub(crate) use self::lint::{Lint, lint};
 pub(crate) use self::subscription::{Subscription, subscription};
 pub(crate) use self::topic::{Topic, topic};

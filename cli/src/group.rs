@@ -107,7 +107,10 @@ async fn delete(
     confirm.require(what, output)?;
     let request = &v1::DeleteGroupRequest { name: name.to_owned() };
     let deleted =
-        groups::at_coordinator(client, |mut at| async move { at.delete_group(request.clone()).await });
+        groups::at_coordinator(
+            client,
+            |mut at| async move { at.delete_group(request.clone()).await },
+        );
     deleted.await.map_err(or_too_old)?;
     let json = json!({"name": group.name, "deleted": true});
     Ok(output.done(format_args!("group {name} deleted"), json)?)

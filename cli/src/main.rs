@@ -11,8 +11,8 @@ mod backup;
 mod bench;
 mod certificates;
 mod cluster;
-mod console;
 mod confirm;
+mod console;
 mod consume;
 mod context;
 mod doctor;
@@ -291,9 +291,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Serve(serve) => serve::run(serve, cli.output).await,
         Command::Console(console) => console::run(connection, console, cli.output).await,
         Command::Topic(command) => admin::topic(client, command, cli.output).await,
-        Command::Subscription(command) => {
-            admin::subscription(client, command, cli.output).await
-        }
+        Command::Subscription(command) => admin::subscription(client, command, cli.output).await,
         Command::Apply(apply) => admin::apply_files(&client.await?, apply, cli.output).await,
         Command::Lint(lint) => admin::lint(&lint, cli.output),
         Command::Group(command) => group::group(&client.await?, command, cli.output).await,

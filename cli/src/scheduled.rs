@@ -68,7 +68,10 @@ pub(crate) async fn scheduled(
 fn unwrapped(mut message: Message, topic: &v1::Topic) -> (u64, Message) {
     let number = |name| str::from_utf8(message.record.header(name)?).ok()?.parse::<u64>().ok();
     let (due_ms, first_offset) = (number(DELIVER_AT), number(FIRST_OFFSET));
-    message.record.headers.retain(|(name, _)| ![DELIVER_AT, FIRST_OFFSET, OWNER].contains(&&**name));
+    message
+        .record
+        .headers
+        .retain(|(name, _)| ![DELIVER_AT, FIRST_OFFSET, OWNER].contains(&&**name));
     message.offset = first_offset.unwrap_or(message.offset);
     message.topic = topic.name.as_str().into();
     message.topic_id = topic.id;

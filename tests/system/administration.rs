@@ -82,7 +82,8 @@ fn a_resource_is_printed_and_checked_without_a_broker() {
         let output = weir.stdin(file.reopen().unwrap()).output().unwrap();
         (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
     };
-    let (_, yaml) = offline("subscription create s --topic t --ack-deadline 1m --dry-run -o yaml", "");
+    let (_, yaml) =
+        offline("subscription create s --topic t --ack-deadline 1m --dry-run -o yaml", "");
     let expected = "apiVersion: weir.dev/v1alpha1\nkind: Subscription\nmetadata:\n  name: s\n\
         spec:\n  ackDeadline: 1m\n  topic: t\n";
     assert_eq!(yaml, expected);
@@ -131,7 +132,14 @@ async fn an_object_of_the_operator_is_not_altered() {
     let c = &Cluster::start(1);
     let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
     let owned = v1::ApplyTopicRequest { owner_uid: "uid".into(), ..requests::topic("t", spec) };
-    weir_client::Client::new(&c.servers).unwrap().admin().await.unwrap().apply_topic(owned).await.unwrap();
+    weir_client::Client::new(&c.servers)
+        .unwrap()
+        .admin()
+        .await
+        .unwrap()
+        .apply_topic(owned)
+        .await
+        .unwrap();
     fails(c, "topic alter t --partitions 2", 1, "kubectl -n default edit topics.weir.dev");
     assert_eq!(json_of(c, "topic describe t")["declared"], true);
 }
@@ -192,7 +200,8 @@ fn scheduled_messages_are_listed_by_their_time_until_they_are_cancelled() {
     }
     weir(c, "scheduled cancel t 0 2");
     let listed = json_of(c, "scheduled list");
-    let rows = listed.as_array().unwrap().iter().map(|m| json!([m["topic"], m["offset"], m["value"]]));
+    let rows =
+        listed.as_array().unwrap().iter().map(|m| json!([m["topic"], m["offset"], m["value"]]));
     let expected = json!([["default/t", 1, "soon"], ["default/t", 0, "late"]]);
     assert_eq!(Value::from_iter(rows), expected);
     assert_eq!(json_of(c, "scheduled list t --max 1"), json!([listed[0]]));

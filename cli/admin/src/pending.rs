@@ -35,7 +35,11 @@ impl Pending {
         of: &v1::Subscription,
         partition: Option<u32>,
     ) -> anyhow::Result<Self> {
-        anyhow::ensure!(!of.topics.is_empty() || of.access_denied.is_empty(), "{}", of.access_denied);
+        anyhow::ensure!(
+            !of.topics.is_empty() || of.access_denied.is_empty(),
+            "{}",
+            of.access_denied
+        );
         let mut asked = Vec::new();
         for topic in &of.topics {
             let topic = client.topic(topic, v1::Action::Read).await?;

@@ -191,7 +191,11 @@ fn each_cause_of_a_lag_is_told_from_the_others() {
         (|s| position(s).push_error = "earlier".into(), slow, "ConsumersTooSlow"),
         (|s| (spec(s).in_flight_max, position(s).in_flight) = (Some(5), 5), slow, "InFlightLimit"),
         (|s| (spec(s).in_flight_max, position(s).in_flight) = (Some(5), 4), None, "Behind"),
-        (|s| (spec(s).in_flight_consumer_max, position(s).in_flight) = (Some(5), 5), slow, "InFlightLimit"),
+        (
+            |s| (spec(s).in_flight_consumer_max, position(s).in_flight) = (Some(5), 5),
+            slow,
+            "InFlightLimit",
+        ),
         (|s| position(s).acked_above = 5, slow, "ConsumersTooSlow"),
         (|s| spec(s).messages_per_second = Some(10), slow, "RateLimited"),
         (|s| spec(s).messages_per_second = Some(1_000), slow, "ConsumersTooSlow"),

@@ -44,7 +44,8 @@ async fn apply_topic(
 ) -> Result<u64, Error> {
     if is_dry_run {
         let (name, spec) = (topic.name.clone(), Some(topic.spec));
-        let check = v1::ChangeTopicRequest { name, spec, validate_only: true, ..Default::default() };
+        let check =
+            v1::ChangeTopicRequest { name, spec, validate_only: true, ..Default::default() };
         return change::send_topic(client, check).await.map(|()| 0);
     }
     Ok(client.admin().await?.apply_topic(topic_request(topic)).await?.into_inner().version)
@@ -171,7 +172,11 @@ fn note_owner(kind: &str, name: &str, owner_uid: Option<&String>, result: &str, 
     }
 }
 
-pub(crate) async fn apply_files(client: &Client, args: Apply, output: Output) -> anyhow::Result<()> {
+pub(crate) async fn apply_files(
+    client: &Client,
+    args: Apply,
+    output: Output,
+) -> anyhow::Result<()> {
     let Apply { file, dry_run } = args;
     let (declared, mut wrong) = read(&file);
     let manifest::Declared { topics, subscriptions, policies, users, origins, notes } = declared;

@@ -60,7 +60,10 @@ pub(super) async fn backlog(client: &Client, of: &v1::Subscription) -> Result<Ba
     let topics = of.topics.iter().filter_map(|topic| cluster.topic(topic));
     let bound = bound(own.len(), topics.map(|topic| topic.partitions.len()).sum());
     let messages = own.iter().map(|status| status.backlog).sum();
-    Ok(Backlog { messages, text: format!("{bound}{}", counted(messages, "unacknowledged message")) })
+    Ok(Backlog {
+        messages,
+        text: format!("{bound}{}", counted(messages, "unacknowledged message")),
+    })
 }
 
 pub(super) async fn of_subscription(client: &Client, name: &str) -> Result<String, Error> {
@@ -77,7 +80,11 @@ pub(super) async fn of_subscription(client: &Client, name: &str) -> Result<Strin
 }
 
 /// `to` is `None` for a snapshot.
-pub(super) async fn of_seek(client: &Client, name: &str, to: Option<From>) -> Result<String, Error> {
+pub(super) async fn of_seek(
+    client: &Client,
+    name: &str,
+    to: Option<From>,
+) -> Result<String, Error> {
     let found = client.subscription(name, v1::Action::Seek).await?;
     let effect = match to {
         Some(From::Earliest) => "All retained messages are delivered again.",

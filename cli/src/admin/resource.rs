@@ -198,7 +198,8 @@ mod tests {
     #[test]
     fn any_name_is_printed_so_that_it_is_read_again() {
         let long = "é".repeat(127);
-        for name in ["on", "1_000", "0x1f", "1e3", "My Topic", "_", "a: \"b\"", "%25", "-a", &long] {
+        for name in ["on", "1_000", "0x1f", "1e3", "My Topic", "_", "a: \"b\"", "%25", "-a", &long]
+        {
             let resource = Resource::new("Topic", &format!("shop/{name}"));
             assert_eq!(resource.printed_and_read().topics[0].name, format!("shop/{name}"));
         }

@@ -66,7 +66,9 @@ fn check(
             let is_stored = after.all_fields != before.all_fields
                 && limit.is_none_or(|limit| after.numbers.contains(&(*limit, Some(limit.max))));
             let is_printed = after.printed != before.printed
-                && limit.filter(|l| !l.json.is_empty()).is_none_or(|l| after.printed.contains(&format!("{:?}:{}", l.json, l.max)));
+                && limit
+                    .filter(|l| !l.json.is_empty())
+                    .is_none_or(|l| after.printed.contains(&format!("{:?}:{}", l.json, l.max)));
             is_stored && (is_printed || NOT_PRINTED.contains(&path.as_str()))
         };
         let mut samples = samples.as_array().unwrap().iter();

@@ -130,7 +130,8 @@ impl<K: Kind, const ALTERS: bool> Settings<K, ALTERS> {
     /// Names and paths of what `--unset` removes.
     fn removable() -> Vec<(&'static str, &'static str)> {
         let mut all = Vec::new();
-        for flag in Self::flags().filter(|flag| !["partitions", "replicas"].contains(&&*flag.name)) {
+        for flag in Self::flags().filter(|flag| !["partitions", "replicas"].contains(&&*flag.name))
+        {
             all.push((flag.name.as_str(), flag.field.path.as_str()));
             all.extend(flag.parent.as_ref().map(|(name, path)| (name.as_str(), path.as_str())));
         }

@@ -164,7 +164,8 @@ pub(crate) async fn subscription(
                 seek(client, name, Some(From::Latest), None, output).await?;
             }
             let text = format!("{} of {name} purged{}", backlog.text, dry(dry_run));
-            output.done(text, json!({"name": name, "purged": backlog.messages, "dryRun": dry_run}))?;
+            output
+                .done(text, json!({"name": name, "purged": backlog.messages, "dryRun": dry_run}))?;
         }
         Subscription::List(_) if output == Output::Yaml => {
             let cluster = client.cluster();

@@ -86,7 +86,9 @@ async fn cuts(client: &Client, topic: &v1::Topic, args: &Trim) -> anyhow::Result
         }
         Some(number) => number..number + 1,
         None if count > 1 && matches!(args.before, Some(From::Offset(_))) => {
-            return Err(usage(format!("each partition of {name} has its offsets; add --partition")));
+            return Err(usage(format!(
+                "each partition of {name} has its offsets; add --partition"
+            )));
         }
         None => 0..count,
     };
@@ -99,7 +101,11 @@ async fn cuts(client: &Client, topic: &v1::Topic, args: &Trim) -> anyhow::Result
         let offset = match args.before {
             Some(From::Offset(offset)) if offset > end => {
                 let message = format!("partition {} of {name} ends at offset {end}", log.partition);
-                return Err(refused(Code::OutOfRange, "OFFSET", message + "; use --all to empty it"));
+                return Err(refused(
+                    Code::OutOfRange,
+                    "OFFSET",
+                    message + "; use --all to empty it",
+                ));
             }
             Some(From::Offset(offset)) => offset,
             Some(From::Time(ms)) => {

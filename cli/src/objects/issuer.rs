@@ -125,7 +125,10 @@ pub(crate) async fn issuer(client: &Client, command: Issuer, output: Output) -> 
         }
         Issuer::Delete { name, confirm } => {
             if confirm.asks() {
-                confirm.require(format!("This deletes issuer {name}, which ends its sessions."), output)?;
+                confirm.require(
+                    format!("This deletes issuer {name}, which ends its sessions."),
+                    output,
+                )?;
             }
             broker.delete_issuer(deletion(&name)).await.map_err(Error::from)?;
             print_deleted("issuer", &name, output)

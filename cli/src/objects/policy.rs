@@ -42,7 +42,10 @@ pub(crate) async fn policy(client: &Client, command: Policy, output: Output) -> 
         Policy::List => list(&mut broker, |page| page.policies, output).await,
         Policy::Delete { name, confirm } => {
             if confirm.asks() {
-                confirm.require(format!("This deletes policy {name}, which ends its grants."), output)?;
+                confirm.require(
+                    format!("This deletes policy {name}, which ends its grants."),
+                    output,
+                )?;
             }
             let name = client.full_name(&name);
             let stored = found(broker.get_policy(v1::GetRequest { name: name.clone() }).await)?;

@@ -75,10 +75,13 @@ pub(crate) async fn user(client: &Client, command: User, output: Output) -> anyh
         User::Apply { name, new_password_file } => (name, Some(new_password_file)),
         User::Delete { name, confirm } => {
             if confirm.asks() {
-                confirm.require(format!("This deletes user {name}, which ends its sessions."), output)?;
+                confirm.require(
+                    format!("This deletes user {name}, which ends its sessions."),
+                    output,
+                )?;
             }
-(name, None)
-}
+            (name, None)
+        }
     };
     let name = client.full_name(&name);
     let stored = found(broker.get_user(v1::GetRequest { name: name.clone() }).await)?;

@@ -30,7 +30,8 @@ pub fn of_subscription(summary: &SubscriptionSummary<'_>, rates: Option<&Rates>)
     let rate = rates.and_then(|rates| rates.subscriptions.get(&summary.subscription.name));
     let case = Case { summary, spec, rate: rate.copied() };
     let stopped = case.denied().or_else(|| case.paused()).or_else(|| case.push_refused());
-    let cause = stopped.or_else(|| case.push_fails()).or_else(|| case.stalled()).or_else(|| case.lag());
+    let cause =
+        stopped.or_else(|| case.push_fails()).or_else(|| case.stalled()).or_else(|| case.lag());
     [cause, case.full(), case.filter_fails()].into_iter().flatten().collect()
 }
 
@@ -109,7 +110,8 @@ impl Case<'_> {
 
     fn paused(&self) -> Option<Finding> {
         let cause = format!("{}: it is paused", self.backlog());
-        let remedy = format!("run `weir subscription resume {}`, or clear spec.paused", self.name());
+        let remedy =
+            format!("run `weir subscription resume {}`, or clear spec.paused", self.name());
         self.spec.paused.then(|| self.found(Severity::Note, "Paused", &cause, &remedy))
     }
 

@@ -74,6 +74,23 @@ fn top_measures_rates_and_a_backlog_without_consumers_is_explained() {
 }
 
 #[test]
+fn a_failing_endpoint_and_a_pause_are_named_as_causes() {
+    let served = Cluster::start(1);
+    let push = format!("start: earliest, push: {{endpoint: 'http://{}/'}}", free_address());
+    good(&served, &["topic", "apply", "-f", "-"], MANIFESTS.replace("start: earliest", &push));
+    good(&served, &["publish", "orders"], "a\n");
+    let is_named = |reason: &str| {
+        eventually_blocking(reason, || {
+            let (_, health) = ask(&served, "cluster health");
+            if health["findings"][0]["reason"] == reason { Ok(()) } else { Err(health) }
+        })
+    };
+    is_named("PushFails");
+    good(&served, &["subscription", "pause", "mail"], "");
+    is_named("Paused");
+}
+
+#[test]
 fn doctor_names_the_step_that_fails() {
     let served = Cluster::builder().secure().start();
     let (code, report) = ask(&served, "doctor");

@@ -126,9 +126,6 @@ fn check_adoption(spec: &v1::SubscriptionSpec) -> Result<(), OutOfBounds> {
     if *spec == allowed {
         return Ok(());
     }
-    if spec.paused {
-        return Err(mode.refuse("is group, which cannot be paused; stop the members of the group"));
-    }
     Err(mode.refuse(
         "is group, in which Kafka's clients read the topic themselves; \
          remove the settings for delivery and the limits of the backlog",

@@ -179,6 +179,53 @@ pub struct AllocateProducerIdsResponse {
     pub first_id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPendingRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Default: 0.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// A subscription that reads the topic. The internal topic of scheduled messages has one with its
+    /// own name, which acknowledges the messages that are published or cancelled.
+    #[prost(string, tag = "3")]
+    pub subscription: ::prost::alloc::string::String,
+    /// Smallest offset to return.
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+    /// The request is refused if the topic has another id; 0 accepts any id.
+    #[prost(uint64, tag = "5")]
+    pub topic_id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPendingResponse {
+    /// At most 1000 ranges in ascending order. They may contain messages that a filter will skip.
+    #[prost(message, repeated, tag = "1")]
+    pub ranges: ::prost::alloc::vec::Vec<OffsetRange>,
+    /// True if further ranges follow the last one.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRecordsRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Default: 0.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// Offset of the first record that is kept, at most the high watermark.
+    #[prost(uint64, tag = "3")]
+    pub before_offset: u64,
+    /// The request is refused if the topic has another id; 0 accepts any id.
+    #[prost(uint64, tag = "4")]
+    pub topic_id: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRecordsResponse {
+    /// Offset of the oldest retained record.
+    #[prost(uint64, tag = "1")]
+    pub start_offset: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
@@ -1034,6 +1081,33 @@ pub struct SubscriptionStatus {
     /// leader's process started.
     #[prost(uint64, tag = "31")]
     pub filter_failures: u64,
+    /// Why the last failed push request of this leader has failed; empty if none has. Only callers
+    /// that may manage the subscription learn the cause.
+    #[prost(string, tag = "32")]
+    pub push_error: ::prost::alloc::string::String,
+    /// Time of that failure.
+    #[prost(uint64, optional, tag = "33")]
+    pub push_error_ms: ::core::option::Option<u64>,
+    /// True if no push request has succeeded since, and messages are waiting.
+    #[prost(bool, tag = "34")]
+    pub push_failing: bool,
+    /// Number of messages that the filter, the selector or the routing keys have not selected, since
+    /// the leader's process started. It includes `filter_failures`.
+    #[prost(uint64, tag = "35")]
+    pub skipped: u64,
+    /// Number of leased messages.
+    #[prost(uint64, tag = "36")]
+    pub in_flight: u64,
+    /// Number of failed deliveries of the message at the position.
+    #[prost(uint32, tag = "37")]
+    pub oldest_failures: u32,
+    /// Number of messages that were skipped because their batch cannot be decoded, since the leader's
+    /// process started.
+    #[prost(uint64, tag = "38")]
+    pub undecodable: u64,
+    /// True if the subscription is paused, and this leader has stopped delivering.
+    #[prost(bool, tag = "39")]
+    pub paused: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMetadataRequest {
@@ -1338,6 +1412,10 @@ pub struct SubscriptionSpec {
     /// Retention keeps the records that the adopted group has not committed. Requires the mode GROUP.
     #[prost(bool, tag = "23")]
     pub hold_retention: bool,
+    /// Delivers and pushes nothing, and does not expire. Consumers stay attached, and may settle the
+    /// messages that they hold. The limits of the backlog still apply. Requires feature level 7.
+    #[prost(bool, tag = "24")]
+    pub paused: bool,
 }
 /// Limits of the backlog of a subscription in each partition; at least one is required.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1485,6 +1563,13 @@ pub struct ResetGroupRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResetGroupResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGroupRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGroupResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InboxRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1530,6 +1615,37 @@ pub struct ApplySubscriptionRequest {
     /// Generation of that resource.
     #[prost(uint64, tag = "4")]
     pub generation: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeTopicRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<TopicSpec>,
+    /// Id that the topic must have, or 0 if it must not exist. Default: any.
+    #[prost(uint64, optional, tag = "3")]
+    pub expected_id: ::core::option::Option<u64>,
+    /// Spec that the topic must have, as Metadata.Get has returned it. Default: any.
+    #[prost(message, optional, tag = "4")]
+    pub expected_spec: ::core::option::Option<TopicSpec>,
+    /// Makes all checks, and changes nothing.
+    #[prost(bool, tag = "5")]
+    pub validate_only: bool,
+}
+/// The fields are those of ChangeTopicRequest.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeSubscriptionRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<SubscriptionSpec>,
+    #[prost(uint64, optional, tag = "3")]
+    pub expected_id: ::core::option::Option<u64>,
+    /// Below feature level 7, only the changes that the called broker knows are detected.
+    #[prost(message, optional, tag = "4")]
+    pub expected_spec: ::core::option::Option<SubscriptionSpec>,
+    #[prost(bool, tag = "5")]
+    pub validate_only: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotRequest {
@@ -2882,6 +2998,53 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Log", "GetLatest"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the offsets that a subscription has not acknowledged. It leases nothing.
+        pub async fn list_pending(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListPendingRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPendingResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/ListPending");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Log", "ListPending"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
+        /// snapshot still needs one of them, or if the cleanup policy is COMPACT.
+        pub async fn delete_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Log/DeleteRecords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Log", "DeleteRecords"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2932,6 +3095,23 @@ pub mod log_server {
             request: tonic::Request<super::GetLatestRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetLatestResponse>,
+            tonic::Status,
+        >;
+        /// Returns the offsets that a subscription has not acknowledged. It leases nothing.
+        async fn list_pending(
+            &self,
+            request: tonic::Request<super::ListPendingRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPendingResponse>,
+            tonic::Status,
+        >;
+        /// Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
+        /// snapshot still needs one of them, or if the cleanup policy is COMPACT.
+        async fn delete_records(
+            &self,
+            request: tonic::Request<super::DeleteRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRecordsResponse>,
             tonic::Status,
         >;
     }
@@ -3172,6 +3352,92 @@ pub mod log_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetLatestSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Log/ListPending" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListPendingSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::ListPendingRequest>
+                    for ListPendingSvc<T> {
+                        type Response = super::ListPendingResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPendingRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::list_pending(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListPendingSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Log/DeleteRecords" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteRecordsSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::DeleteRecordsRequest>
+                    for DeleteRecordsSvc<T> {
+                        type Response = super::DeleteRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::delete_records(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteRecordsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -5007,6 +5273,31 @@ pub mod groups_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Groups", "ResetGroup"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members.
+        pub async fn delete_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Groups/DeleteGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Groups", "DeleteGroup"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5045,6 +5336,14 @@ pub mod groups_server {
             request: tonic::Request<super::ResetGroupRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ResetGroupResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members.
+        async fn delete_group(
+            &self,
+            request: tonic::Request<super::DeleteGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
             tonic::Status,
         >;
     }
@@ -5243,6 +5542,51 @@ pub mod groups_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ResetGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Groups/DeleteGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteGroupSvc<T: Groups>(pub Arc<T>);
+                    impl<
+                        T: Groups,
+                    > tonic::server::UnaryService<super::DeleteGroupRequest>
+                    for DeleteGroupSvc<T> {
+                        type Response = super::DeleteGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::delete_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteGroupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -5787,6 +6131,29 @@ pub mod admin_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "ApplyTopic"));
             self.inner.unary(req, path, codec).await
         }
+        /// As ApplyTopic, under a condition. The topic keeps its owner, and the settings that only other
+        /// protocols show. Fails with the reason CONFLICT if the topic must not exist and does, and with
+        /// STALE if it is not the expected one.
+        pub async fn change_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeTopicRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/ChangeTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "ChangeTopic"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn delete_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
@@ -5828,6 +6195,29 @@ pub mod admin_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Admin", "ApplySubscription"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
+        /// its value, unless the endpoint changes.
+        pub async fn change_subscription(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeSubscriptionRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/ChangeSubscription",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Admin", "ChangeSubscription"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_subscription(
@@ -6055,6 +6445,13 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::ApplyTopicRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
+        /// As ApplyTopic, under a condition. The topic keeps its owner, and the settings that only other
+        /// protocols show. Fails with the reason CONFLICT if the topic must not exist and does, and with
+        /// STALE if it is not the expected one.
+        async fn change_topic(
+            &self,
+            request: tonic::Request<super::ChangeTopicRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
         async fn delete_topic(
             &self,
             request: tonic::Request<super::DeleteRequest>,
@@ -6064,6 +6461,12 @@ pub mod admin_server {
         async fn apply_subscription(
             &self,
             request: tonic::Request<super::ApplySubscriptionRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
+        /// As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
+        /// its value, unless the endpoint changes.
+        async fn change_subscription(
+            &self,
+            request: tonic::Request<super::ChangeSubscriptionRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
         async fn delete_subscription(
             &self,
@@ -6245,6 +6648,49 @@ pub mod admin_server {
                     };
                     Box::pin(fut)
                 }
+                "/weir.v1.Admin/ChangeTopic" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeTopicSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::ChangeTopicRequest>
+                    for ChangeTopicSvc<T> {
+                        type Response = super::ApplyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeTopicRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::change_topic(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeTopicSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/weir.v1.Admin/DeleteTopic" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteTopicSvc<T: Admin>(pub Arc<T>);
@@ -6318,6 +6764,51 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ApplySubscriptionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Admin/ChangeSubscription" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeSubscriptionSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ChangeSubscriptionRequest>
+                    for ChangeSubscriptionSvc<T> {
+                        type Response = super::ApplyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeSubscriptionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::change_subscription(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeSubscriptionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -3,7 +3,7 @@
 use crate::{Exit, Output, args, counted};
 use serde_json::json;
 use std::time::{Duration, Instant};
-use weir_admin::findings::{Finding, Severity, Subject, findings, of_cluster};
+use weir_admin::findings::{Finding, Severity, Subject, findings};
 use weir_admin::rates::Rates;
 use weir_admin::survey::Survey;
 use weir_client::{Client, Error};
@@ -81,27 +81,29 @@ pub(crate) fn summary(survey: &Survey, found: &[Finding]) -> String {
     )
 }
 
-/// Returns when the cluster is healthy, or the time is over. No broker needs to run at first.
-async fn wait_for(client: &Client, within: Duration) {
+/// Examines the cluster until it is healthy, or the time is over. No broker needs to run at first.
+async fn wait_for(client: &Client, within: Duration) -> Result<(Survey, Vec<Finding>), Error> {
     let begun = Instant::now();
     let progress = indicatif::ProgressBar::new_spinner();
-    while begun.elapsed() < within {
-        match Survey::take(client).await.map(|survey| of_cluster(&survey)) {
-            Ok(found) if is_healthy(&found) => break,
-            Ok(found) => progress.set_message(weir_stderr::output::escaped(headline(&found[0]))),
-            Err(Error::Deadline { .. }) => progress.set_message("no broker answers"),
-            Err(_) => break,
-        }
+    loop {
+        let examined = examine(client).await;
+        let fault = match &examined {
+            Ok((_, found)) if !is_healthy(found) => Some(headline(&found[0])),
+            Err(Error::Deadline { .. }) => Some("no broker answers".to_owned()),
+            _ => None,
+        };
+        let Some(fault) = fault.filter(|_| begun.elapsed() < within) else {
+            progress.finish_and_clear();
+            return examined;
+        };
+        progress.set_message(weir_stderr::output::escaped(fault));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    progress.finish_and_clear();
 }
 
 pub(crate) async fn health(client: &Client, health: Health, output: Output) -> anyhow::Result<()> {
-    if let Some(within) = health.wait {
-        wait_for(client, within).await;
-    }
-    let (survey, found) = examine(client).await.map_err(|error| match error {
+    let examined = wait_for(client, health.wait.unwrap_or_default()).await;
+    let (survey, found) = examined.map_err(|error| match error {
         Error::Deadline { .. } => {
             anyhow::Error::from(error).context("no broker was reached; `weir doctor` says why")
         }

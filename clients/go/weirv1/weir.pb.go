@@ -5,9 +5,10 @@
 // `/ % * # @` and control characters, but no others, are written as `%XX` in upper case.
 //
 // Errors use the codes of google.rpc. Any broker takes any call, except PublishStream,
-// StreamingPull, Fetch, FetchStream and those of Groups. For these, a broker that does not lead the
-// partition answers FAILED_PRECONDITION with a google.rpc.ErrorInfo detail. Its reason is NOT_LEADER,
-// and its metadata contains `leader`, the address of the leader, if it is known.
+// StreamingPull, Fetch, FetchStream, ListPending, DeleteRecords and those of Groups. For these, a
+// broker that does not lead the partition answers FAILED_PRECONDITION with a google.rpc.ErrorInfo
+// detail. Its reason is NOT_LEADER, and its metadata contains `leader`, the address of the leader,
+// if it is known.
 //
 // A topic that is deleted and re-created has another id. Offsets and sequence numbers of the
 // earlier topic are not valid for the new one. A request that carries the id of the earlier topic
@@ -1088,6 +1089,257 @@ func (x *AllocateProducerIdsResponse) GetFirstId() uint64 {
 	return 0
 }
 
+type ListPendingRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Default: 0.
+	Partition *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	// A subscription that reads the topic. The internal topic of scheduled messages has one with its
+	// own name, which acknowledges the messages that are published or cancelled.
+	Subscription string `protobuf:"bytes,3,opt,name=subscription,proto3" json:"subscription,omitempty"`
+	// Smallest offset to return.
+	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The request is refused if the topic has another id; 0 accepts any id.
+	TopicId       uint64 `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPendingRequest) Reset() {
+	*x = ListPendingRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPendingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPendingRequest) ProtoMessage() {}
+
+func (x *ListPendingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPendingRequest.ProtoReflect.Descriptor instead.
+func (*ListPendingRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ListPendingRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListPendingRequest) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *ListPendingRequest) GetSubscription() string {
+	if x != nil {
+		return x.Subscription
+	}
+	return ""
+}
+
+func (x *ListPendingRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ListPendingRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+type ListPendingResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 1000 ranges in ascending order. They may contain messages that a filter will skip.
+	Ranges []*OffsetRange `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	// True if further ranges follow the last one.
+	HasMore       bool `protobuf:"varint,2,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPendingResponse) Reset() {
+	*x = ListPendingResponse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPendingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPendingResponse) ProtoMessage() {}
+
+func (x *ListPendingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPendingResponse.ProtoReflect.Descriptor instead.
+func (*ListPendingResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ListPendingResponse) GetRanges() []*OffsetRange {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+func (x *ListPendingResponse) GetHasMore() bool {
+	if x != nil {
+		return x.HasMore
+	}
+	return false
+}
+
+type DeleteRecordsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Default: 0.
+	Partition *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	// Offset of the first record that is kept, at most the high watermark.
+	BeforeOffset uint64 `protobuf:"varint,3,opt,name=before_offset,json=beforeOffset,proto3" json:"before_offset,omitempty"`
+	// The request is refused if the topic has another id; 0 accepts any id.
+	TopicId       uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteRecordsRequest) Reset() {
+	*x = DeleteRecordsRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteRecordsRequest) ProtoMessage() {}
+
+func (x *DeleteRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteRecordsRequest.ProtoReflect.Descriptor instead.
+func (*DeleteRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DeleteRecordsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DeleteRecordsRequest) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *DeleteRecordsRequest) GetBeforeOffset() uint64 {
+	if x != nil {
+		return x.BeforeOffset
+	}
+	return 0
+}
+
+func (x *DeleteRecordsRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+type DeleteRecordsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Offset of the oldest retained record.
+	StartOffset   uint64 `protobuf:"varint,1,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteRecordsResponse) Reset() {
+	*x = DeleteRecordsResponse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteRecordsResponse) ProtoMessage() {}
+
+func (x *DeleteRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteRecordsResponse.ProtoReflect.Descriptor instead.
+func (*DeleteRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *DeleteRecordsResponse) GetStartOffset() uint64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
 type FetchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1109,7 +1361,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[13]
+	mi := &file_weir_v1_weir_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1121,7 +1373,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[13]
+	mi := &file_weir_v1_weir_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1134,7 +1386,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FetchRequest) GetTopic() string {
@@ -1194,7 +1446,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[14]
+	mi := &file_weir_v1_weir_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1206,7 +1458,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[14]
+	mi := &file_weir_v1_weir_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1471,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FetchResponse) GetBatches() []*Batch {
@@ -1270,7 +1522,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_weir_v1_weir_proto_msgTypes[15]
+	mi := &file_weir_v1_weir_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1534,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[15]
+	mi := &file_weir_v1_weir_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1547,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Batch) GetBaseOffset() uint64 {
@@ -1349,7 +1601,7 @@ type ListOffsetsRequest struct {
 
 func (x *ListOffsetsRequest) Reset() {
 	*x = ListOffsetsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[16]
+	mi := &file_weir_v1_weir_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1613,7 @@ func (x *ListOffsetsRequest) String() string {
 func (*ListOffsetsRequest) ProtoMessage() {}
 
 func (x *ListOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[16]
+	mi := &file_weir_v1_weir_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1626,7 @@ func (x *ListOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*ListOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListOffsetsRequest) GetTopic() string {
@@ -1421,7 +1673,7 @@ type ListOffsetsResponse struct {
 
 func (x *ListOffsetsResponse) Reset() {
 	*x = ListOffsetsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[17]
+	mi := &file_weir_v1_weir_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1685,7 @@ func (x *ListOffsetsResponse) String() string {
 func (*ListOffsetsResponse) ProtoMessage() {}
 
 func (x *ListOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[17]
+	mi := &file_weir_v1_weir_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1698,7 @@ func (x *ListOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*ListOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListOffsetsResponse) GetStartOffset() uint64 {
@@ -1492,7 +1744,7 @@ type GetLatestRequest struct {
 
 func (x *GetLatestRequest) Reset() {
 	*x = GetLatestRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[18]
+	mi := &file_weir_v1_weir_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1756,7 @@ func (x *GetLatestRequest) String() string {
 func (*GetLatestRequest) ProtoMessage() {}
 
 func (x *GetLatestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[18]
+	mi := &file_weir_v1_weir_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1769,7 @@ func (x *GetLatestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLatestRequest.ProtoReflect.Descriptor instead.
 func (*GetLatestRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetLatestRequest) GetTopic() string {
@@ -1565,7 +1817,7 @@ type GetLatestResponse struct {
 
 func (x *GetLatestResponse) Reset() {
 	*x = GetLatestResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[19]
+	mi := &file_weir_v1_weir_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1829,7 @@ func (x *GetLatestResponse) String() string {
 func (*GetLatestResponse) ProtoMessage() {}
 
 func (x *GetLatestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[19]
+	mi := &file_weir_v1_weir_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1842,7 @@ func (x *GetLatestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLatestResponse.ProtoReflect.Descriptor instead.
 func (*GetLatestResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetLatestResponse) GetMessage() *Message {
@@ -1656,7 +1908,7 @@ type PullMessagesRequest struct {
 
 func (x *PullMessagesRequest) Reset() {
 	*x = PullMessagesRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[20]
+	mi := &file_weir_v1_weir_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1668,7 +1920,7 @@ func (x *PullMessagesRequest) String() string {
 func (*PullMessagesRequest) ProtoMessage() {}
 
 func (x *PullMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[20]
+	mi := &file_weir_v1_weir_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1681,7 +1933,7 @@ func (x *PullMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullMessagesRequest.ProtoReflect.Descriptor instead.
 func (*PullMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PullMessagesRequest) GetSubscription() string {
@@ -1758,7 +2010,7 @@ type PullMessagesResponse struct {
 
 func (x *PullMessagesResponse) Reset() {
 	*x = PullMessagesResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[21]
+	mi := &file_weir_v1_weir_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +2022,7 @@ func (x *PullMessagesResponse) String() string {
 func (*PullMessagesResponse) ProtoMessage() {}
 
 func (x *PullMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[21]
+	mi := &file_weir_v1_weir_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +2035,7 @@ func (x *PullMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullMessagesResponse.ProtoReflect.Descriptor instead.
 func (*PullMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PullMessagesResponse) GetMessages() []*ReceivedMessage {
@@ -1828,7 +2080,7 @@ type ReceivedMessage struct {
 
 func (x *ReceivedMessage) Reset() {
 	*x = ReceivedMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[22]
+	mi := &file_weir_v1_weir_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +2092,7 @@ func (x *ReceivedMessage) String() string {
 func (*ReceivedMessage) ProtoMessage() {}
 
 func (x *ReceivedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[22]
+	mi := &file_weir_v1_weir_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +2105,7 @@ func (x *ReceivedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedMessage.ProtoReflect.Descriptor instead.
 func (*ReceivedMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReceivedMessage) GetPartition() uint32 {
@@ -1945,7 +2197,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[23]
+	mi := &file_weir_v1_weir_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2209,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[23]
+	mi := &file_weir_v1_weir_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2222,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReceiveRequest) GetSubscription() string {
@@ -2021,7 +2273,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[24]
+	mi := &file_weir_v1_weir_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2285,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[24]
+	mi := &file_weir_v1_weir_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2298,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReceiveResponse) GetMessages() []*ReceivedMessage {
@@ -2074,7 +2326,7 @@ type AcknowledgeIdsRequest struct {
 
 func (x *AcknowledgeIdsRequest) Reset() {
 	*x = AcknowledgeIdsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[25]
+	mi := &file_weir_v1_weir_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2086,7 +2338,7 @@ func (x *AcknowledgeIdsRequest) String() string {
 func (*AcknowledgeIdsRequest) ProtoMessage() {}
 
 func (x *AcknowledgeIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[25]
+	mi := &file_weir_v1_weir_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2099,7 +2351,7 @@ func (x *AcknowledgeIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeIdsRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeIdsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AcknowledgeIdsRequest) GetSubscription() string {
@@ -2133,7 +2385,7 @@ type NackIdsRequest struct {
 
 func (x *NackIdsRequest) Reset() {
 	*x = NackIdsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[26]
+	mi := &file_weir_v1_weir_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2145,7 +2397,7 @@ func (x *NackIdsRequest) String() string {
 func (*NackIdsRequest) ProtoMessage() {}
 
 func (x *NackIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[26]
+	mi := &file_weir_v1_weir_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2158,7 +2410,7 @@ func (x *NackIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NackIdsRequest.ProtoReflect.Descriptor instead.
 func (*NackIdsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NackIdsRequest) GetSubscription() string {
@@ -2208,7 +2460,7 @@ type ExtendIdsRequest struct {
 
 func (x *ExtendIdsRequest) Reset() {
 	*x = ExtendIdsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[27]
+	mi := &file_weir_v1_weir_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2472,7 @@ func (x *ExtendIdsRequest) String() string {
 func (*ExtendIdsRequest) ProtoMessage() {}
 
 func (x *ExtendIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[27]
+	mi := &file_weir_v1_weir_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2485,7 @@ func (x *ExtendIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendIdsRequest.ProtoReflect.Descriptor instead.
 func (*ExtendIdsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ExtendIdsRequest) GetSubscription() string {
@@ -2267,7 +2519,7 @@ type SettleIdsResponse struct {
 
 func (x *SettleIdsResponse) Reset() {
 	*x = SettleIdsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[28]
+	mi := &file_weir_v1_weir_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2531,7 @@ func (x *SettleIdsResponse) String() string {
 func (*SettleIdsResponse) ProtoMessage() {}
 
 func (x *SettleIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[28]
+	mi := &file_weir_v1_weir_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2544,7 @@ func (x *SettleIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleIdsResponse.ProtoReflect.Descriptor instead.
 func (*SettleIdsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SettleIdsResponse) GetFailures() []*FailedAckId {
@@ -2315,7 +2567,7 @@ type FailedAckId struct {
 
 func (x *FailedAckId) Reset() {
 	*x = FailedAckId{}
-	mi := &file_weir_v1_weir_proto_msgTypes[29]
+	mi := &file_weir_v1_weir_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2327,7 +2579,7 @@ func (x *FailedAckId) String() string {
 func (*FailedAckId) ProtoMessage() {}
 
 func (x *FailedAckId) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[29]
+	mi := &file_weir_v1_weir_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2340,7 +2592,7 @@ func (x *FailedAckId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedAckId.ProtoReflect.Descriptor instead.
 func (*FailedAckId) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FailedAckId) GetIndex() uint32 {
@@ -2378,7 +2630,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[30]
+	mi := &file_weir_v1_weir_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2642,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[30]
+	mi := &file_weir_v1_weir_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2655,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AcknowledgeRequest) GetSubscription() string {
@@ -2475,7 +2727,7 @@ type AcknowledgeWithPublishRequest struct {
 
 func (x *AcknowledgeWithPublishRequest) Reset() {
 	*x = AcknowledgeWithPublishRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[31]
+	mi := &file_weir_v1_weir_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2739,7 @@ func (x *AcknowledgeWithPublishRequest) String() string {
 func (*AcknowledgeWithPublishRequest) ProtoMessage() {}
 
 func (x *AcknowledgeWithPublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[31]
+	mi := &file_weir_v1_weir_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2752,7 @@ func (x *AcknowledgeWithPublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeWithPublishRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeWithPublishRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AcknowledgeWithPublishRequest) GetSubscription() string {
@@ -2580,7 +2832,7 @@ type AcknowledgeWithPublishResponse struct {
 
 func (x *AcknowledgeWithPublishResponse) Reset() {
 	*x = AcknowledgeWithPublishResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[32]
+	mi := &file_weir_v1_weir_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2592,7 +2844,7 @@ func (x *AcknowledgeWithPublishResponse) String() string {
 func (*AcknowledgeWithPublishResponse) ProtoMessage() {}
 
 func (x *AcknowledgeWithPublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[32]
+	mi := &file_weir_v1_weir_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2605,7 +2857,7 @@ func (x *AcknowledgeWithPublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeWithPublishResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeWithPublishResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AcknowledgeWithPublishResponse) GetPartition() uint32 {
@@ -2640,7 +2892,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[33]
+	mi := &file_weir_v1_weir_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2652,7 +2904,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[33]
+	mi := &file_weir_v1_weir_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2665,7 +2917,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AcknowledgeResponse) GetAcknowledged() uint64 {
@@ -2690,7 +2942,7 @@ type NackRequest struct {
 
 func (x *NackRequest) Reset() {
 	*x = NackRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[34]
+	mi := &file_weir_v1_weir_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2702,7 +2954,7 @@ func (x *NackRequest) String() string {
 func (*NackRequest) ProtoMessage() {}
 
 func (x *NackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[34]
+	mi := &file_weir_v1_weir_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2715,7 +2967,7 @@ func (x *NackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NackRequest.ProtoReflect.Descriptor instead.
 func (*NackRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *NackRequest) GetSubscription() string {
@@ -2768,7 +3020,7 @@ type NackResponse struct {
 
 func (x *NackResponse) Reset() {
 	*x = NackResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[35]
+	mi := &file_weir_v1_weir_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2780,7 +3032,7 @@ func (x *NackResponse) String() string {
 func (*NackResponse) ProtoMessage() {}
 
 func (x *NackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[35]
+	mi := &file_weir_v1_weir_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2793,7 +3045,7 @@ func (x *NackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NackResponse.ProtoReflect.Descriptor instead.
 func (*NackResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{39}
 }
 
 type ExtendDeadlineRequest struct {
@@ -2811,7 +3063,7 @@ type ExtendDeadlineRequest struct {
 
 func (x *ExtendDeadlineRequest) Reset() {
 	*x = ExtendDeadlineRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[36]
+	mi := &file_weir_v1_weir_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2823,7 +3075,7 @@ func (x *ExtendDeadlineRequest) String() string {
 func (*ExtendDeadlineRequest) ProtoMessage() {}
 
 func (x *ExtendDeadlineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[36]
+	mi := &file_weir_v1_weir_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2836,7 +3088,7 @@ func (x *ExtendDeadlineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendDeadlineRequest.ProtoReflect.Descriptor instead.
 func (*ExtendDeadlineRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ExtendDeadlineRequest) GetSubscription() string {
@@ -2889,7 +3141,7 @@ type ExtendDeadlineResponse struct {
 
 func (x *ExtendDeadlineResponse) Reset() {
 	*x = ExtendDeadlineResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[37]
+	mi := &file_weir_v1_weir_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2901,7 +3153,7 @@ func (x *ExtendDeadlineResponse) String() string {
 func (*ExtendDeadlineResponse) ProtoMessage() {}
 
 func (x *ExtendDeadlineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[37]
+	mi := &file_weir_v1_weir_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2914,7 +3166,7 @@ func (x *ExtendDeadlineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendDeadlineResponse.ProtoReflect.Descriptor instead.
 func (*ExtendDeadlineResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{41}
 }
 
 type SettleRequest struct {
@@ -2933,7 +3185,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[38]
+	mi := &file_weir_v1_weir_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2945,7 +3197,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[38]
+	mi := &file_weir_v1_weir_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2958,7 +3210,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SettleRequest) GetSubscription() string {
@@ -3027,7 +3279,7 @@ type SettledLease struct {
 
 func (x *SettledLease) Reset() {
 	*x = SettledLease{}
-	mi := &file_weir_v1_weir_proto_msgTypes[39]
+	mi := &file_weir_v1_weir_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3039,7 +3291,7 @@ func (x *SettledLease) String() string {
 func (*SettledLease) ProtoMessage() {}
 
 func (x *SettledLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[39]
+	mi := &file_weir_v1_weir_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3052,7 +3304,7 @@ func (x *SettledLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledLease.ProtoReflect.Descriptor instead.
 func (*SettledLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SettledLease) GetOffset() uint64 {
@@ -3201,7 +3453,7 @@ type Redelivery struct {
 
 func (x *Redelivery) Reset() {
 	*x = Redelivery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[40]
+	mi := &file_weir_v1_weir_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3465,7 @@ func (x *Redelivery) String() string {
 func (*Redelivery) ProtoMessage() {}
 
 func (x *Redelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[40]
+	mi := &file_weir_v1_weir_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3478,7 @@ func (x *Redelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redelivery.ProtoReflect.Descriptor instead.
 func (*Redelivery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Redelivery) GetDelayMs() uint64 {
@@ -3246,7 +3498,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[41]
+	mi := &file_weir_v1_weir_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3258,7 +3510,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[41]
+	mi := &file_weir_v1_weir_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3271,7 +3523,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SettleResponse) GetRefused() []*RefusedLease {
@@ -3292,7 +3544,7 @@ type RefusedLease struct {
 
 func (x *RefusedLease) Reset() {
 	*x = RefusedLease{}
-	mi := &file_weir_v1_weir_proto_msgTypes[42]
+	mi := &file_weir_v1_weir_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3556,7 @@ func (x *RefusedLease) String() string {
 func (*RefusedLease) ProtoMessage() {}
 
 func (x *RefusedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[42]
+	mi := &file_weir_v1_weir_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3569,7 @@ func (x *RefusedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedLease.ProtoReflect.Descriptor instead.
 func (*RefusedLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RefusedLease) GetIndex() uint32 {
@@ -3357,7 +3609,7 @@ type Nacked struct {
 
 func (x *Nacked) Reset() {
 	*x = Nacked{}
-	mi := &file_weir_v1_weir_proto_msgTypes[43]
+	mi := &file_weir_v1_weir_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3369,7 +3621,7 @@ func (x *Nacked) String() string {
 func (*Nacked) ProtoMessage() {}
 
 func (x *Nacked) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[43]
+	mi := &file_weir_v1_weir_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3382,7 +3634,7 @@ func (x *Nacked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nacked.ProtoReflect.Descriptor instead.
 func (*Nacked) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Nacked) GetStart() uint64 {
@@ -3435,7 +3687,7 @@ type Extension struct {
 
 func (x *Extension) Reset() {
 	*x = Extension{}
-	mi := &file_weir_v1_weir_proto_msgTypes[44]
+	mi := &file_weir_v1_weir_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3447,7 +3699,7 @@ func (x *Extension) String() string {
 func (*Extension) ProtoMessage() {}
 
 func (x *Extension) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[44]
+	mi := &file_weir_v1_weir_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3460,7 +3712,7 @@ func (x *Extension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extension.ProtoReflect.Descriptor instead.
 func (*Extension) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Extension) GetStart() uint64 {
@@ -3527,7 +3779,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[45]
+	mi := &file_weir_v1_weir_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3539,7 +3791,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[45]
+	mi := &file_weir_v1_weir_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3552,7 +3804,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PullRequest) GetOpen() *PullOpen {
@@ -3659,7 +3911,7 @@ type Outstanding struct {
 
 func (x *Outstanding) Reset() {
 	*x = Outstanding{}
-	mi := &file_weir_v1_weir_proto_msgTypes[46]
+	mi := &file_weir_v1_weir_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3671,7 +3923,7 @@ func (x *Outstanding) String() string {
 func (*Outstanding) ProtoMessage() {}
 
 func (x *Outstanding) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[46]
+	mi := &file_weir_v1_weir_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3684,7 +3936,7 @@ func (x *Outstanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outstanding.ProtoReflect.Descriptor instead.
 func (*Outstanding) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Outstanding) GetMessages() uint64 {
@@ -3715,7 +3967,7 @@ type LeaseDuration struct {
 
 func (x *LeaseDuration) Reset() {
 	*x = LeaseDuration{}
-	mi := &file_weir_v1_weir_proto_msgTypes[47]
+	mi := &file_weir_v1_weir_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3727,7 +3979,7 @@ func (x *LeaseDuration) String() string {
 func (*LeaseDuration) ProtoMessage() {}
 
 func (x *LeaseDuration) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[47]
+	mi := &file_weir_v1_weir_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3740,7 +3992,7 @@ func (x *LeaseDuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseDuration.ProtoReflect.Descriptor instead.
 func (*LeaseDuration) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LeaseDuration) GetKind() isLeaseDuration_Kind {
@@ -3813,7 +4065,7 @@ type WhileAttached struct {
 
 func (x *WhileAttached) Reset() {
 	*x = WhileAttached{}
-	mi := &file_weir_v1_weir_proto_msgTypes[48]
+	mi := &file_weir_v1_weir_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3825,7 +4077,7 @@ func (x *WhileAttached) String() string {
 func (*WhileAttached) ProtoMessage() {}
 
 func (x *WhileAttached) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[48]
+	mi := &file_weir_v1_weir_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3838,7 +4090,7 @@ func (x *WhileAttached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhileAttached.ProtoReflect.Descriptor instead.
 func (*WhileAttached) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *WhileAttached) GetMaxMs() uint64 {
@@ -3870,7 +4122,7 @@ type PullOpen struct {
 
 func (x *PullOpen) Reset() {
 	*x = PullOpen{}
-	mi := &file_weir_v1_weir_proto_msgTypes[49]
+	mi := &file_weir_v1_weir_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3882,7 +4134,7 @@ func (x *PullOpen) String() string {
 func (*PullOpen) ProtoMessage() {}
 
 func (x *PullOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[49]
+	mi := &file_weir_v1_weir_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3895,7 +4147,7 @@ func (x *PullOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullOpen.ProtoReflect.Descriptor instead.
 func (*PullOpen) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PullOpen) GetSubscription() string {
@@ -3960,7 +4212,7 @@ type OffsetRange struct {
 
 func (x *OffsetRange) Reset() {
 	*x = OffsetRange{}
-	mi := &file_weir_v1_weir_proto_msgTypes[50]
+	mi := &file_weir_v1_weir_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3972,7 +4224,7 @@ func (x *OffsetRange) String() string {
 func (*OffsetRange) ProtoMessage() {}
 
 func (x *OffsetRange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[50]
+	mi := &file_weir_v1_weir_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3985,7 +4237,7 @@ func (x *OffsetRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetRange.ProtoReflect.Descriptor instead.
 func (*OffsetRange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *OffsetRange) GetStart() uint64 {
@@ -4031,7 +4283,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[51]
+	mi := &file_weir_v1_weir_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4043,7 +4295,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[51]
+	mi := &file_weir_v1_weir_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4056,7 +4308,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{51}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PullResponse) GetBatches() []*Batch {
@@ -4135,7 +4387,7 @@ type LeaseReport struct {
 
 func (x *LeaseReport) Reset() {
 	*x = LeaseReport{}
-	mi := &file_weir_v1_weir_proto_msgTypes[52]
+	mi := &file_weir_v1_weir_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4399,7 @@ func (x *LeaseReport) String() string {
 func (*LeaseReport) ProtoMessage() {}
 
 func (x *LeaseReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[52]
+	mi := &file_weir_v1_weir_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4412,7 @@ func (x *LeaseReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseReport.ProtoReflect.Descriptor instead.
 func (*LeaseReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{52}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LeaseReport) GetNumber() uint64 {
@@ -4196,7 +4448,7 @@ type PassedOver struct {
 
 func (x *PassedOver) Reset() {
 	*x = PassedOver{}
-	mi := &file_weir_v1_weir_proto_msgTypes[53]
+	mi := &file_weir_v1_weir_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4208,7 +4460,7 @@ func (x *PassedOver) String() string {
 func (*PassedOver) ProtoMessage() {}
 
 func (x *PassedOver) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[53]
+	mi := &file_weir_v1_weir_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4221,7 +4473,7 @@ func (x *PassedOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassedOver.ProtoReflect.Descriptor instead.
 func (*PassedOver) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{53}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PassedOver) GetOffsets() *OffsetRange {
@@ -4250,7 +4502,7 @@ type Redelivered struct {
 
 func (x *Redelivered) Reset() {
 	*x = Redelivered{}
-	mi := &file_weir_v1_weir_proto_msgTypes[54]
+	mi := &file_weir_v1_weir_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4262,7 +4514,7 @@ func (x *Redelivered) String() string {
 func (*Redelivered) ProtoMessage() {}
 
 func (x *Redelivered) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[54]
+	mi := &file_weir_v1_weir_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4275,7 +4527,7 @@ func (x *Redelivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redelivered.ProtoReflect.Descriptor instead.
 func (*Redelivered) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{54}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Redelivered) GetOffset() uint64 {
@@ -4305,7 +4557,7 @@ type GetPositionRequest struct {
 
 func (x *GetPositionRequest) Reset() {
 	*x = GetPositionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[55]
+	mi := &file_weir_v1_weir_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4317,7 +4569,7 @@ func (x *GetPositionRequest) String() string {
 func (*GetPositionRequest) ProtoMessage() {}
 
 func (x *GetPositionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[55]
+	mi := &file_weir_v1_weir_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4330,7 +4582,7 @@ func (x *GetPositionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPositionRequest.ProtoReflect.Descriptor instead.
 func (*GetPositionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{55}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetPositionRequest) GetSubscription() string {
@@ -4364,7 +4616,7 @@ type GetPositionResponse struct {
 
 func (x *GetPositionResponse) Reset() {
 	*x = GetPositionResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[56]
+	mi := &file_weir_v1_weir_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4376,7 +4628,7 @@ func (x *GetPositionResponse) String() string {
 func (*GetPositionResponse) ProtoMessage() {}
 
 func (x *GetPositionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[56]
+	mi := &file_weir_v1_weir_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4389,7 +4641,7 @@ func (x *GetPositionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPositionResponse.ProtoReflect.Descriptor instead.
 func (*GetPositionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{56}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GetPositionResponse) GetOffset() uint64 {
@@ -4424,7 +4676,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[57]
+	mi := &file_weir_v1_weir_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4436,7 +4688,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[57]
+	mi := &file_weir_v1_weir_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4449,7 +4701,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{57}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SeekRequest) GetSubscription() string {
@@ -4586,7 +4838,7 @@ type SeekResponse struct {
 
 func (x *SeekResponse) Reset() {
 	*x = SeekResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[58]
+	mi := &file_weir_v1_weir_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4598,7 +4850,7 @@ func (x *SeekResponse) String() string {
 func (*SeekResponse) ProtoMessage() {}
 
 func (x *SeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[58]
+	mi := &file_weir_v1_weir_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4611,7 +4863,7 @@ func (x *SeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekResponse.ProtoReflect.Descriptor instead.
 func (*SeekResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{58}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SeekResponse) GetOffset() uint64 {
@@ -4633,7 +4885,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[59]
+	mi := &file_weir_v1_weir_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4645,7 +4897,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[59]
+	mi := &file_weir_v1_weir_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4658,7 +4910,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{59}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DescribeRequest) GetTopics() []string {
@@ -4691,7 +4943,7 @@ type DescribeResponse struct {
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[60]
+	mi := &file_weir_v1_weir_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4703,7 +4955,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[60]
+	mi := &file_weir_v1_weir_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4716,7 +4968,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{60}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DescribeResponse) GetBroker() uint64 {
@@ -4766,7 +5018,7 @@ type PartitionStatus struct {
 
 func (x *PartitionStatus) Reset() {
 	*x = PartitionStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[61]
+	mi := &file_weir_v1_weir_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4778,7 +5030,7 @@ func (x *PartitionStatus) String() string {
 func (*PartitionStatus) ProtoMessage() {}
 
 func (x *PartitionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[61]
+	mi := &file_weir_v1_weir_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4791,7 +5043,7 @@ func (x *PartitionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionStatus.ProtoReflect.Descriptor instead.
 func (*PartitionStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{61}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PartitionStatus) GetTopic() string {
@@ -4881,7 +5133,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[62]
+	mi := &file_weir_v1_weir_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4893,7 +5145,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[62]
+	mi := &file_weir_v1_weir_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4906,7 +5158,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{62}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReplicaStatus) GetBroker() uint64 {
@@ -4980,13 +5232,32 @@ type SubscriptionStatus struct {
 	// Number of messages that were skipped because the filter could not be evaluated, since the
 	// leader's process started.
 	FilterFailures uint64 `protobuf:"varint,31,opt,name=filter_failures,json=filterFailures,proto3" json:"filter_failures,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Why the last failed push request of this leader has failed; empty if none has. Only callers
+	// that may manage the subscription learn the cause.
+	PushError string `protobuf:"bytes,32,opt,name=push_error,json=pushError,proto3" json:"push_error,omitempty"`
+	// Time of that failure.
+	PushErrorMs *uint64 `protobuf:"varint,33,opt,name=push_error_ms,json=pushErrorMs,proto3,oneof" json:"push_error_ms,omitempty"`
+	// True if no push request has succeeded since, and messages are waiting.
+	PushFailing bool `protobuf:"varint,34,opt,name=push_failing,json=pushFailing,proto3" json:"push_failing,omitempty"`
+	// Number of messages that the filter, the selector or the routing keys have not selected, since
+	// the leader's process started. It includes `filter_failures`.
+	Skipped uint64 `protobuf:"varint,35,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// Number of leased messages.
+	InFlight uint64 `protobuf:"varint,36,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
+	// Number of failed deliveries of the message at the position.
+	OldestFailures uint32 `protobuf:"varint,37,opt,name=oldest_failures,json=oldestFailures,proto3" json:"oldest_failures,omitempty"`
+	// Number of messages that were skipped because their batch cannot be decoded, since the leader's
+	// process started.
+	Undecodable uint64 `protobuf:"varint,38,opt,name=undecodable,proto3" json:"undecodable,omitempty"`
+	// True if the subscription is paused, and this leader has stopped delivering.
+	Paused        bool `protobuf:"varint,39,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SubscriptionStatus) Reset() {
 	*x = SubscriptionStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[63]
+	mi := &file_weir_v1_weir_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4998,7 +5269,7 @@ func (x *SubscriptionStatus) String() string {
 func (*SubscriptionStatus) ProtoMessage() {}
 
 func (x *SubscriptionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[63]
+	mi := &file_weir_v1_weir_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5011,7 +5282,7 @@ func (x *SubscriptionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriptionStatus.ProtoReflect.Descriptor instead.
 func (*SubscriptionStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{63}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SubscriptionStatus) GetSubscription() string {
@@ -5112,6 +5383,62 @@ func (x *SubscriptionStatus) GetFilterFailures() uint64 {
 	return 0
 }
 
+func (x *SubscriptionStatus) GetPushError() string {
+	if x != nil {
+		return x.PushError
+	}
+	return ""
+}
+
+func (x *SubscriptionStatus) GetPushErrorMs() uint64 {
+	if x != nil && x.PushErrorMs != nil {
+		return *x.PushErrorMs
+	}
+	return 0
+}
+
+func (x *SubscriptionStatus) GetPushFailing() bool {
+	if x != nil {
+		return x.PushFailing
+	}
+	return false
+}
+
+func (x *SubscriptionStatus) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *SubscriptionStatus) GetInFlight() uint64 {
+	if x != nil {
+		return x.InFlight
+	}
+	return 0
+}
+
+func (x *SubscriptionStatus) GetOldestFailures() uint32 {
+	if x != nil {
+		return x.OldestFailures
+	}
+	return 0
+}
+
+func (x *SubscriptionStatus) GetUndecodable() uint64 {
+	if x != nil {
+		return x.Undecodable
+	}
+	return 0
+}
+
+func (x *SubscriptionStatus) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
 type GetMetadataRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topics to return, at most 100000. Default: all. Subscriptions are always returned.
@@ -5124,7 +5451,7 @@ type GetMetadataRequest struct {
 
 func (x *GetMetadataRequest) Reset() {
 	*x = GetMetadataRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[64]
+	mi := &file_weir_v1_weir_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5136,7 +5463,7 @@ func (x *GetMetadataRequest) String() string {
 func (*GetMetadataRequest) ProtoMessage() {}
 
 func (x *GetMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[64]
+	mi := &file_weir_v1_weir_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5149,7 +5476,7 @@ func (x *GetMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMetadataRequest.ProtoReflect.Descriptor instead.
 func (*GetMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{64}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GetMetadataRequest) GetTopics() []string {
@@ -5198,7 +5525,7 @@ type GetMetadataResponse struct {
 
 func (x *GetMetadataResponse) Reset() {
 	*x = GetMetadataResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[65]
+	mi := &file_weir_v1_weir_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5210,7 +5537,7 @@ func (x *GetMetadataResponse) String() string {
 func (*GetMetadataResponse) ProtoMessage() {}
 
 func (x *GetMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[65]
+	mi := &file_weir_v1_weir_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5223,7 +5550,7 @@ func (x *GetMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMetadataResponse.ProtoReflect.Descriptor instead.
 func (*GetMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{65}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *GetMetadataResponse) GetClusterId() string {
@@ -5334,7 +5661,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_weir_v1_weir_proto_msgTypes[66]
+	mi := &file_weir_v1_weir_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5673,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[66]
+	mi := &file_weir_v1_weir_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5686,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{66}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Broker) GetId() uint64 {
@@ -5445,7 +5772,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[67]
+	mi := &file_weir_v1_weir_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5457,7 +5784,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[67]
+	mi := &file_weir_v1_weir_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5470,7 +5797,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{67}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Topic) GetName() string {
@@ -5549,7 +5876,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[68]
+	mi := &file_weir_v1_weir_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5561,7 +5888,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[68]
+	mi := &file_weir_v1_weir_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5574,7 +5901,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{68}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Partition) GetPartition() uint32 {
@@ -5649,7 +5976,7 @@ type TopicSpec struct {
 
 func (x *TopicSpec) Reset() {
 	*x = TopicSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[69]
+	mi := &file_weir_v1_weir_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5661,7 +5988,7 @@ func (x *TopicSpec) String() string {
 func (*TopicSpec) ProtoMessage() {}
 
 func (x *TopicSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[69]
+	mi := &file_weir_v1_weir_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5674,7 +6001,7 @@ func (x *TopicSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSpec.ProtoReflect.Descriptor instead.
 func (*TopicSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{69}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TopicSpec) GetPartitions() uint32 {
@@ -5761,7 +6088,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[70]
+	mi := &file_weir_v1_weir_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5773,7 +6100,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[70]
+	mi := &file_weir_v1_weir_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5786,7 +6113,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{70}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -5853,7 +6180,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_weir_v1_weir_proto_msgTypes[71]
+	mi := &file_weir_v1_weir_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5865,7 +6192,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[71]
+	mi := &file_weir_v1_weir_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5878,7 +6205,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{71}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Subscription) GetName() string {
@@ -6033,13 +6360,16 @@ type SubscriptionSpec struct {
 	GroupId string `protobuf:"bytes,22,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	// Retention keeps the records that the adopted group has not committed. Requires the mode GROUP.
 	HoldRetention bool `protobuf:"varint,23,opt,name=hold_retention,json=holdRetention,proto3" json:"hold_retention,omitempty"`
+	// Delivers and pushes nothing, and does not expire. Consumers stay attached, and may settle the
+	// messages that they hold. The limits of the backlog still apply. Requires feature level 7.
+	Paused        bool `protobuf:"varint,24,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SubscriptionSpec) Reset() {
 	*x = SubscriptionSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[72]
+	mi := &file_weir_v1_weir_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6051,7 +6381,7 @@ func (x *SubscriptionSpec) String() string {
 func (*SubscriptionSpec) ProtoMessage() {}
 
 func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[72]
+	mi := &file_weir_v1_weir_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6064,7 +6394,7 @@ func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriptionSpec.ProtoReflect.Descriptor instead.
 func (*SubscriptionSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{72}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SubscriptionSpec) GetTopic() string {
@@ -6235,6 +6565,13 @@ func (x *SubscriptionSpec) GetHoldRetention() bool {
 	return false
 }
 
+func (x *SubscriptionSpec) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
 // Limits of the backlog of a subscription in each partition; at least one is required.
 type BacklogQuota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6251,7 +6588,7 @@ type BacklogQuota struct {
 
 func (x *BacklogQuota) Reset() {
 	*x = BacklogQuota{}
-	mi := &file_weir_v1_weir_proto_msgTypes[73]
+	mi := &file_weir_v1_weir_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6263,7 +6600,7 @@ func (x *BacklogQuota) String() string {
 func (*BacklogQuota) ProtoMessage() {}
 
 func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[73]
+	mi := &file_weir_v1_weir_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6276,7 +6613,7 @@ func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BacklogQuota.ProtoReflect.Descriptor instead.
 func (*BacklogQuota) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{73}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *BacklogQuota) GetMessages() uint64 {
@@ -6319,7 +6656,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_weir_v1_weir_proto_msgTypes[74]
+	mi := &file_weir_v1_weir_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6331,7 +6668,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[74]
+	mi := &file_weir_v1_weir_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6344,7 +6681,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{74}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Push) GetEndpoint() string {
@@ -6387,7 +6724,7 @@ type PushHeader struct {
 
 func (x *PushHeader) Reset() {
 	*x = PushHeader{}
-	mi := &file_weir_v1_weir_proto_msgTypes[75]
+	mi := &file_weir_v1_weir_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6399,7 +6736,7 @@ func (x *PushHeader) String() string {
 func (*PushHeader) ProtoMessage() {}
 
 func (x *PushHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[75]
+	mi := &file_weir_v1_weir_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6412,7 +6749,7 @@ func (x *PushHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushHeader.ProtoReflect.Descriptor instead.
 func (*PushHeader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{75}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PushHeader) GetName() string {
@@ -6447,7 +6784,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_weir_v1_weir_proto_msgTypes[76]
+	mi := &file_weir_v1_weir_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6459,7 +6796,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[76]
+	mi := &file_weir_v1_weir_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6472,7 +6809,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{76}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Group) GetName() string {
@@ -6520,7 +6857,7 @@ type GroupTopic struct {
 
 func (x *GroupTopic) Reset() {
 	*x = GroupTopic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[77]
+	mi := &file_weir_v1_weir_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6532,7 +6869,7 @@ func (x *GroupTopic) String() string {
 func (*GroupTopic) ProtoMessage() {}
 
 func (x *GroupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[77]
+	mi := &file_weir_v1_weir_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6545,7 +6882,7 @@ func (x *GroupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTopic.ProtoReflect.Descriptor instead.
 func (*GroupTopic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{77}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *GroupTopic) GetName() string {
@@ -6573,7 +6910,7 @@ type GroupOffset struct {
 
 func (x *GroupOffset) Reset() {
 	*x = GroupOffset{}
-	mi := &file_weir_v1_weir_proto_msgTypes[78]
+	mi := &file_weir_v1_weir_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6585,7 +6922,7 @@ func (x *GroupOffset) String() string {
 func (*GroupOffset) ProtoMessage() {}
 
 func (x *GroupOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[78]
+	mi := &file_weir_v1_weir_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6598,7 +6935,7 @@ func (x *GroupOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOffset.ProtoReflect.Descriptor instead.
 func (*GroupOffset) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{78}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *GroupOffset) GetPartition() uint32 {
@@ -6630,7 +6967,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[79]
+	mi := &file_weir_v1_weir_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6642,7 +6979,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[79]
+	mi := &file_weir_v1_weir_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6655,7 +6992,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{79}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GroupMember) GetId() string {
@@ -6704,7 +7041,7 @@ type GroupAssignment struct {
 
 func (x *GroupAssignment) Reset() {
 	*x = GroupAssignment{}
-	mi := &file_weir_v1_weir_proto_msgTypes[80]
+	mi := &file_weir_v1_weir_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6716,7 +7053,7 @@ func (x *GroupAssignment) String() string {
 func (*GroupAssignment) ProtoMessage() {}
 
 func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[80]
+	mi := &file_weir_v1_weir_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6729,7 +7066,7 @@ func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupAssignment.ProtoReflect.Descriptor instead.
 func (*GroupAssignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{80}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GroupAssignment) GetTopic() string {
@@ -6758,7 +7095,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[81]
+	mi := &file_weir_v1_weir_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6770,7 +7107,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[81]
+	mi := &file_weir_v1_weir_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6783,7 +7120,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{81}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListGroupsRequest) GetCoordinator() uint32 {
@@ -6813,7 +7150,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[82]
+	mi := &file_weir_v1_weir_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6825,7 +7162,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[82]
+	mi := &file_weir_v1_weir_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6838,7 +7175,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{82}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*Group {
@@ -6871,7 +7208,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[83]
+	mi := &file_weir_v1_weir_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6883,7 +7220,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[83]
+	mi := &file_weir_v1_weir_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6896,7 +7233,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{83}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *DescribeGroupRequest) GetName() string {
@@ -6920,7 +7257,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[84]
+	mi := &file_weir_v1_weir_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6932,7 +7269,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[84]
+	mi := &file_weir_v1_weir_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6945,7 +7282,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{84}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DescribeGroupResponse) GetGroup() *Group {
@@ -6987,7 +7324,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[85]
+	mi := &file_weir_v1_weir_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6999,7 +7336,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[85]
+	mi := &file_weir_v1_weir_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7012,7 +7349,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{85}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ResetGroupRequest) GetName() string {
@@ -7037,7 +7374,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[86]
+	mi := &file_weir_v1_weir_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7049,7 +7386,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[86]
+	mi := &file_weir_v1_weir_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7062,7 +7399,87 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{86}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{90}
+}
+
+type DeleteGroupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteGroupRequest) Reset() {
+	*x = DeleteGroupRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteGroupRequest) ProtoMessage() {}
+
+func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
+func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *DeleteGroupRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type DeleteGroupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteGroupResponse) Reset() {
+	*x = DeleteGroupResponse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteGroupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteGroupResponse) ProtoMessage() {}
+
+func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
+func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{92}
 }
 
 type InboxRequest struct {
@@ -7073,7 +7490,7 @@ type InboxRequest struct {
 
 func (x *InboxRequest) Reset() {
 	*x = InboxRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[87]
+	mi := &file_weir_v1_weir_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7085,7 +7502,7 @@ func (x *InboxRequest) String() string {
 func (*InboxRequest) ProtoMessage() {}
 
 func (x *InboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[87]
+	mi := &file_weir_v1_weir_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7098,7 +7515,7 @@ func (x *InboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRequest.ProtoReflect.Descriptor instead.
 func (*InboxRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{87}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{93}
 }
 
 type InboxMessage struct {
@@ -7112,7 +7529,7 @@ type InboxMessage struct {
 
 func (x *InboxMessage) Reset() {
 	*x = InboxMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[88]
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7124,7 +7541,7 @@ func (x *InboxMessage) String() string {
 func (*InboxMessage) ProtoMessage() {}
 
 func (x *InboxMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[88]
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7137,7 +7554,7 @@ func (x *InboxMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxMessage.ProtoReflect.Descriptor instead.
 func (*InboxMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{88}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *InboxMessage) GetAddress() string {
@@ -7165,7 +7582,7 @@ type ReplyRequest struct {
 
 func (x *ReplyRequest) Reset() {
 	*x = ReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[89]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7177,7 +7594,7 @@ func (x *ReplyRequest) String() string {
 func (*ReplyRequest) ProtoMessage() {}
 
 func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[89]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7190,7 +7607,7 @@ func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyRequest.ProtoReflect.Descriptor instead.
 func (*ReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{89}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ReplyRequest) GetAddress() string {
@@ -7215,7 +7632,7 @@ type ReplyResponse struct {
 
 func (x *ReplyResponse) Reset() {
 	*x = ReplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[90]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7227,7 +7644,7 @@ func (x *ReplyResponse) String() string {
 func (*ReplyResponse) ProtoMessage() {}
 
 func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[90]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7240,7 +7657,7 @@ func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyResponse.ProtoReflect.Descriptor instead.
 func (*ReplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{90}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
 }
 
 type ApplyTopicRequest struct {
@@ -7257,7 +7674,7 @@ type ApplyTopicRequest struct {
 
 func (x *ApplyTopicRequest) Reset() {
 	*x = ApplyTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[91]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7269,7 +7686,7 @@ func (x *ApplyTopicRequest) String() string {
 func (*ApplyTopicRequest) ProtoMessage() {}
 
 func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[91]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7282,7 +7699,7 @@ func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyTopicRequest.ProtoReflect.Descriptor instead.
 func (*ApplyTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{91}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ApplyTopicRequest) GetName() string {
@@ -7327,7 +7744,7 @@ type ApplySubscriptionRequest struct {
 
 func (x *ApplySubscriptionRequest) Reset() {
 	*x = ApplySubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[92]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7339,7 +7756,7 @@ func (x *ApplySubscriptionRequest) String() string {
 func (*ApplySubscriptionRequest) ProtoMessage() {}
 
 func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[92]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7352,7 +7769,7 @@ func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplySubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ApplySubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{92}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ApplySubscriptionRequest) GetName() string {
@@ -7383,6 +7800,163 @@ func (x *ApplySubscriptionRequest) GetGeneration() uint64 {
 	return 0
 }
 
+type ChangeTopicRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Spec  *TopicSpec             `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
+	// Id that the topic must have, or 0 if it must not exist. Default: any.
+	ExpectedId *uint64 `protobuf:"varint,3,opt,name=expected_id,json=expectedId,proto3,oneof" json:"expected_id,omitempty"`
+	// Spec that the topic must have, as Metadata.Get has returned it. Default: any.
+	ExpectedSpec *TopicSpec `protobuf:"bytes,4,opt,name=expected_spec,json=expectedSpec,proto3" json:"expected_spec,omitempty"`
+	// Makes all checks, and changes nothing.
+	ValidateOnly  bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTopicRequest) Reset() {
+	*x = ChangeTopicRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTopicRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTopicRequest) ProtoMessage() {}
+
+func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTopicRequest.ProtoReflect.Descriptor instead.
+func (*ChangeTopicRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *ChangeTopicRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangeTopicRequest) GetSpec() *TopicSpec {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *ChangeTopicRequest) GetExpectedId() uint64 {
+	if x != nil && x.ExpectedId != nil {
+		return *x.ExpectedId
+	}
+	return 0
+}
+
+func (x *ChangeTopicRequest) GetExpectedSpec() *TopicSpec {
+	if x != nil {
+		return x.ExpectedSpec
+	}
+	return nil
+}
+
+func (x *ChangeTopicRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+// The fields are those of ChangeTopicRequest.
+type ChangeSubscriptionRequest struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Spec       *SubscriptionSpec      `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
+	ExpectedId *uint64                `protobuf:"varint,3,opt,name=expected_id,json=expectedId,proto3,oneof" json:"expected_id,omitempty"`
+	// Below feature level 7, only the changes that the called broker knows are detected.
+	ExpectedSpec  *SubscriptionSpec `protobuf:"bytes,4,opt,name=expected_spec,json=expectedSpec,proto3" json:"expected_spec,omitempty"`
+	ValidateOnly  bool              `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeSubscriptionRequest) Reset() {
+	*x = ChangeSubscriptionRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeSubscriptionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeSubscriptionRequest) ProtoMessage() {}
+
+func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeSubscriptionRequest.ProtoReflect.Descriptor instead.
+func (*ChangeSubscriptionRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
+}
+
+func (x *ChangeSubscriptionRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangeSubscriptionRequest) GetSpec() *SubscriptionSpec {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *ChangeSubscriptionRequest) GetExpectedId() uint64 {
+	if x != nil && x.ExpectedId != nil {
+		return *x.ExpectedId
+	}
+	return 0
+}
+
+func (x *ChangeSubscriptionRequest) GetExpectedSpec() *SubscriptionSpec {
+	if x != nil {
+		return x.ExpectedSpec
+	}
+	return nil
+}
+
+func (x *ChangeSubscriptionRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
 type SnapshotRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Subscription string                 `protobuf:"bytes,1,opt,name=subscription,proto3" json:"subscription,omitempty"`
@@ -7394,7 +7968,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7406,7 +7980,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7419,7 +7993,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{93}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SnapshotRequest) GetSubscription() string {
@@ -7445,7 +8019,7 @@ type OpenRedriveRequest struct {
 
 func (x *OpenRedriveRequest) Reset() {
 	*x = OpenRedriveRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7457,7 +8031,7 @@ func (x *OpenRedriveRequest) String() string {
 func (*OpenRedriveRequest) ProtoMessage() {}
 
 func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7470,7 +8044,7 @@ func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveRequest.ProtoReflect.Descriptor instead.
 func (*OpenRedriveRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *OpenRedriveRequest) GetSubscription() string {
@@ -7491,7 +8065,7 @@ type OpenRedriveResponse struct {
 
 func (x *OpenRedriveResponse) Reset() {
 	*x = OpenRedriveResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7503,7 +8077,7 @@ func (x *OpenRedriveResponse) String() string {
 func (*OpenRedriveResponse) ProtoMessage() {}
 
 func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7516,7 +8090,7 @@ func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveResponse.ProtoReflect.Descriptor instead.
 func (*OpenRedriveResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *OpenRedriveResponse) GetPositions() []string {
@@ -7539,7 +8113,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7551,7 +8125,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7564,7 +8138,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DeleteRequest) GetName() string {
@@ -7597,7 +8171,7 @@ type AddBrokerRequest struct {
 
 func (x *AddBrokerRequest) Reset() {
 	*x = AddBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7609,7 +8183,7 @@ func (x *AddBrokerRequest) String() string {
 func (*AddBrokerRequest) ProtoMessage() {}
 
 func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7622,7 +8196,7 @@ func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerRequest.ProtoReflect.Descriptor instead.
 func (*AddBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *AddBrokerRequest) GetName() string {
@@ -7641,7 +8215,7 @@ type AddBrokerResponse struct {
 
 func (x *AddBrokerResponse) Reset() {
 	*x = AddBrokerResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7653,7 +8227,7 @@ func (x *AddBrokerResponse) String() string {
 func (*AddBrokerResponse) ProtoMessage() {}
 
 func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7666,7 +8240,7 @@ func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerResponse.ProtoReflect.Descriptor instead.
 func (*AddBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AddBrokerResponse) GetId() uint64 {
@@ -7688,7 +8262,7 @@ type DrainBrokerRequest struct {
 
 func (x *DrainBrokerRequest) Reset() {
 	*x = DrainBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7700,7 +8274,7 @@ func (x *DrainBrokerRequest) String() string {
 func (*DrainBrokerRequest) ProtoMessage() {}
 
 func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7713,7 +8287,7 @@ func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DrainBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *DrainBrokerRequest) GetId() uint64 {
@@ -7741,7 +8315,7 @@ type SetBrokerRackRequest struct {
 
 func (x *SetBrokerRackRequest) Reset() {
 	*x = SetBrokerRackRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7753,7 +8327,7 @@ func (x *SetBrokerRackRequest) String() string {
 func (*SetBrokerRackRequest) ProtoMessage() {}
 
 func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7766,7 +8340,7 @@ func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBrokerRackRequest.ProtoReflect.Descriptor instead.
 func (*SetBrokerRackRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SetBrokerRackRequest) GetId() uint64 {
@@ -7791,7 +8365,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7803,7 +8377,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7816,7 +8390,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -7829,7 +8403,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7841,7 +8415,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7854,7 +8428,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -7874,7 +8448,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7886,7 +8460,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7899,7 +8473,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SetLogLevelRequest) GetFilter() string {
@@ -7919,7 +8493,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7931,7 +8505,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7944,7 +8518,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ApplyResponse) GetVersion() uint64 {
@@ -7977,7 +8551,7 @@ type ForwardedSession struct {
 
 func (x *ForwardedSession) Reset() {
 	*x = ForwardedSession{}
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7989,7 +8563,7 @@ func (x *ForwardedSession) String() string {
 func (*ForwardedSession) ProtoMessage() {}
 
 func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8002,7 +8576,7 @@ func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedSession.ProtoReflect.Descriptor instead.
 func (*ForwardedSession) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ForwardedSession) GetHello() *PeerHello {
@@ -8072,7 +8646,7 @@ type PassReplyRequest struct {
 
 func (x *PassReplyRequest) Reset() {
 	*x = PassReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8084,7 +8658,7 @@ func (x *PassReplyRequest) String() string {
 func (*PassReplyRequest) ProtoMessage() {}
 
 func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8097,7 +8671,7 @@ func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassReplyRequest.ProtoReflect.Descriptor instead.
 func (*PassReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PassReplyRequest) GetHello() *PeerHello {
@@ -8130,7 +8704,7 @@ type CommittedRequest struct {
 
 func (x *CommittedRequest) Reset() {
 	*x = CommittedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8142,7 +8716,7 @@ func (x *CommittedRequest) String() string {
 func (*CommittedRequest) ProtoMessage() {}
 
 func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8155,7 +8729,7 @@ func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRequest.ProtoReflect.Descriptor instead.
 func (*CommittedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *CommittedRequest) GetHello() *PeerHello {
@@ -8174,7 +8748,7 @@ type CommittedResponse struct {
 
 func (x *CommittedResponse) Reset() {
 	*x = CommittedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8186,7 +8760,7 @@ func (x *CommittedResponse) String() string {
 func (*CommittedResponse) ProtoMessage() {}
 
 func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8199,7 +8773,7 @@ func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedResponse.ProtoReflect.Descriptor instead.
 func (*CommittedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *CommittedResponse) GetGroups() []*CommittedGroup {
@@ -8221,7 +8795,7 @@ type CommittedGroup struct {
 
 func (x *CommittedGroup) Reset() {
 	*x = CommittedGroup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8233,7 +8807,7 @@ func (x *CommittedGroup) String() string {
 func (*CommittedGroup) ProtoMessage() {}
 
 func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8246,7 +8820,7 @@ func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedGroup.ProtoReflect.Descriptor instead.
 func (*CommittedGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *CommittedGroup) GetGroup() uint64 {
@@ -8273,7 +8847,7 @@ type ReportDemandRequest struct {
 
 func (x *ReportDemandRequest) Reset() {
 	*x = ReportDemandRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8285,7 +8859,7 @@ func (x *ReportDemandRequest) String() string {
 func (*ReportDemandRequest) ProtoMessage() {}
 
 func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8298,7 +8872,7 @@ func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandRequest.ProtoReflect.Descriptor instead.
 func (*ReportDemandRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ReportDemandRequest) GetHello() *PeerHello {
@@ -8328,7 +8902,7 @@ type QuotaDemand struct {
 
 func (x *QuotaDemand) Reset() {
 	*x = QuotaDemand{}
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8340,7 +8914,7 @@ func (x *QuotaDemand) String() string {
 func (*QuotaDemand) ProtoMessage() {}
 
 func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8353,7 +8927,7 @@ func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaDemand.ProtoReflect.Descriptor instead.
 func (*QuotaDemand) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *QuotaDemand) GetQuota() uint64 {
@@ -8378,7 +8952,7 @@ type ReportDemandResponse struct {
 
 func (x *ReportDemandResponse) Reset() {
 	*x = ReportDemandResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8390,7 +8964,7 @@ func (x *ReportDemandResponse) String() string {
 func (*ReportDemandResponse) ProtoMessage() {}
 
 func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8403,7 +8977,7 @@ func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandResponse.ProtoReflect.Descriptor instead.
 func (*ReportDemandResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
 }
 
 type PositionedRequest struct {
@@ -8417,7 +8991,7 @@ type PositionedRequest struct {
 
 func (x *PositionedRequest) Reset() {
 	*x = PositionedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8429,7 +9003,7 @@ func (x *PositionedRequest) String() string {
 func (*PositionedRequest) ProtoMessage() {}
 
 func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8442,7 +9016,7 @@ func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedRequest.ProtoReflect.Descriptor instead.
 func (*PositionedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *PositionedRequest) GetHello() *PeerHello {
@@ -8469,7 +9043,7 @@ type PositionedResponse struct {
 
 func (x *PositionedResponse) Reset() {
 	*x = PositionedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8481,7 +9055,7 @@ func (x *PositionedResponse) String() string {
 func (*PositionedResponse) ProtoMessage() {}
 
 func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8494,7 +9068,7 @@ func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedResponse.ProtoReflect.Descriptor instead.
 func (*PositionedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *PositionedResponse) GetGroups() []uint64 {
@@ -8515,7 +9089,7 @@ type GroupPositionsRequest struct {
 
 func (x *GroupPositionsRequest) Reset() {
 	*x = GroupPositionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8527,7 +9101,7 @@ func (x *GroupPositionsRequest) String() string {
 func (*GroupPositionsRequest) ProtoMessage() {}
 
 func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8540,7 +9114,7 @@ func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsRequest.ProtoReflect.Descriptor instead.
 func (*GroupPositionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *GroupPositionsRequest) GetHello() *PeerHello {
@@ -8566,7 +9140,7 @@ type GroupPositionsResponse struct {
 
 func (x *GroupPositionsResponse) Reset() {
 	*x = GroupPositionsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8578,7 +9152,7 @@ func (x *GroupPositionsResponse) String() string {
 func (*GroupPositionsResponse) ProtoMessage() {}
 
 func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8591,7 +9165,7 @@ func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsResponse.ProtoReflect.Descriptor instead.
 func (*GroupPositionsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *GroupPositionsResponse) GetGroups() []*GroupPositions {
@@ -8615,7 +9189,7 @@ type GroupPositions struct {
 
 func (x *GroupPositions) Reset() {
 	*x = GroupPositions{}
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8627,7 +9201,7 @@ func (x *GroupPositions) String() string {
 func (*GroupPositions) ProtoMessage() {}
 
 func (x *GroupPositions) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8640,7 +9214,7 @@ func (x *GroupPositions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositions.ProtoReflect.Descriptor instead.
 func (*GroupPositions) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *GroupPositions) GetName() string {
@@ -8679,7 +9253,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8691,7 +9265,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8704,7 +9278,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ForwardRequest) GetHello() *PeerHello {
@@ -8751,7 +9325,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8763,7 +9337,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8776,7 +9350,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ForwardResponse) GetBaseOffset() uint64 {
@@ -8796,7 +9370,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8808,7 +9382,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8821,7 +9395,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *HelloRequest) GetName() string {
@@ -8861,7 +9435,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8873,7 +9447,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8886,7 +9460,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *HelloResponse) GetName() string {
@@ -8955,7 +9529,7 @@ type PeerMember struct {
 
 func (x *PeerMember) Reset() {
 	*x = PeerMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8967,7 +9541,7 @@ func (x *PeerMember) String() string {
 func (*PeerMember) ProtoMessage() {}
 
 func (x *PeerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8980,7 +9554,7 @@ func (x *PeerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMember.ProtoReflect.Descriptor instead.
 func (*PeerMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *PeerMember) GetBrokerId() uint64 {
@@ -9008,7 +9582,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9020,7 +9594,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9033,7 +9607,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *FormRequest) GetClusterId() string {
@@ -9058,7 +9632,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9070,7 +9644,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9083,7 +9657,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
 }
 
 type JoinRequest struct {
@@ -9110,7 +9684,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9122,7 +9696,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9135,7 +9709,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *JoinRequest) GetName() string {
@@ -9218,7 +9792,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9230,7 +9804,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9243,7 +9817,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -9271,7 +9845,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9283,7 +9857,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9296,7 +9870,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ProposeRequest) GetCommand() []byte {
@@ -9325,7 +9899,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9337,7 +9911,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9350,7 +9924,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ProposeResponse) GetNumber() uint64 {
@@ -9395,7 +9969,7 @@ type PeerFrame struct {
 
 func (x *PeerFrame) Reset() {
 	*x = PeerFrame{}
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9407,7 +9981,7 @@ func (x *PeerFrame) String() string {
 func (*PeerFrame) ProtoMessage() {}
 
 func (x *PeerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9420,7 +9994,7 @@ func (x *PeerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerFrame.ProtoReflect.Descriptor instead.
 func (*PeerFrame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *PeerFrame) GetHello() *PeerHello {
@@ -9512,7 +10086,7 @@ type CleanedReplica struct {
 
 func (x *CleanedReplica) Reset() {
 	*x = CleanedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9524,7 +10098,7 @@ func (x *CleanedReplica) String() string {
 func (*CleanedReplica) ProtoMessage() {}
 
 func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9537,7 +10111,7 @@ func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedReplica.ProtoReflect.Descriptor instead.
 func (*CleanedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *CleanedReplica) GetGroup() uint64 {
@@ -9578,7 +10152,7 @@ type BrokerPulse struct {
 
 func (x *BrokerPulse) Reset() {
 	*x = BrokerPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9590,7 +10164,7 @@ func (x *BrokerPulse) String() string {
 func (*BrokerPulse) ProtoMessage() {}
 
 func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9603,7 +10177,7 @@ func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerPulse.ProtoReflect.Descriptor instead.
 func (*BrokerPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *BrokerPulse) GetIncarnation() uint64 {
@@ -9648,7 +10222,7 @@ type IncarnationQuery struct {
 
 func (x *IncarnationQuery) Reset() {
 	*x = IncarnationQuery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9660,7 +10234,7 @@ func (x *IncarnationQuery) String() string {
 func (*IncarnationQuery) ProtoMessage() {}
 
 func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9673,7 +10247,7 @@ func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationQuery.ProtoReflect.Descriptor instead.
 func (*IncarnationQuery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *IncarnationQuery) GetIncarnation() uint64 {
@@ -9714,7 +10288,7 @@ type IncarnationAnswer struct {
 
 func (x *IncarnationAnswer) Reset() {
 	*x = IncarnationAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9726,7 +10300,7 @@ func (x *IncarnationAnswer) String() string {
 func (*IncarnationAnswer) ProtoMessage() {}
 
 func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9739,7 +10313,7 @@ func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationAnswer.ProtoReflect.Descriptor instead.
 func (*IncarnationAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *IncarnationAnswer) GetNonce() uint64 {
@@ -9813,7 +10387,7 @@ type Asleep struct {
 
 func (x *Asleep) Reset() {
 	*x = Asleep{}
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9825,7 +10399,7 @@ func (x *Asleep) String() string {
 func (*Asleep) ProtoMessage() {}
 
 func (x *Asleep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9838,7 +10412,7 @@ func (x *Asleep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asleep.ProtoReflect.Descriptor instead.
 func (*Asleep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Asleep) GetGroup() uint64 {
@@ -9878,7 +10452,7 @@ type PeerHello struct {
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9890,7 +10464,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9903,7 +10477,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *PeerHello) GetClusterId() string {
@@ -9947,7 +10521,7 @@ type LeaderAnnouncement struct {
 
 func (x *LeaderAnnouncement) Reset() {
 	*x = LeaderAnnouncement{}
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9959,7 +10533,7 @@ func (x *LeaderAnnouncement) String() string {
 func (*LeaderAnnouncement) ProtoMessage() {}
 
 func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9972,7 +10546,7 @@ func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderAnnouncement.ProtoReflect.Descriptor instead.
 func (*LeaderAnnouncement) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *LeaderAnnouncement) GetGroup() uint64 {
@@ -10009,7 +10583,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10021,7 +10595,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10034,7 +10608,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -10077,7 +10651,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10089,7 +10663,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10102,7 +10676,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -10230,7 +10804,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10242,7 +10816,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10255,7 +10829,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -10301,7 +10875,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10313,7 +10887,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10326,7 +10900,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -10405,7 +10979,27 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x1aAllocateProducerIdsRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"8\n" +
 	"\x1bAllocateProducerIdsResponse\x12\x19\n" +
-	"\bfirst_id\x18\x01 \x01(\x04R\afirstId\"\xd1\x01\n" +
+	"\bfirst_id\x18\x01 \x01(\x04R\afirstId\"\xb2\x01\n" +
+	"\x12ListPendingRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12\"\n" +
+	"\fsubscription\x18\x03 \x01(\tR\fsubscription\x12\x16\n" +
+	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12\x19\n" +
+	"\btopic_id\x18\x05 \x01(\x04R\atopicIdB\f\n" +
+	"\n" +
+	"_partition\"^\n" +
+	"\x13ListPendingResponse\x12,\n" +
+	"\x06ranges\x18\x01 \x03(\v2\x14.weir.v1.OffsetRangeR\x06ranges\x12\x19\n" +
+	"\bhas_more\x18\x02 \x01(\bR\ahasMore\"\x9d\x01\n" +
+	"\x14DeleteRecordsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12#\n" +
+	"\rbefore_offset\x18\x03 \x01(\x04R\fbeforeOffset\x12\x19\n" +
+	"\btopic_id\x18\x04 \x01(\x04R\atopicIdB\f\n" +
+	"\n" +
+	"_partition\":\n" +
+	"\x15DeleteRecordsResponse\x12!\n" +
+	"\fstart_offset\x18\x01 \x01(\x04R\vstartOffset\"\xd1\x01\n" +
 	"\fFetchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12\x16\n" +
@@ -10729,7 +11323,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\ain_sync\x18\x02 \x01(\bR\x06inSync\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12%\n" +
 	"\x0eentries_behind\x18\x04 \x01(\x04R\rentriesBehind\x12!\n" +
-	"\fbytes_behind\x18\x05 \x01(\x04R\vbytesBehind\"\xf1\x03\n" +
+	"\fbytes_behind\x18\x05 \x01(\x04R\vbytesBehind\"\x88\x06\n" +
 	"\x12SubscriptionStatus\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x18\n" +
@@ -10749,9 +11343,19 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\n" +
 	"stalled_by\x18\f \x01(\tR\tstalledBy\x12%\n" +
 	"\x0efilter_warning\x18\x1e \x01(\tR\rfilterWarning\x12'\n" +
-	"\x0ffilter_failures\x18\x1f \x01(\x04R\x0efilterFailuresB\f\n" +
+	"\x0ffilter_failures\x18\x1f \x01(\x04R\x0efilterFailures\x12\x1d\n" +
 	"\n" +
-	"_oldest_ms\"K\n" +
+	"push_error\x18  \x01(\tR\tpushError\x12'\n" +
+	"\rpush_error_ms\x18! \x01(\x04H\x01R\vpushErrorMs\x88\x01\x01\x12!\n" +
+	"\fpush_failing\x18\" \x01(\bR\vpushFailing\x12\x18\n" +
+	"\askipped\x18# \x01(\x04R\askipped\x12\x1b\n" +
+	"\tin_flight\x18$ \x01(\x04R\binFlight\x12'\n" +
+	"\x0foldest_failures\x18% \x01(\rR\x0eoldestFailures\x12 \n" +
+	"\vundecodable\x18& \x01(\x04R\vundecodable\x12\x16\n" +
+	"\x06paused\x18' \x01(\bR\x06pausedB\f\n" +
+	"\n" +
+	"_oldest_msB\x10\n" +
+	"\x0e_push_error_ms\"K\n" +
 	"\x12GetMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
@@ -10851,7 +11455,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\raccess_denied\x18\v \x01(\tR\faccessDenied\x12\x1c\n" +
 	"\aused_ms\x18\f \x01(\x04H\x00R\x06usedMs\x88\x01\x01B\n" +
 	"\n" +
-	"\b_used_ms\"\xb0\t\n" +
+	"\b_used_ms\"\xc8\t\n" +
 	"\x10SubscriptionSpec\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12#\n" +
 	"\rfrom_earliest\x18\x02 \x01(\bR\ffromEarliest\x12+\n" +
@@ -10880,7 +11484,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0fexpire_after_ms\x18\x15 \x01(\x04H\n" +
 	"R\rexpireAfterMs\x88\x01\x01\x12\x19\n" +
 	"\bgroup_id\x18\x16 \x01(\tR\agroupId\x12%\n" +
-	"\x0ehold_retention\x18\x17 \x01(\bR\rholdRetentionB\x12\n" +
+	"\x0ehold_retention\x18\x17 \x01(\bR\rholdRetention\x12\x16\n" +
+	"\x06paused\x18\x18 \x01(\bR\x06pausedB\x12\n" +
 	"\x10_ack_deadline_msB\x11\n" +
 	"\x0f_backoff_max_msB\x10\n" +
 	"\x0e_in_flight_maxB\x11\n" +
@@ -10959,7 +11564,10 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x11ResetGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06topics\x18\x02 \x03(\v2\x13.weir.v1.GroupTopicR\x06topics\"\x14\n" +
-	"\x12ResetGroupResponse\"\x0e\n" +
+	"\x12ResetGroupResponse\"(\n" +
+	"\x12DeleteGroupRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
+	"\x13DeleteGroupResponse\"\x0e\n" +
 	"\fInboxRequest\"T\n" +
 	"\fInboxMessage\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12*\n" +
@@ -10981,7 +11589,23 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\towner_uid\x18\x03 \x01(\tR\bownerUid\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x04 \x01(\x04R\n" +
-	"generation\"I\n" +
+	"generation\"\xe4\x01\n" +
+	"\x12ChangeTopicRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12&\n" +
+	"\x04spec\x18\x02 \x01(\v2\x12.weir.v1.TopicSpecR\x04spec\x12$\n" +
+	"\vexpected_id\x18\x03 \x01(\x04H\x00R\n" +
+	"expectedId\x88\x01\x01\x127\n" +
+	"\rexpected_spec\x18\x04 \x01(\v2\x12.weir.v1.TopicSpecR\fexpectedSpec\x12#\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnlyB\x0e\n" +
+	"\f_expected_id\"\xf9\x01\n" +
+	"\x19ChangeSubscriptionRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
+	"\x04spec\x18\x02 \x01(\v2\x19.weir.v1.SubscriptionSpecR\x04spec\x12$\n" +
+	"\vexpected_id\x18\x03 \x01(\x04H\x00R\n" +
+	"expectedId\x88\x01\x01\x12>\n" +
+	"\rexpected_spec\x18\x04 \x01(\v2\x19.weir.v1.SubscriptionSpecR\fexpectedSpec\x12#\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnlyB\x0e\n" +
+	"\f_expected_id\"I\n" +
 	"\x0fSnapshotRequest\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"8\n" +
@@ -11215,12 +11839,14 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\aPublish\x12\x17.weir.v1.PublishRequest\x1a\x18.weir.v1.PublishResponse\x12?\n" +
 	"\rPublishStream\x12\x15.weir.v1.PublishBatch\x1a\x13.weir.v1.PublishAck(\x010\x01\x12T\n" +
 	"\x0fCancelScheduled\x12\x1f.weir.v1.CancelScheduledRequest\x1a .weir.v1.CancelScheduledResponse\x12`\n" +
-	"\x13AllocateProducerIds\x12#.weir.v1.AllocateProducerIdsRequest\x1a$.weir.v1.AllocateProducerIdsResponse2\x8b\x02\n" +
+	"\x13AllocateProducerIds\x12#.weir.v1.AllocateProducerIdsRequest\x1a$.weir.v1.AllocateProducerIdsResponse2\xa5\x03\n" +
 	"\x03Log\x126\n" +
 	"\x05Fetch\x12\x15.weir.v1.FetchRequest\x1a\x16.weir.v1.FetchResponse\x12>\n" +
 	"\vFetchStream\x12\x15.weir.v1.FetchRequest\x1a\x16.weir.v1.FetchResponse0\x01\x12H\n" +
 	"\vListOffsets\x12\x1b.weir.v1.ListOffsetsRequest\x1a\x1c.weir.v1.ListOffsetsResponse\x12B\n" +
-	"\tGetLatest\x12\x19.weir.v1.GetLatestRequest\x1a\x1a.weir.v1.GetLatestResponse2\x9c\a\n" +
+	"\tGetLatest\x12\x19.weir.v1.GetLatestRequest\x1a\x1a.weir.v1.GetLatestResponse\x12H\n" +
+	"\vListPending\x12\x1b.weir.v1.ListPendingRequest\x1a\x1c.weir.v1.ListPendingResponse\x12N\n" +
+	"\rDeleteRecords\x12\x1d.weir.v1.DeleteRecordsRequest\x1a\x1e.weir.v1.DeleteRecordsResponse2\x9c\a\n" +
 	"\n" +
 	"Subscriber\x12@\n" +
 	"\rStreamingPull\x12\x14.weir.v1.PullRequest\x1a\x15.weir.v1.PullResponse(\x010\x01\x12C\n" +
@@ -11238,21 +11864,24 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\vGetPosition\x12\x1b.weir.v1.GetPositionRequest\x1a\x1c.weir.v1.GetPositionResponse2\x8d\x01\n" +
 	"\bMetadata\x12@\n" +
 	"\x03Get\x12\x1b.weir.v1.GetMetadataRequest\x1a\x1c.weir.v1.GetMetadataResponse\x12?\n" +
-	"\bDescribe\x12\x18.weir.v1.DescribeRequest\x1a\x19.weir.v1.DescribeResponse2\xe6\x01\n" +
+	"\bDescribe\x12\x18.weir.v1.DescribeRequest\x1a\x19.weir.v1.DescribeResponse2\xb0\x02\n" +
 	"\x06Groups\x12E\n" +
 	"\n" +
 	"ListGroups\x12\x1a.weir.v1.ListGroupsRequest\x1a\x1b.weir.v1.ListGroupsResponse\x12N\n" +
 	"\rDescribeGroup\x12\x1d.weir.v1.DescribeGroupRequest\x1a\x1e.weir.v1.DescribeGroupResponse\x12E\n" +
 	"\n" +
-	"ResetGroup\x12\x1a.weir.v1.ResetGroupRequest\x1a\x1b.weir.v1.ResetGroupResponse2|\n" +
+	"ResetGroup\x12\x1a.weir.v1.ResetGroupRequest\x1a\x1b.weir.v1.ResetGroupResponse\x12H\n" +
+	"\vDeleteGroup\x12\x1b.weir.v1.DeleteGroupRequest\x1a\x1c.weir.v1.DeleteGroupResponse2|\n" +
 	"\tRequester\x127\n" +
 	"\x05Inbox\x12\x15.weir.v1.InboxRequest\x1a\x15.weir.v1.InboxMessage0\x01\x126\n" +
-	"\x05Reply\x12\x15.weir.v1.ReplyRequest\x1a\x16.weir.v1.ReplyResponse2\xd8\x06\n" +
+	"\x05Reply\x12\x15.weir.v1.ReplyRequest\x1a\x16.weir.v1.ReplyResponse2\xee\a\n" +
 	"\x05Admin\x12@\n" +
 	"\n" +
-	"ApplyTopic\x12\x1a.weir.v1.ApplyTopicRequest\x1a\x16.weir.v1.ApplyResponse\x12=\n" +
+	"ApplyTopic\x12\x1a.weir.v1.ApplyTopicRequest\x1a\x16.weir.v1.ApplyResponse\x12B\n" +
+	"\vChangeTopic\x12\x1b.weir.v1.ChangeTopicRequest\x1a\x16.weir.v1.ApplyResponse\x12=\n" +
 	"\vDeleteTopic\x12\x16.weir.v1.DeleteRequest\x1a\x16.weir.v1.ApplyResponse\x12N\n" +
-	"\x11ApplySubscription\x12!.weir.v1.ApplySubscriptionRequest\x1a\x16.weir.v1.ApplyResponse\x12D\n" +
+	"\x11ApplySubscription\x12!.weir.v1.ApplySubscriptionRequest\x1a\x16.weir.v1.ApplyResponse\x12P\n" +
+	"\x12ChangeSubscription\x12\".weir.v1.ChangeSubscriptionRequest\x1a\x16.weir.v1.ApplyResponse\x12D\n" +
 	"\x12DeleteSubscription\x12\x16.weir.v1.DeleteRequest\x1a\x16.weir.v1.ApplyResponse\x12@\n" +
 	"\fTakeSnapshot\x12\x18.weir.v1.SnapshotRequest\x1a\x16.weir.v1.ApplyResponse\x12B\n" +
 	"\x0eDeleteSnapshot\x12\x18.weir.v1.SnapshotRequest\x1a\x16.weir.v1.ApplyResponse\x12H\n" +
@@ -11290,7 +11919,7 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 142)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 150)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(CleanupPolicy)(0),                     // 0: weir.v1.CleanupPolicy
 	(SubscriptionMode)(0),                  // 1: weir.v1.SubscriptionMode
@@ -11308,135 +11937,143 @@ var file_weir_v1_weir_proto_goTypes = []any{
 	(*Error)(nil),                          // 13: weir.v1.Error
 	(*AllocateProducerIdsRequest)(nil),     // 14: weir.v1.AllocateProducerIdsRequest
 	(*AllocateProducerIdsResponse)(nil),    // 15: weir.v1.AllocateProducerIdsResponse
-	(*FetchRequest)(nil),                   // 16: weir.v1.FetchRequest
-	(*FetchResponse)(nil),                  // 17: weir.v1.FetchResponse
-	(*Batch)(nil),                          // 18: weir.v1.Batch
-	(*ListOffsetsRequest)(nil),             // 19: weir.v1.ListOffsetsRequest
-	(*ListOffsetsResponse)(nil),            // 20: weir.v1.ListOffsetsResponse
-	(*GetLatestRequest)(nil),               // 21: weir.v1.GetLatestRequest
-	(*GetLatestResponse)(nil),              // 22: weir.v1.GetLatestResponse
-	(*PullMessagesRequest)(nil),            // 23: weir.v1.PullMessagesRequest
-	(*PullMessagesResponse)(nil),           // 24: weir.v1.PullMessagesResponse
-	(*ReceivedMessage)(nil),                // 25: weir.v1.ReceivedMessage
-	(*ReceiveRequest)(nil),                 // 26: weir.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),                // 27: weir.v1.ReceiveResponse
-	(*AcknowledgeIdsRequest)(nil),          // 28: weir.v1.AcknowledgeIdsRequest
-	(*NackIdsRequest)(nil),                 // 29: weir.v1.NackIdsRequest
-	(*ExtendIdsRequest)(nil),               // 30: weir.v1.ExtendIdsRequest
-	(*SettleIdsResponse)(nil),              // 31: weir.v1.SettleIdsResponse
-	(*FailedAckId)(nil),                    // 32: weir.v1.FailedAckId
-	(*AcknowledgeRequest)(nil),             // 33: weir.v1.AcknowledgeRequest
-	(*AcknowledgeWithPublishRequest)(nil),  // 34: weir.v1.AcknowledgeWithPublishRequest
-	(*AcknowledgeWithPublishResponse)(nil), // 35: weir.v1.AcknowledgeWithPublishResponse
-	(*AcknowledgeResponse)(nil),            // 36: weir.v1.AcknowledgeResponse
-	(*NackRequest)(nil),                    // 37: weir.v1.NackRequest
-	(*NackResponse)(nil),                   // 38: weir.v1.NackResponse
-	(*ExtendDeadlineRequest)(nil),          // 39: weir.v1.ExtendDeadlineRequest
-	(*ExtendDeadlineResponse)(nil),         // 40: weir.v1.ExtendDeadlineResponse
-	(*SettleRequest)(nil),                  // 41: weir.v1.SettleRequest
-	(*SettledLease)(nil),                   // 42: weir.v1.SettledLease
-	(*Redelivery)(nil),                     // 43: weir.v1.Redelivery
-	(*SettleResponse)(nil),                 // 44: weir.v1.SettleResponse
-	(*RefusedLease)(nil),                   // 45: weir.v1.RefusedLease
-	(*Nacked)(nil),                         // 46: weir.v1.Nacked
-	(*Extension)(nil),                      // 47: weir.v1.Extension
-	(*PullRequest)(nil),                    // 48: weir.v1.PullRequest
-	(*Outstanding)(nil),                    // 49: weir.v1.Outstanding
-	(*LeaseDuration)(nil),                  // 50: weir.v1.LeaseDuration
-	(*WhileAttached)(nil),                  // 51: weir.v1.WhileAttached
-	(*PullOpen)(nil),                       // 52: weir.v1.PullOpen
-	(*OffsetRange)(nil),                    // 53: weir.v1.OffsetRange
-	(*PullResponse)(nil),                   // 54: weir.v1.PullResponse
-	(*LeaseReport)(nil),                    // 55: weir.v1.LeaseReport
-	(*PassedOver)(nil),                     // 56: weir.v1.PassedOver
-	(*Redelivered)(nil),                    // 57: weir.v1.Redelivered
-	(*GetPositionRequest)(nil),             // 58: weir.v1.GetPositionRequest
-	(*GetPositionResponse)(nil),            // 59: weir.v1.GetPositionResponse
-	(*SeekRequest)(nil),                    // 60: weir.v1.SeekRequest
-	(*SeekResponse)(nil),                   // 61: weir.v1.SeekResponse
-	(*DescribeRequest)(nil),                // 62: weir.v1.DescribeRequest
-	(*DescribeResponse)(nil),               // 63: weir.v1.DescribeResponse
-	(*PartitionStatus)(nil),                // 64: weir.v1.PartitionStatus
-	(*ReplicaStatus)(nil),                  // 65: weir.v1.ReplicaStatus
-	(*SubscriptionStatus)(nil),             // 66: weir.v1.SubscriptionStatus
-	(*GetMetadataRequest)(nil),             // 67: weir.v1.GetMetadataRequest
-	(*GetMetadataResponse)(nil),            // 68: weir.v1.GetMetadataResponse
-	(*Broker)(nil),                         // 69: weir.v1.Broker
-	(*Topic)(nil),                          // 70: weir.v1.Topic
-	(*Partition)(nil),                      // 71: weir.v1.Partition
-	(*TopicSpec)(nil),                      // 72: weir.v1.TopicSpec
-	(*Cleanup)(nil),                        // 73: weir.v1.Cleanup
-	(*Subscription)(nil),                   // 74: weir.v1.Subscription
-	(*SubscriptionSpec)(nil),               // 75: weir.v1.SubscriptionSpec
-	(*BacklogQuota)(nil),                   // 76: weir.v1.BacklogQuota
-	(*Push)(nil),                           // 77: weir.v1.Push
-	(*PushHeader)(nil),                     // 78: weir.v1.PushHeader
-	(*Group)(nil),                          // 79: weir.v1.Group
-	(*GroupTopic)(nil),                     // 80: weir.v1.GroupTopic
-	(*GroupOffset)(nil),                    // 81: weir.v1.GroupOffset
-	(*GroupMember)(nil),                    // 82: weir.v1.GroupMember
-	(*GroupAssignment)(nil),                // 83: weir.v1.GroupAssignment
-	(*ListGroupsRequest)(nil),              // 84: weir.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),             // 85: weir.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),           // 86: weir.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),          // 87: weir.v1.DescribeGroupResponse
-	(*ResetGroupRequest)(nil),              // 88: weir.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),             // 89: weir.v1.ResetGroupResponse
-	(*InboxRequest)(nil),                   // 90: weir.v1.InboxRequest
-	(*InboxMessage)(nil),                   // 91: weir.v1.InboxMessage
-	(*ReplyRequest)(nil),                   // 92: weir.v1.ReplyRequest
-	(*ReplyResponse)(nil),                  // 93: weir.v1.ReplyResponse
-	(*ApplyTopicRequest)(nil),              // 94: weir.v1.ApplyTopicRequest
-	(*ApplySubscriptionRequest)(nil),       // 95: weir.v1.ApplySubscriptionRequest
-	(*SnapshotRequest)(nil),                // 96: weir.v1.SnapshotRequest
-	(*OpenRedriveRequest)(nil),             // 97: weir.v1.OpenRedriveRequest
-	(*OpenRedriveResponse)(nil),            // 98: weir.v1.OpenRedriveResponse
-	(*DeleteRequest)(nil),                  // 99: weir.v1.DeleteRequest
-	(*AddBrokerRequest)(nil),               // 100: weir.v1.AddBrokerRequest
-	(*AddBrokerResponse)(nil),              // 101: weir.v1.AddBrokerResponse
-	(*DrainBrokerRequest)(nil),             // 102: weir.v1.DrainBrokerRequest
-	(*SetBrokerRackRequest)(nil),           // 103: weir.v1.SetBrokerRackRequest
-	(*FinalizeUpgradeRequest)(nil),         // 104: weir.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),        // 105: weir.v1.FinalizeUpgradeResponse
-	(*SetLogLevelRequest)(nil),             // 106: weir.v1.SetLogLevelRequest
-	(*ApplyResponse)(nil),                  // 107: weir.v1.ApplyResponse
-	(*ForwardedSession)(nil),               // 108: weir.v1.ForwardedSession
-	(*PassReplyRequest)(nil),               // 109: weir.v1.PassReplyRequest
-	(*CommittedRequest)(nil),               // 110: weir.v1.CommittedRequest
-	(*CommittedResponse)(nil),              // 111: weir.v1.CommittedResponse
-	(*CommittedGroup)(nil),                 // 112: weir.v1.CommittedGroup
-	(*ReportDemandRequest)(nil),            // 113: weir.v1.ReportDemandRequest
-	(*QuotaDemand)(nil),                    // 114: weir.v1.QuotaDemand
-	(*ReportDemandResponse)(nil),           // 115: weir.v1.ReportDemandResponse
-	(*PositionedRequest)(nil),              // 116: weir.v1.PositionedRequest
-	(*PositionedResponse)(nil),             // 117: weir.v1.PositionedResponse
-	(*GroupPositionsRequest)(nil),          // 118: weir.v1.GroupPositionsRequest
-	(*GroupPositionsResponse)(nil),         // 119: weir.v1.GroupPositionsResponse
-	(*GroupPositions)(nil),                 // 120: weir.v1.GroupPositions
-	(*ForwardRequest)(nil),                 // 121: weir.v1.ForwardRequest
-	(*ForwardResponse)(nil),                // 122: weir.v1.ForwardResponse
-	(*HelloRequest)(nil),                   // 123: weir.v1.HelloRequest
-	(*HelloResponse)(nil),                  // 124: weir.v1.HelloResponse
-	(*PeerMember)(nil),                     // 125: weir.v1.PeerMember
-	(*FormRequest)(nil),                    // 126: weir.v1.FormRequest
-	(*FormResponse)(nil),                   // 127: weir.v1.FormResponse
-	(*JoinRequest)(nil),                    // 128: weir.v1.JoinRequest
-	(*JoinResponse)(nil),                   // 129: weir.v1.JoinResponse
-	(*ProposeRequest)(nil),                 // 130: weir.v1.ProposeRequest
-	(*ProposeResponse)(nil),                // 131: weir.v1.ProposeResponse
-	(*PeerFrame)(nil),                      // 132: weir.v1.PeerFrame
-	(*CleanedReplica)(nil),                 // 133: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 134: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 135: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 136: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 137: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 138: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 139: weir.v1.LeaderAnnouncement
-	(*DamagedReplica)(nil),                 // 140: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 141: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 142: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 143: weir.v1.PeerDone
-	nil,                                    // 144: weir.v1.GroupPositions.OffsetsEntry
+	(*ListPendingRequest)(nil),             // 16: weir.v1.ListPendingRequest
+	(*ListPendingResponse)(nil),            // 17: weir.v1.ListPendingResponse
+	(*DeleteRecordsRequest)(nil),           // 18: weir.v1.DeleteRecordsRequest
+	(*DeleteRecordsResponse)(nil),          // 19: weir.v1.DeleteRecordsResponse
+	(*FetchRequest)(nil),                   // 20: weir.v1.FetchRequest
+	(*FetchResponse)(nil),                  // 21: weir.v1.FetchResponse
+	(*Batch)(nil),                          // 22: weir.v1.Batch
+	(*ListOffsetsRequest)(nil),             // 23: weir.v1.ListOffsetsRequest
+	(*ListOffsetsResponse)(nil),            // 24: weir.v1.ListOffsetsResponse
+	(*GetLatestRequest)(nil),               // 25: weir.v1.GetLatestRequest
+	(*GetLatestResponse)(nil),              // 26: weir.v1.GetLatestResponse
+	(*PullMessagesRequest)(nil),            // 27: weir.v1.PullMessagesRequest
+	(*PullMessagesResponse)(nil),           // 28: weir.v1.PullMessagesResponse
+	(*ReceivedMessage)(nil),                // 29: weir.v1.ReceivedMessage
+	(*ReceiveRequest)(nil),                 // 30: weir.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),                // 31: weir.v1.ReceiveResponse
+	(*AcknowledgeIdsRequest)(nil),          // 32: weir.v1.AcknowledgeIdsRequest
+	(*NackIdsRequest)(nil),                 // 33: weir.v1.NackIdsRequest
+	(*ExtendIdsRequest)(nil),               // 34: weir.v1.ExtendIdsRequest
+	(*SettleIdsResponse)(nil),              // 35: weir.v1.SettleIdsResponse
+	(*FailedAckId)(nil),                    // 36: weir.v1.FailedAckId
+	(*AcknowledgeRequest)(nil),             // 37: weir.v1.AcknowledgeRequest
+	(*AcknowledgeWithPublishRequest)(nil),  // 38: weir.v1.AcknowledgeWithPublishRequest
+	(*AcknowledgeWithPublishResponse)(nil), // 39: weir.v1.AcknowledgeWithPublishResponse
+	(*AcknowledgeResponse)(nil),            // 40: weir.v1.AcknowledgeResponse
+	(*NackRequest)(nil),                    // 41: weir.v1.NackRequest
+	(*NackResponse)(nil),                   // 42: weir.v1.NackResponse
+	(*ExtendDeadlineRequest)(nil),          // 43: weir.v1.ExtendDeadlineRequest
+	(*ExtendDeadlineResponse)(nil),         // 44: weir.v1.ExtendDeadlineResponse
+	(*SettleRequest)(nil),                  // 45: weir.v1.SettleRequest
+	(*SettledLease)(nil),                   // 46: weir.v1.SettledLease
+	(*Redelivery)(nil),                     // 47: weir.v1.Redelivery
+	(*SettleResponse)(nil),                 // 48: weir.v1.SettleResponse
+	(*RefusedLease)(nil),                   // 49: weir.v1.RefusedLease
+	(*Nacked)(nil),                         // 50: weir.v1.Nacked
+	(*Extension)(nil),                      // 51: weir.v1.Extension
+	(*PullRequest)(nil),                    // 52: weir.v1.PullRequest
+	(*Outstanding)(nil),                    // 53: weir.v1.Outstanding
+	(*LeaseDuration)(nil),                  // 54: weir.v1.LeaseDuration
+	(*WhileAttached)(nil),                  // 55: weir.v1.WhileAttached
+	(*PullOpen)(nil),                       // 56: weir.v1.PullOpen
+	(*OffsetRange)(nil),                    // 57: weir.v1.OffsetRange
+	(*PullResponse)(nil),                   // 58: weir.v1.PullResponse
+	(*LeaseReport)(nil),                    // 59: weir.v1.LeaseReport
+	(*PassedOver)(nil),                     // 60: weir.v1.PassedOver
+	(*Redelivered)(nil),                    // 61: weir.v1.Redelivered
+	(*GetPositionRequest)(nil),             // 62: weir.v1.GetPositionRequest
+	(*GetPositionResponse)(nil),            // 63: weir.v1.GetPositionResponse
+	(*SeekRequest)(nil),                    // 64: weir.v1.SeekRequest
+	(*SeekResponse)(nil),                   // 65: weir.v1.SeekResponse
+	(*DescribeRequest)(nil),                // 66: weir.v1.DescribeRequest
+	(*DescribeResponse)(nil),               // 67: weir.v1.DescribeResponse
+	(*PartitionStatus)(nil),                // 68: weir.v1.PartitionStatus
+	(*ReplicaStatus)(nil),                  // 69: weir.v1.ReplicaStatus
+	(*SubscriptionStatus)(nil),             // 70: weir.v1.SubscriptionStatus
+	(*GetMetadataRequest)(nil),             // 71: weir.v1.GetMetadataRequest
+	(*GetMetadataResponse)(nil),            // 72: weir.v1.GetMetadataResponse
+	(*Broker)(nil),                         // 73: weir.v1.Broker
+	(*Topic)(nil),                          // 74: weir.v1.Topic
+	(*Partition)(nil),                      // 75: weir.v1.Partition
+	(*TopicSpec)(nil),                      // 76: weir.v1.TopicSpec
+	(*Cleanup)(nil),                        // 77: weir.v1.Cleanup
+	(*Subscription)(nil),                   // 78: weir.v1.Subscription
+	(*SubscriptionSpec)(nil),               // 79: weir.v1.SubscriptionSpec
+	(*BacklogQuota)(nil),                   // 80: weir.v1.BacklogQuota
+	(*Push)(nil),                           // 81: weir.v1.Push
+	(*PushHeader)(nil),                     // 82: weir.v1.PushHeader
+	(*Group)(nil),                          // 83: weir.v1.Group
+	(*GroupTopic)(nil),                     // 84: weir.v1.GroupTopic
+	(*GroupOffset)(nil),                    // 85: weir.v1.GroupOffset
+	(*GroupMember)(nil),                    // 86: weir.v1.GroupMember
+	(*GroupAssignment)(nil),                // 87: weir.v1.GroupAssignment
+	(*ListGroupsRequest)(nil),              // 88: weir.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),             // 89: weir.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),           // 90: weir.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),          // 91: weir.v1.DescribeGroupResponse
+	(*ResetGroupRequest)(nil),              // 92: weir.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),             // 93: weir.v1.ResetGroupResponse
+	(*DeleteGroupRequest)(nil),             // 94: weir.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),            // 95: weir.v1.DeleteGroupResponse
+	(*InboxRequest)(nil),                   // 96: weir.v1.InboxRequest
+	(*InboxMessage)(nil),                   // 97: weir.v1.InboxMessage
+	(*ReplyRequest)(nil),                   // 98: weir.v1.ReplyRequest
+	(*ReplyResponse)(nil),                  // 99: weir.v1.ReplyResponse
+	(*ApplyTopicRequest)(nil),              // 100: weir.v1.ApplyTopicRequest
+	(*ApplySubscriptionRequest)(nil),       // 101: weir.v1.ApplySubscriptionRequest
+	(*ChangeTopicRequest)(nil),             // 102: weir.v1.ChangeTopicRequest
+	(*ChangeSubscriptionRequest)(nil),      // 103: weir.v1.ChangeSubscriptionRequest
+	(*SnapshotRequest)(nil),                // 104: weir.v1.SnapshotRequest
+	(*OpenRedriveRequest)(nil),             // 105: weir.v1.OpenRedriveRequest
+	(*OpenRedriveResponse)(nil),            // 106: weir.v1.OpenRedriveResponse
+	(*DeleteRequest)(nil),                  // 107: weir.v1.DeleteRequest
+	(*AddBrokerRequest)(nil),               // 108: weir.v1.AddBrokerRequest
+	(*AddBrokerResponse)(nil),              // 109: weir.v1.AddBrokerResponse
+	(*DrainBrokerRequest)(nil),             // 110: weir.v1.DrainBrokerRequest
+	(*SetBrokerRackRequest)(nil),           // 111: weir.v1.SetBrokerRackRequest
+	(*FinalizeUpgradeRequest)(nil),         // 112: weir.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),        // 113: weir.v1.FinalizeUpgradeResponse
+	(*SetLogLevelRequest)(nil),             // 114: weir.v1.SetLogLevelRequest
+	(*ApplyResponse)(nil),                  // 115: weir.v1.ApplyResponse
+	(*ForwardedSession)(nil),               // 116: weir.v1.ForwardedSession
+	(*PassReplyRequest)(nil),               // 117: weir.v1.PassReplyRequest
+	(*CommittedRequest)(nil),               // 118: weir.v1.CommittedRequest
+	(*CommittedResponse)(nil),              // 119: weir.v1.CommittedResponse
+	(*CommittedGroup)(nil),                 // 120: weir.v1.CommittedGroup
+	(*ReportDemandRequest)(nil),            // 121: weir.v1.ReportDemandRequest
+	(*QuotaDemand)(nil),                    // 122: weir.v1.QuotaDemand
+	(*ReportDemandResponse)(nil),           // 123: weir.v1.ReportDemandResponse
+	(*PositionedRequest)(nil),              // 124: weir.v1.PositionedRequest
+	(*PositionedResponse)(nil),             // 125: weir.v1.PositionedResponse
+	(*GroupPositionsRequest)(nil),          // 126: weir.v1.GroupPositionsRequest
+	(*GroupPositionsResponse)(nil),         // 127: weir.v1.GroupPositionsResponse
+	(*GroupPositions)(nil),                 // 128: weir.v1.GroupPositions
+	(*ForwardRequest)(nil),                 // 129: weir.v1.ForwardRequest
+	(*ForwardResponse)(nil),                // 130: weir.v1.ForwardResponse
+	(*HelloRequest)(nil),                   // 131: weir.v1.HelloRequest
+	(*HelloResponse)(nil),                  // 132: weir.v1.HelloResponse
+	(*PeerMember)(nil),                     // 133: weir.v1.PeerMember
+	(*FormRequest)(nil),                    // 134: weir.v1.FormRequest
+	(*FormResponse)(nil),                   // 135: weir.v1.FormResponse
+	(*JoinRequest)(nil),                    // 136: weir.v1.JoinRequest
+	(*JoinResponse)(nil),                   // 137: weir.v1.JoinResponse
+	(*ProposeRequest)(nil),                 // 138: weir.v1.ProposeRequest
+	(*ProposeResponse)(nil),                // 139: weir.v1.ProposeResponse
+	(*PeerFrame)(nil),                      // 140: weir.v1.PeerFrame
+	(*CleanedReplica)(nil),                 // 141: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 142: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 143: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 144: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 145: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 146: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 147: weir.v1.LeaderAnnouncement
+	(*DamagedReplica)(nil),                 // 148: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 149: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 150: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 151: weir.v1.PeerDone
+	nil,                                    // 152: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
 	4,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
@@ -11444,198 +12081,213 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	6,   // 2: weir.v1.PublishRequest.producer:type_name -> weir.v1.ProducerStamp
 	8,   // 3: weir.v1.PublishResponse.positions:type_name -> weir.v1.MessagePosition
 	13,  // 4: weir.v1.PublishAck.error:type_name -> weir.v1.Error
-	18,  // 5: weir.v1.FetchResponse.batches:type_name -> weir.v1.Batch
-	3,   // 6: weir.v1.GetLatestResponse.message:type_name -> weir.v1.Message
-	25,  // 7: weir.v1.PullMessagesResponse.messages:type_name -> weir.v1.ReceivedMessage
-	3,   // 8: weir.v1.ReceivedMessage.message:type_name -> weir.v1.Message
-	25,  // 9: weir.v1.ReceiveResponse.messages:type_name -> weir.v1.ReceivedMessage
-	32,  // 10: weir.v1.SettleIdsResponse.failures:type_name -> weir.v1.FailedAckId
-	13,  // 11: weir.v1.FailedAckId.error:type_name -> weir.v1.Error
-	53,  // 12: weir.v1.AcknowledgeRequest.offsets:type_name -> weir.v1.OffsetRange
-	3,   // 13: weir.v1.AcknowledgeWithPublishRequest.messages:type_name -> weir.v1.Message
-	46,  // 14: weir.v1.NackRequest.offsets:type_name -> weir.v1.Nacked
-	47,  // 15: weir.v1.ExtendDeadlineRequest.offsets:type_name -> weir.v1.Extension
-	42,  // 16: weir.v1.SettleRequest.leases:type_name -> weir.v1.SettledLease
-	43,  // 17: weir.v1.SettledLease.nack:type_name -> weir.v1.Redelivery
-	45,  // 18: weir.v1.SettleResponse.refused:type_name -> weir.v1.RefusedLease
-	13,  // 19: weir.v1.RefusedLease.error:type_name -> weir.v1.Error
-	52,  // 20: weir.v1.PullRequest.open:type_name -> weir.v1.PullOpen
-	53,  // 21: weir.v1.PullRequest.acks:type_name -> weir.v1.OffsetRange
-	46,  // 22: weir.v1.PullRequest.nacks:type_name -> weir.v1.Nacked
-	47,  // 23: weir.v1.PullRequest.extensions:type_name -> weir.v1.Extension
-	53,  // 24: weir.v1.PullRequest.unreadable:type_name -> weir.v1.OffsetRange
-	49,  // 25: weir.v1.PullRequest.outstanding:type_name -> weir.v1.Outstanding
-	50,  // 26: weir.v1.PullRequest.lease:type_name -> weir.v1.LeaseDuration
-	53,  // 27: weir.v1.PullRequest.started:type_name -> weir.v1.OffsetRange
-	51,  // 28: weir.v1.LeaseDuration.while_attached:type_name -> weir.v1.WhileAttached
-	18,  // 29: weir.v1.PullResponse.batches:type_name -> weir.v1.Batch
-	25,  // 30: weir.v1.PullResponse.messages:type_name -> weir.v1.ReceivedMessage
-	57,  // 31: weir.v1.PullResponse.redelivered:type_name -> weir.v1.Redelivered
-	56,  // 32: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
-	55,  // 33: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
-	53,  // 34: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
-	64,  // 35: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
-	65,  // 36: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
-	66,  // 37: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
-	69,  // 38: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
-	70,  // 39: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
-	74,  // 40: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
-	71,  // 41: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
-	72,  // 42: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
-	71,  // 43: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
-	73,  // 44: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
-	0,   // 45: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
-	75,  // 46: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
-	1,   // 47: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
-	77,  // 48: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
-	76,  // 49: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
-	78,  // 50: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
-	80,  // 51: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
-	81,  // 52: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
-	83,  // 53: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
-	79,  // 54: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
-	79,  // 55: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
-	82,  // 56: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
-	80,  // 57: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
-	3,   // 58: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
-	3,   // 59: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
-	72,  // 60: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	75,  // 61: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	138, // 62: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	138, // 63: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
-	3,   // 64: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	138, // 65: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
-	112, // 66: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	138, // 67: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
-	114, // 68: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	138, // 69: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	138, // 70: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
-	120, // 71: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	144, // 72: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	138, // 73: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	125, // 74: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	138, // 75: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	138, // 76: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	138, // 77: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	141, // 78: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	139, // 79: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	2,   // 80: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	137, // 81: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	134, // 82: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	135, // 83: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	136, // 84: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	140, // 85: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	133, // 86: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	142, // 87: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	5,   // 88: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	11,  // 89: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	9,   // 90: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	14,  // 91: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	16,  // 92: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	16,  // 93: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	19,  // 94: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	21,  // 95: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	48,  // 96: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	23,  // 97: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	26,  // 98: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	28,  // 99: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	29,  // 100: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	30,  // 101: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	33,  // 102: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	37,  // 103: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	34,  // 104: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	39,  // 105: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	41,  // 106: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	60,  // 107: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	58,  // 108: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	67,  // 109: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	62,  // 110: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	84,  // 111: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	86,  // 112: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	88,  // 113: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	90,  // 114: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	92,  // 115: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	94,  // 116: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	99,  // 117: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	95,  // 118: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	99,  // 119: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	96,  // 120: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	96,  // 121: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	97,  // 122: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	100, // 123: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	102, // 124: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	103, // 125: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	104, // 126: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	106, // 127: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	123, // 128: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	126, // 129: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	126, // 130: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	128, // 131: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	130, // 132: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	132, // 133: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	121, // 134: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	109, // 135: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	110, // 136: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	116, // 137: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	118, // 138: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	113, // 139: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	7,   // 140: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	12,  // 141: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	10,  // 142: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	15,  // 143: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	17,  // 144: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	17,  // 145: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	20,  // 146: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	22,  // 147: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	54,  // 148: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	24,  // 149: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	27,  // 150: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	31,  // 151: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	31,  // 152: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	31,  // 153: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	36,  // 154: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	38,  // 155: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	35,  // 156: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	40,  // 157: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	44,  // 158: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	61,  // 159: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	59,  // 160: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	68,  // 161: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	63,  // 162: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	85,  // 163: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	87,  // 164: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	89,  // 165: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	91,  // 166: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	93,  // 167: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	107, // 168: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	107, // 169: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	107, // 170: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	107, // 171: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	107, // 172: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	107, // 173: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	98,  // 174: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	101, // 175: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	107, // 176: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	107, // 177: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	105, // 178: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	107, // 179: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	124, // 180: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	127, // 181: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	127, // 182: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	129, // 183: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	131, // 184: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	143, // 185: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	122, // 186: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	93,  // 187: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	111, // 188: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	117, // 189: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	119, // 190: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	115, // 191: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	140, // [140:192] is the sub-list for method output_type
-	88,  // [88:140] is the sub-list for method input_type
-	88,  // [88:88] is the sub-list for extension type_name
-	88,  // [88:88] is the sub-list for extension extendee
-	0,   // [0:88] is the sub-list for field type_name
+	57,  // 5: weir.v1.ListPendingResponse.ranges:type_name -> weir.v1.OffsetRange
+	22,  // 6: weir.v1.FetchResponse.batches:type_name -> weir.v1.Batch
+	3,   // 7: weir.v1.GetLatestResponse.message:type_name -> weir.v1.Message
+	29,  // 8: weir.v1.PullMessagesResponse.messages:type_name -> weir.v1.ReceivedMessage
+	3,   // 9: weir.v1.ReceivedMessage.message:type_name -> weir.v1.Message
+	29,  // 10: weir.v1.ReceiveResponse.messages:type_name -> weir.v1.ReceivedMessage
+	36,  // 11: weir.v1.SettleIdsResponse.failures:type_name -> weir.v1.FailedAckId
+	13,  // 12: weir.v1.FailedAckId.error:type_name -> weir.v1.Error
+	57,  // 13: weir.v1.AcknowledgeRequest.offsets:type_name -> weir.v1.OffsetRange
+	3,   // 14: weir.v1.AcknowledgeWithPublishRequest.messages:type_name -> weir.v1.Message
+	50,  // 15: weir.v1.NackRequest.offsets:type_name -> weir.v1.Nacked
+	51,  // 16: weir.v1.ExtendDeadlineRequest.offsets:type_name -> weir.v1.Extension
+	46,  // 17: weir.v1.SettleRequest.leases:type_name -> weir.v1.SettledLease
+	47,  // 18: weir.v1.SettledLease.nack:type_name -> weir.v1.Redelivery
+	49,  // 19: weir.v1.SettleResponse.refused:type_name -> weir.v1.RefusedLease
+	13,  // 20: weir.v1.RefusedLease.error:type_name -> weir.v1.Error
+	56,  // 21: weir.v1.PullRequest.open:type_name -> weir.v1.PullOpen
+	57,  // 22: weir.v1.PullRequest.acks:type_name -> weir.v1.OffsetRange
+	50,  // 23: weir.v1.PullRequest.nacks:type_name -> weir.v1.Nacked
+	51,  // 24: weir.v1.PullRequest.extensions:type_name -> weir.v1.Extension
+	57,  // 25: weir.v1.PullRequest.unreadable:type_name -> weir.v1.OffsetRange
+	53,  // 26: weir.v1.PullRequest.outstanding:type_name -> weir.v1.Outstanding
+	54,  // 27: weir.v1.PullRequest.lease:type_name -> weir.v1.LeaseDuration
+	57,  // 28: weir.v1.PullRequest.started:type_name -> weir.v1.OffsetRange
+	55,  // 29: weir.v1.LeaseDuration.while_attached:type_name -> weir.v1.WhileAttached
+	22,  // 30: weir.v1.PullResponse.batches:type_name -> weir.v1.Batch
+	29,  // 31: weir.v1.PullResponse.messages:type_name -> weir.v1.ReceivedMessage
+	61,  // 32: weir.v1.PullResponse.redelivered:type_name -> weir.v1.Redelivered
+	60,  // 33: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
+	59,  // 34: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
+	57,  // 35: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
+	68,  // 36: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
+	69,  // 37: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
+	70,  // 38: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
+	73,  // 39: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
+	74,  // 40: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
+	78,  // 41: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
+	75,  // 42: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
+	76,  // 43: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
+	75,  // 44: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
+	77,  // 45: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
+	0,   // 46: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
+	79,  // 47: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
+	1,   // 48: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
+	81,  // 49: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
+	80,  // 50: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
+	82,  // 51: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
+	84,  // 52: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
+	85,  // 53: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
+	87,  // 54: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
+	83,  // 55: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
+	83,  // 56: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
+	86,  // 57: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
+	84,  // 58: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
+	3,   // 59: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
+	3,   // 60: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
+	76,  // 61: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	79,  // 62: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	76,  // 63: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	76,  // 64: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
+	79,  // 65: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	79,  // 66: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
+	146, // 67: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	146, // 68: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	3,   // 69: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
+	146, // 70: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	120, // 71: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
+	146, // 72: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	122, // 73: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
+	146, // 74: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	146, // 75: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	128, // 76: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
+	152, // 77: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	146, // 78: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	133, // 79: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	146, // 80: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	146, // 81: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	146, // 82: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	149, // 83: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	147, // 84: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	2,   // 85: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	145, // 86: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	142, // 87: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	143, // 88: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	144, // 89: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	148, // 90: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	141, // 91: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	150, // 92: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	5,   // 93: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	11,  // 94: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	9,   // 95: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	14,  // 96: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	20,  // 97: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	20,  // 98: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	23,  // 99: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	25,  // 100: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	16,  // 101: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	18,  // 102: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	52,  // 103: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	27,  // 104: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	30,  // 105: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	32,  // 106: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	33,  // 107: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	34,  // 108: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	37,  // 109: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	41,  // 110: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	38,  // 111: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	43,  // 112: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	45,  // 113: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	64,  // 114: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	62,  // 115: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	71,  // 116: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	66,  // 117: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	88,  // 118: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	90,  // 119: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	92,  // 120: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	94,  // 121: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	96,  // 122: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	98,  // 123: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	100, // 124: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	102, // 125: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	107, // 126: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	101, // 127: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	103, // 128: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	107, // 129: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	104, // 130: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	104, // 131: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	105, // 132: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	108, // 133: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	110, // 134: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	111, // 135: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	112, // 136: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	114, // 137: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	131, // 138: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	134, // 139: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	134, // 140: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	136, // 141: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	138, // 142: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	140, // 143: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	129, // 144: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	117, // 145: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	118, // 146: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	124, // 147: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	126, // 148: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	121, // 149: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	7,   // 150: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	12,  // 151: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	10,  // 152: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	15,  // 153: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	21,  // 154: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	21,  // 155: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	24,  // 156: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	26,  // 157: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	17,  // 158: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	19,  // 159: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	58,  // 160: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	28,  // 161: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	31,  // 162: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	35,  // 163: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	35,  // 164: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	35,  // 165: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	40,  // 166: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	42,  // 167: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	39,  // 168: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	44,  // 169: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	48,  // 170: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	65,  // 171: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	63,  // 172: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	72,  // 173: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	67,  // 174: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	89,  // 175: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	91,  // 176: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	93,  // 177: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	95,  // 178: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	97,  // 179: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	99,  // 180: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	115, // 181: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	115, // 182: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	115, // 183: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	115, // 184: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	115, // 185: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	115, // 186: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	115, // 187: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	115, // 188: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	106, // 189: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	109, // 190: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	115, // 191: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	115, // 192: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	113, // 193: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	115, // 194: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	132, // 195: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	135, // 196: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	135, // 197: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	137, // 198: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	139, // 199: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	151, // 200: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	130, // 201: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	99,  // 202: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	119, // 203: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	125, // 204: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	127, // 205: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	123, // 206: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	150, // [150:207] is the sub-list for method output_type
+	93,  // [93:150] is the sub-list for method input_type
+	93,  // [93:93] is the sub-list for extension type_name
+	93,  // [93:93] is the sub-list for extension extendee
+	0,   // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -11653,17 +12305,19 @@ func file_weir_v1_weir_proto_init() {
 		(*PublishAck_Error)(nil),
 	}
 	file_weir_v1_weir_proto_msgTypes[13].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[16].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[18].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[15].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[17].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[20].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[23].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[26].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[22].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[24].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[27].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[30].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[31].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[34].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[36].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[35].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[38].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[39].OneofWrappers = []any{
+	file_weir_v1_weir_proto_msgTypes[40].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[42].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[43].OneofWrappers = []any{
 		(*SettledLease_Ack)(nil),
 		(*SettledLease_Nack)(nil),
 		(*SettledLease_Release)(nil),
@@ -11672,40 +12326,42 @@ func file_weir_v1_weir_proto_init() {
 		(*SettledLease_PostponeMs)(nil),
 		(*SettledLease_LateAck)(nil),
 	}
-	file_weir_v1_weir_proto_msgTypes[40].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[43].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[47].OneofWrappers = []any{
+	file_weir_v1_weir_proto_msgTypes[44].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[47].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[51].OneofWrappers = []any{
 		(*LeaseDuration_DeadlineMs)(nil),
 		(*LeaseDuration_WhileAttached)(nil),
 		(*LeaseDuration_LastingMs)(nil),
 	}
-	file_weir_v1_weir_proto_msgTypes[48].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[49].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[55].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[57].OneofWrappers = []any{
+	file_weir_v1_weir_proto_msgTypes[52].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[53].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[59].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[61].OneofWrappers = []any{
 		(*SeekRequest_Offset)(nil),
 		(*SeekRequest_TimeMs)(nil),
 		(*SeekRequest_Earliest)(nil),
 		(*SeekRequest_Latest)(nil),
 		(*SeekRequest_Snapshot)(nil),
 	}
-	file_weir_v1_weir_proto_msgTypes[58].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[63].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[69].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[70].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[71].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[72].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[62].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[67].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[73].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[74].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[79].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[136].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[75].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[76].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[77].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[78].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[83].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[99].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[100].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[144].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   142,
+			NumMessages:   150,
 			NumExtensions: 0,
 			NumServices:   8,
 		},

@@ -5,9 +5,10 @@
 // `/ % * # @` and control characters, but no others, are written as `%XX` in upper case.
 //
 // Errors use the codes of google.rpc. Any broker takes any call, except PublishStream,
-// StreamingPull, Fetch, FetchStream and those of Groups. For these, a broker that does not lead the
-// partition answers FAILED_PRECONDITION with a google.rpc.ErrorInfo detail. Its reason is NOT_LEADER,
-// and its metadata contains `leader`, the address of the leader, if it is known.
+// StreamingPull, Fetch, FetchStream, ListPending, DeleteRecords and those of Groups. For these, a
+// broker that does not lead the partition answers FAILED_PRECONDITION with a google.rpc.ErrorInfo
+// detail. Its reason is NOT_LEADER, and its metadata contains `leader`, the address of the leader,
+// if it is known.
 //
 // A topic that is deleted and re-created has another id. Offsets and sequence numbers of the
 // earlier topic are not valid for the new one. A request that carries the id of the earlier topic
@@ -269,10 +270,12 @@ var Publisher_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Log_Fetch_FullMethodName       = "/weir.v1.Log/Fetch"
-	Log_FetchStream_FullMethodName = "/weir.v1.Log/FetchStream"
-	Log_ListOffsets_FullMethodName = "/weir.v1.Log/ListOffsets"
-	Log_GetLatest_FullMethodName   = "/weir.v1.Log/GetLatest"
+	Log_Fetch_FullMethodName         = "/weir.v1.Log/Fetch"
+	Log_FetchStream_FullMethodName   = "/weir.v1.Log/FetchStream"
+	Log_ListOffsets_FullMethodName   = "/weir.v1.Log/ListOffsets"
+	Log_GetLatest_FullMethodName     = "/weir.v1.Log/GetLatest"
+	Log_ListPending_FullMethodName   = "/weir.v1.Log/ListPending"
+	Log_DeleteRecords_FullMethodName = "/weir.v1.Log/DeleteRecords"
 )
 
 // LogClient is the client API for Log service.
@@ -291,6 +294,11 @@ type LogClient interface {
 	// reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
 	// and fails with UNAVAILABLE, a repetition continues it.
 	GetLatest(ctx context.Context, in *GetLatestRequest, opts ...grpc.CallOption) (*GetLatestResponse, error)
+	// Returns the offsets that a subscription has not acknowledged. It leases nothing.
+	ListPending(ctx context.Context, in *ListPendingRequest, opts ...grpc.CallOption) (*ListPendingResponse, error)
+	// Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
+	// snapshot still needs one of them, or if the cleanup policy is COMPACT.
+	DeleteRecords(ctx context.Context, in *DeleteRecordsRequest, opts ...grpc.CallOption) (*DeleteRecordsResponse, error)
 }
 
 type logClient struct {
@@ -350,6 +358,26 @@ func (c *logClient) GetLatest(ctx context.Context, in *GetLatestRequest, opts ..
 	return out, nil
 }
 
+func (c *logClient) ListPending(ctx context.Context, in *ListPendingRequest, opts ...grpc.CallOption) (*ListPendingResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListPendingResponse)
+	err := c.cc.Invoke(ctx, Log_ListPending_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *logClient) DeleteRecords(ctx context.Context, in *DeleteRecordsRequest, opts ...grpc.CallOption) (*DeleteRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteRecordsResponse)
+	err := c.cc.Invoke(ctx, Log_DeleteRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // LogServer is the server API for Log service.
 // All implementations must embed UnimplementedLogServer
 // for forward compatibility.
@@ -366,6 +394,11 @@ type LogServer interface {
 	// reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
 	// and fails with UNAVAILABLE, a repetition continues it.
 	GetLatest(context.Context, *GetLatestRequest) (*GetLatestResponse, error)
+	// Returns the offsets that a subscription has not acknowledged. It leases nothing.
+	ListPending(context.Context, *ListPendingRequest) (*ListPendingResponse, error)
+	// Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
+	// snapshot still needs one of them, or if the cleanup policy is COMPACT.
+	DeleteRecords(context.Context, *DeleteRecordsRequest) (*DeleteRecordsResponse, error)
 	mustEmbedUnimplementedLogServer()
 }
 
@@ -387,6 +420,12 @@ func (UnimplementedLogServer) ListOffsets(context.Context, *ListOffsetsRequest) 
 }
 func (UnimplementedLogServer) GetLatest(context.Context, *GetLatestRequest) (*GetLatestResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetLatest not implemented")
+}
+func (UnimplementedLogServer) ListPending(context.Context, *ListPendingRequest) (*ListPendingResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListPending not implemented")
+}
+func (UnimplementedLogServer) DeleteRecords(context.Context, *DeleteRecordsRequest) (*DeleteRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteRecords not implemented")
 }
 func (UnimplementedLogServer) mustEmbedUnimplementedLogServer() {}
 func (UnimplementedLogServer) testEmbeddedByValue()             {}
@@ -474,6 +513,42 @@ func _Log_GetLatest_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Log_ListPending_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListPendingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServer).ListPending(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Log_ListPending_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServer).ListPending(ctx, req.(*ListPendingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Log_DeleteRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServer).DeleteRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Log_DeleteRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServer).DeleteRecords(ctx, req.(*DeleteRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Log_ServiceDesc is the grpc.ServiceDesc for Log service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -492,6 +567,14 @@ var Log_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetLatest",
 			Handler:    _Log_GetLatest_Handler,
+		},
+		{
+			MethodName: "ListPending",
+			Handler:    _Log_ListPending_Handler,
+		},
+		{
+			MethodName: "DeleteRecords",
+			Handler:    _Log_DeleteRecords_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
@@ -1262,6 +1345,7 @@ const (
 	Groups_ListGroups_FullMethodName    = "/weir.v1.Groups/ListGroups"
 	Groups_DescribeGroup_FullMethodName = "/weir.v1.Groups/DescribeGroup"
 	Groups_ResetGroup_FullMethodName    = "/weir.v1.Groups/ResetGroup"
+	Groups_DeleteGroup_FullMethodName   = "/weir.v1.Groups/DeleteGroup"
 )
 
 // GroupsClient is the client API for Groups service.
@@ -1279,6 +1363,8 @@ type GroupsClient interface {
 	// Sets offsets of a group, and creates it if necessary. Fails with the reason CONFLICT while the
 	// group has members. Requires feature level 5.
 	ResetGroup(ctx context.Context, in *ResetGroupRequest, opts ...grpc.CallOption) (*ResetGroupResponse, error)
+	// Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members.
+	DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error)
 }
 
 type groupsClient struct {
@@ -1319,6 +1405,16 @@ func (c *groupsClient) ResetGroup(ctx context.Context, in *ResetGroupRequest, op
 	return out, nil
 }
 
+func (c *groupsClient) DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteGroupResponse)
+	err := c.cc.Invoke(ctx, Groups_DeleteGroup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // GroupsServer is the server API for Groups service.
 // All implementations must embed UnimplementedGroupsServer
 // for forward compatibility.
@@ -1334,6 +1430,8 @@ type GroupsServer interface {
 	// Sets offsets of a group, and creates it if necessary. Fails with the reason CONFLICT while the
 	// group has members. Requires feature level 5.
 	ResetGroup(context.Context, *ResetGroupRequest) (*ResetGroupResponse, error)
+	// Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members.
+	DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error)
 	mustEmbedUnimplementedGroupsServer()
 }
 
@@ -1352,6 +1450,9 @@ func (UnimplementedGroupsServer) DescribeGroup(context.Context, *DescribeGroupRe
 }
 func (UnimplementedGroupsServer) ResetGroup(context.Context, *ResetGroupRequest) (*ResetGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResetGroup not implemented")
+}
+func (UnimplementedGroupsServer) DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteGroup not implemented")
 }
 func (UnimplementedGroupsServer) mustEmbedUnimplementedGroupsServer() {}
 func (UnimplementedGroupsServer) testEmbeddedByValue()                {}
@@ -1428,6 +1529,24 @@ func _Groups_ResetGroup_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Groups_DeleteGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupsServer).DeleteGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Groups_DeleteGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupsServer).DeleteGroup(ctx, req.(*DeleteGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Groups_ServiceDesc is the grpc.ServiceDesc for Groups service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1446,6 +1565,10 @@ var Groups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResetGroup",
 			Handler:    _Groups_ResetGroup_Handler,
+		},
+		{
+			MethodName: "DeleteGroup",
+			Handler:    _Groups_DeleteGroup_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
@@ -1612,8 +1735,10 @@ var Requester_ServiceDesc = grpc.ServiceDesc{
 
 const (
 	Admin_ApplyTopic_FullMethodName         = "/weir.v1.Admin/ApplyTopic"
+	Admin_ChangeTopic_FullMethodName        = "/weir.v1.Admin/ChangeTopic"
 	Admin_DeleteTopic_FullMethodName        = "/weir.v1.Admin/DeleteTopic"
 	Admin_ApplySubscription_FullMethodName  = "/weir.v1.Admin/ApplySubscription"
+	Admin_ChangeSubscription_FullMethodName = "/weir.v1.Admin/ChangeSubscription"
 	Admin_DeleteSubscription_FullMethodName = "/weir.v1.Admin/DeleteSubscription"
 	Admin_TakeSnapshot_FullMethodName       = "/weir.v1.Admin/TakeSnapshot"
 	Admin_DeleteSnapshot_FullMethodName     = "/weir.v1.Admin/DeleteSnapshot"
@@ -1634,10 +1759,17 @@ const (
 type AdminClient interface {
 	// Creates or changes a topic.
 	ApplyTopic(ctx context.Context, in *ApplyTopicRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
+	// As ApplyTopic, under a condition. The topic keeps its owner, and the settings that only other
+	// protocols show. Fails with the reason CONFLICT if the topic must not exist and does, and with
+	// STALE if it is not the expected one.
+	ChangeTopic(ctx context.Context, in *ChangeTopicRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	DeleteTopic(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// Creates or changes a subscription. A new one receives everything that is published after the
 	// response. Fails with UNAVAILABLE if a partition has no leader; the change is stored then.
 	ApplySubscription(ctx context.Context, in *ApplySubscriptionRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
+	// As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
+	// its value, unless the endpoint changes.
+	ChangeSubscription(ctx context.Context, in *ChangeSubscriptionRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	DeleteSubscription(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// Stores the current position and acknowledgements of a subscription under a name, for
 	// SeekRequest. Until the snapshot is deleted, the records after its position are retained as for
@@ -1680,6 +1812,16 @@ func (c *adminClient) ApplyTopic(ctx context.Context, in *ApplyTopicRequest, opt
 	return out, nil
 }
 
+func (c *adminClient) ChangeTopic(ctx context.Context, in *ChangeTopicRequest, opts ...grpc.CallOption) (*ApplyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyResponse)
+	err := c.cc.Invoke(ctx, Admin_ChangeTopic_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) DeleteTopic(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*ApplyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ApplyResponse)
@@ -1694,6 +1836,16 @@ func (c *adminClient) ApplySubscription(ctx context.Context, in *ApplySubscripti
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ApplyResponse)
 	err := c.cc.Invoke(ctx, Admin_ApplySubscription_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ChangeSubscription(ctx context.Context, in *ChangeSubscriptionRequest, opts ...grpc.CallOption) (*ApplyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyResponse)
+	err := c.cc.Invoke(ctx, Admin_ChangeSubscription_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1799,10 +1951,17 @@ func (c *adminClient) SetLogLevel(ctx context.Context, in *SetLogLevelRequest, o
 type AdminServer interface {
 	// Creates or changes a topic.
 	ApplyTopic(context.Context, *ApplyTopicRequest) (*ApplyResponse, error)
+	// As ApplyTopic, under a condition. The topic keeps its owner, and the settings that only other
+	// protocols show. Fails with the reason CONFLICT if the topic must not exist and does, and with
+	// STALE if it is not the expected one.
+	ChangeTopic(context.Context, *ChangeTopicRequest) (*ApplyResponse, error)
 	DeleteTopic(context.Context, *DeleteRequest) (*ApplyResponse, error)
 	// Creates or changes a subscription. A new one receives everything that is published after the
 	// response. Fails with UNAVAILABLE if a partition has no leader; the change is stored then.
 	ApplySubscription(context.Context, *ApplySubscriptionRequest) (*ApplyResponse, error)
+	// As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
+	// its value, unless the endpoint changes.
+	ChangeSubscription(context.Context, *ChangeSubscriptionRequest) (*ApplyResponse, error)
 	DeleteSubscription(context.Context, *DeleteRequest) (*ApplyResponse, error)
 	// Stores the current position and acknowledgements of a subscription under a name, for
 	// SeekRequest. Until the snapshot is deleted, the records after its position are retained as for
@@ -1838,11 +1997,17 @@ type UnimplementedAdminServer struct{}
 func (UnimplementedAdminServer) ApplyTopic(context.Context, *ApplyTopicRequest) (*ApplyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ApplyTopic not implemented")
 }
+func (UnimplementedAdminServer) ChangeTopic(context.Context, *ChangeTopicRequest) (*ApplyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeTopic not implemented")
+}
 func (UnimplementedAdminServer) DeleteTopic(context.Context, *DeleteRequest) (*ApplyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTopic not implemented")
 }
 func (UnimplementedAdminServer) ApplySubscription(context.Context, *ApplySubscriptionRequest) (*ApplyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ApplySubscription not implemented")
+}
+func (UnimplementedAdminServer) ChangeSubscription(context.Context, *ChangeSubscriptionRequest) (*ApplyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeSubscription not implemented")
 }
 func (UnimplementedAdminServer) DeleteSubscription(context.Context, *DeleteRequest) (*ApplyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteSubscription not implemented")
@@ -1910,6 +2075,24 @@ func _Admin_ApplyTopic_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_ChangeTopic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeTopicRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ChangeTopic(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ChangeTopic_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ChangeTopic(ctx, req.(*ChangeTopicRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_DeleteTopic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DeleteRequest)
 	if err := dec(in); err != nil {
@@ -1942,6 +2125,24 @@ func _Admin_ApplySubscription_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).ApplySubscription(ctx, req.(*ApplySubscriptionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ChangeSubscription_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeSubscriptionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ChangeSubscription(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ChangeSubscription_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ChangeSubscription(ctx, req.(*ChangeSubscriptionRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2120,12 +2321,20 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_ApplyTopic_Handler,
 		},
 		{
+			MethodName: "ChangeTopic",
+			Handler:    _Admin_ChangeTopic_Handler,
+		},
+		{
 			MethodName: "DeleteTopic",
 			Handler:    _Admin_DeleteTopic_Handler,
 		},
 		{
 			MethodName: "ApplySubscription",
 			Handler:    _Admin_ApplySubscription_Handler,
+		},
+		{
+			MethodName: "ChangeSubscription",
+			Handler:    _Admin_ChangeSubscription_Handler,
 		},
 		{
 			MethodName: "DeleteSubscription",

@@ -174,6 +174,46 @@ class AllocateProducerIdsResponse(_message.Message):
     first_id: int
     def __init__(self, first_id: _Optional[int] = ...) -> None: ...
 
+class ListPendingRequest(_message.Message):
+    __slots__ = ("topic", "partition", "subscription", "offset", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    subscription: str
+    offset: int
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., subscription: _Optional[str] = ..., offset: _Optional[int] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class ListPendingResponse(_message.Message):
+    __slots__ = ("ranges", "has_more")
+    RANGES_FIELD_NUMBER: _ClassVar[int]
+    HAS_MORE_FIELD_NUMBER: _ClassVar[int]
+    ranges: _containers.RepeatedCompositeFieldContainer[OffsetRange]
+    has_more: bool
+    def __init__(self, ranges: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., has_more: bool = ...) -> None: ...
+
+class DeleteRecordsRequest(_message.Message):
+    __slots__ = ("topic", "partition", "before_offset", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    before_offset: int
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., before_offset: _Optional[int] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class DeleteRecordsResponse(_message.Message):
+    __slots__ = ("start_offset",)
+    START_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    start_offset: int
+    def __init__(self, start_offset: _Optional[int] = ...) -> None: ...
+
 class FetchRequest(_message.Message):
     __slots__ = ("topic", "partition", "offset", "bytes_max", "wait_ms", "topic_id")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
@@ -795,7 +835,7 @@ class ReplicaStatus(_message.Message):
     def __init__(self, broker: _Optional[int] = ..., in_sync: bool = ..., voter: bool = ..., entries_behind: _Optional[int] = ..., bytes_behind: _Optional[int] = ...) -> None: ...
 
 class SubscriptionStatus(_message.Message):
-    __slots__ = ("subscription", "position", "backlog", "acked_above", "oldest_ms", "backlog_bytes", "push_refusal", "consumers", "backlog_full", "expired", "overflowed", "stalled_by", "filter_warning", "filter_failures")
+    __slots__ = ("subscription", "position", "backlog", "acked_above", "oldest_ms", "backlog_bytes", "push_refusal", "consumers", "backlog_full", "expired", "overflowed", "stalled_by", "filter_warning", "filter_failures", "push_error", "push_error_ms", "push_failing", "skipped", "in_flight", "oldest_failures", "undecodable", "paused")
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     BACKLOG_FIELD_NUMBER: _ClassVar[int]
@@ -810,6 +850,14 @@ class SubscriptionStatus(_message.Message):
     STALLED_BY_FIELD_NUMBER: _ClassVar[int]
     FILTER_WARNING_FIELD_NUMBER: _ClassVar[int]
     FILTER_FAILURES_FIELD_NUMBER: _ClassVar[int]
+    PUSH_ERROR_FIELD_NUMBER: _ClassVar[int]
+    PUSH_ERROR_MS_FIELD_NUMBER: _ClassVar[int]
+    PUSH_FAILING_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_FAILURES_FIELD_NUMBER: _ClassVar[int]
+    UNDECODABLE_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
     subscription: str
     position: int
     backlog: int
@@ -824,7 +872,15 @@ class SubscriptionStatus(_message.Message):
     stalled_by: str
     filter_warning: str
     filter_failures: int
-    def __init__(self, subscription: _Optional[str] = ..., position: _Optional[int] = ..., backlog: _Optional[int] = ..., acked_above: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., backlog_bytes: _Optional[int] = ..., push_refusal: _Optional[str] = ..., consumers: _Optional[int] = ..., backlog_full: bool = ..., expired: _Optional[int] = ..., overflowed: _Optional[int] = ..., stalled_by: _Optional[str] = ..., filter_warning: _Optional[str] = ..., filter_failures: _Optional[int] = ...) -> None: ...
+    push_error: str
+    push_error_ms: int
+    push_failing: bool
+    skipped: int
+    in_flight: int
+    oldest_failures: int
+    undecodable: int
+    paused: bool
+    def __init__(self, subscription: _Optional[str] = ..., position: _Optional[int] = ..., backlog: _Optional[int] = ..., acked_above: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., backlog_bytes: _Optional[int] = ..., push_refusal: _Optional[str] = ..., consumers: _Optional[int] = ..., backlog_full: bool = ..., expired: _Optional[int] = ..., overflowed: _Optional[int] = ..., stalled_by: _Optional[str] = ..., filter_warning: _Optional[str] = ..., filter_failures: _Optional[int] = ..., push_error: _Optional[str] = ..., push_error_ms: _Optional[int] = ..., push_failing: bool = ..., skipped: _Optional[int] = ..., in_flight: _Optional[int] = ..., oldest_failures: _Optional[int] = ..., undecodable: _Optional[int] = ..., paused: bool = ...) -> None: ...
 
 class GetMetadataRequest(_message.Message):
     __slots__ = ("topics", "page_token")
@@ -985,7 +1041,7 @@ class Subscription(_message.Message):
     def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., spec: _Optional[_Union[SubscriptionSpec, _Mapping]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot_of: _Optional[int] = ..., topics: _Optional[_Iterable[str]] = ..., internal: bool = ..., snapshot: _Optional[str] = ..., redrive_of: _Optional[int] = ..., access_denied: _Optional[str] = ..., used_ms: _Optional[int] = ...) -> None: ...
 
 class SubscriptionSpec(_message.Message):
-    __slots__ = ("topic", "from_earliest", "ack_deadline_ms", "mode", "backoff_min_ms", "backoff_max_ms", "in_flight_max", "deliveries_max", "dead_letter_topic", "filter", "selector", "messages_per_second", "bytes_per_second", "burst_messages", "in_flight_consumer_max", "priorities", "routing_keys", "push", "start_ms", "message_ttl_ms", "backlog_quota", "expire_after_ms", "group_id", "hold_retention")
+    __slots__ = ("topic", "from_earliest", "ack_deadline_ms", "mode", "backoff_min_ms", "backoff_max_ms", "in_flight_max", "deliveries_max", "dead_letter_topic", "filter", "selector", "messages_per_second", "bytes_per_second", "burst_messages", "in_flight_consumer_max", "priorities", "routing_keys", "push", "start_ms", "message_ttl_ms", "backlog_quota", "expire_after_ms", "group_id", "hold_retention", "paused")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     FROM_EARLIEST_FIELD_NUMBER: _ClassVar[int]
     ACK_DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
@@ -1010,6 +1066,7 @@ class SubscriptionSpec(_message.Message):
     EXPIRE_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     HOLD_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
     topic: str
     from_earliest: bool
     ack_deadline_ms: int
@@ -1034,7 +1091,8 @@ class SubscriptionSpec(_message.Message):
     expire_after_ms: int
     group_id: str
     hold_retention: bool
-    def __init__(self, topic: _Optional[str] = ..., from_earliest: bool = ..., ack_deadline_ms: _Optional[int] = ..., mode: _Optional[_Union[SubscriptionMode, str]] = ..., backoff_min_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., deliveries_max: _Optional[int] = ..., dead_letter_topic: _Optional[str] = ..., filter: _Optional[str] = ..., selector: _Optional[str] = ..., messages_per_second: _Optional[int] = ..., bytes_per_second: _Optional[int] = ..., burst_messages: _Optional[int] = ..., in_flight_consumer_max: _Optional[int] = ..., priorities: bool = ..., routing_keys: _Optional[_Iterable[str]] = ..., push: _Optional[_Union[Push, _Mapping]] = ..., start_ms: _Optional[int] = ..., message_ttl_ms: _Optional[int] = ..., backlog_quota: _Optional[_Union[BacklogQuota, _Mapping]] = ..., expire_after_ms: _Optional[int] = ..., group_id: _Optional[str] = ..., hold_retention: bool = ...) -> None: ...
+    paused: bool
+    def __init__(self, topic: _Optional[str] = ..., from_earliest: bool = ..., ack_deadline_ms: _Optional[int] = ..., mode: _Optional[_Union[SubscriptionMode, str]] = ..., backoff_min_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., deliveries_max: _Optional[int] = ..., dead_letter_topic: _Optional[str] = ..., filter: _Optional[str] = ..., selector: _Optional[str] = ..., messages_per_second: _Optional[int] = ..., bytes_per_second: _Optional[int] = ..., burst_messages: _Optional[int] = ..., in_flight_consumer_max: _Optional[int] = ..., priorities: bool = ..., routing_keys: _Optional[_Iterable[str]] = ..., push: _Optional[_Union[Push, _Mapping]] = ..., start_ms: _Optional[int] = ..., message_ttl_ms: _Optional[int] = ..., backlog_quota: _Optional[_Union[BacklogQuota, _Mapping]] = ..., expire_after_ms: _Optional[int] = ..., group_id: _Optional[str] = ..., hold_retention: bool = ..., paused: bool = ...) -> None: ...
 
 class BacklogQuota(_message.Message):
     __slots__ = ("messages", "bytes", "refuse_publish")
@@ -1166,6 +1224,16 @@ class ResetGroupResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class DeleteGroupRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class DeleteGroupResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class InboxRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
@@ -1213,6 +1281,34 @@ class ApplySubscriptionRequest(_message.Message):
     owner_uid: str
     generation: int
     def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[SubscriptionSpec, _Mapping]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ...) -> None: ...
+
+class ChangeTopicRequest(_message.Message):
+    __slots__ = ("name", "spec", "expected_id", "expected_spec", "validate_only")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_ID_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_SPEC_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    spec: TopicSpec
+    expected_id: int
+    expected_spec: TopicSpec
+    validate_only: bool
+    def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[TopicSpec, _Mapping]] = ..., expected_id: _Optional[int] = ..., expected_spec: _Optional[_Union[TopicSpec, _Mapping]] = ..., validate_only: bool = ...) -> None: ...
+
+class ChangeSubscriptionRequest(_message.Message):
+    __slots__ = ("name", "spec", "expected_id", "expected_spec", "validate_only")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_ID_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_SPEC_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    spec: SubscriptionSpec
+    expected_id: int
+    expected_spec: SubscriptionSpec
+    validate_only: bool
+    def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[SubscriptionSpec, _Mapping]] = ..., expected_id: _Optional[int] = ..., expected_spec: _Optional[_Union[SubscriptionSpec, _Mapping]] = ..., validate_only: bool = ...) -> None: ...
 
 class SnapshotRequest(_message.Message):
     __slots__ = ("subscription", "name")

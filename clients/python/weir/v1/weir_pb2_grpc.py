@@ -267,6 +267,16 @@ class LogStub(object):
                 request_serializer=weir_dot_v1_dot_weir__pb2.GetLatestRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.GetLatestResponse.FromString,
                 _registered_method=True)
+        self.ListPending = channel.unary_unary(
+                '/weir.v1.Log/ListPending',
+                request_serializer=weir_dot_v1_dot_weir__pb2.ListPendingRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ListPendingResponse.FromString,
+                _registered_method=True)
+        self.DeleteRecords = channel.unary_unary(
+                '/weir.v1.Log/DeleteRecords',
+                request_serializer=weir_dot_v1_dot_weir__pb2.DeleteRecordsRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.DeleteRecordsResponse.FromString,
+                _registered_method=True)
 
 
 class LogServicer(object):
@@ -303,6 +313,21 @@ class LogServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListPending(self, request, context):
+        """Returns the offsets that a subscription has not acknowledged. It leases nothing.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteRecords(self, request, context):
+        """Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
+        snapshot still needs one of them, or if the cleanup policy is COMPACT.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LogServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -325,6 +350,16 @@ def add_LogServicer_to_server(servicer, server):
                     servicer.GetLatest,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.GetLatestRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.GetLatestResponse.SerializeToString,
+            ),
+            'ListPending': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListPending,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ListPendingRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ListPendingResponse.SerializeToString,
+            ),
+            'DeleteRecords': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteRecords,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.DeleteRecordsRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.DeleteRecordsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -436,6 +471,60 @@ class Log(object):
             '/weir.v1.Log/GetLatest',
             weir_dot_v1_dot_weir__pb2.GetLatestRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.GetLatestResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListPending(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Log/ListPending',
+            weir_dot_v1_dot_weir__pb2.ListPendingRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ListPendingResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteRecords(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Log/DeleteRecords',
+            weir_dot_v1_dot_weir__pb2.DeleteRecordsRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.DeleteRecordsResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -1214,6 +1303,11 @@ class GroupsStub(object):
                 request_serializer=weir_dot_v1_dot_weir__pb2.ResetGroupRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.ResetGroupResponse.FromString,
                 _registered_method=True)
+        self.DeleteGroup = channel.unary_unary(
+                '/weir.v1.Groups/DeleteGroup',
+                request_serializer=weir_dot_v1_dot_weir__pb2.DeleteGroupRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.DeleteGroupResponse.FromString,
+                _registered_method=True)
 
 
 class GroupsServicer(object):
@@ -1244,6 +1338,13 @@ class GroupsServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DeleteGroup(self, request, context):
+        """Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_GroupsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -1261,6 +1362,11 @@ def add_GroupsServicer_to_server(servicer, server):
                     servicer.ResetGroup,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.ResetGroupRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.ResetGroupResponse.SerializeToString,
+            ),
+            'DeleteGroup': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteGroup,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.DeleteGroupRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.DeleteGroupResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -1347,6 +1453,33 @@ class Groups(object):
             '/weir.v1.Groups/ResetGroup',
             weir_dot_v1_dot_weir__pb2.ResetGroupRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.ResetGroupResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteGroup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Groups/DeleteGroup',
+            weir_dot_v1_dot_weir__pb2.DeleteGroupRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.DeleteGroupResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -1503,6 +1636,11 @@ class AdminStub(object):
                 request_serializer=weir_dot_v1_dot_weir__pb2.ApplyTopicRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
                 _registered_method=True)
+        self.ChangeTopic = channel.unary_unary(
+                '/weir.v1.Admin/ChangeTopic',
+                request_serializer=weir_dot_v1_dot_weir__pb2.ChangeTopicRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+                _registered_method=True)
         self.DeleteTopic = channel.unary_unary(
                 '/weir.v1.Admin/DeleteTopic',
                 request_serializer=weir_dot_v1_dot_weir__pb2.DeleteRequest.SerializeToString,
@@ -1511,6 +1649,11 @@ class AdminStub(object):
         self.ApplySubscription = channel.unary_unary(
                 '/weir.v1.Admin/ApplySubscription',
                 request_serializer=weir_dot_v1_dot_weir__pb2.ApplySubscriptionRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+                _registered_method=True)
+        self.ChangeSubscription = channel.unary_unary(
+                '/weir.v1.Admin/ChangeSubscription',
+                request_serializer=weir_dot_v1_dot_weir__pb2.ChangeSubscriptionRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
                 _registered_method=True)
         self.DeleteSubscription = channel.unary_unary(
@@ -1572,6 +1715,15 @@ class AdminServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ChangeTopic(self, request, context):
+        """As ApplyTopic, under a condition. The topic keeps its owner, and the settings that only other
+        protocols show. Fails with the reason CONFLICT if the topic must not exist and does, and with
+        STALE if it is not the expected one.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DeleteTopic(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -1581,6 +1733,14 @@ class AdminServicer(object):
     def ApplySubscription(self, request, context):
         """Creates or changes a subscription. A new one receives everything that is published after the
         response. Fails with UNAVAILABLE if a partition has no leader; the change is stored then.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ChangeSubscription(self, request, context):
+        """As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
+        its value, unless the endpoint changes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1661,6 +1821,11 @@ def add_AdminServicer_to_server(servicer, server):
                     request_deserializer=weir_dot_v1_dot_weir__pb2.ApplyTopicRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
             ),
+            'ChangeTopic': grpc.unary_unary_rpc_method_handler(
+                    servicer.ChangeTopic,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ChangeTopicRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
+            ),
             'DeleteTopic': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteTopic,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.DeleteRequest.FromString,
@@ -1669,6 +1834,11 @@ def add_AdminServicer_to_server(servicer, server):
             'ApplySubscription': grpc.unary_unary_rpc_method_handler(
                     servicer.ApplySubscription,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.ApplySubscriptionRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
+            ),
+            'ChangeSubscription': grpc.unary_unary_rpc_method_handler(
+                    servicer.ChangeSubscription,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ChangeSubscriptionRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
             ),
             'DeleteSubscription': grpc.unary_unary_rpc_method_handler(
@@ -1757,6 +1927,33 @@ class Admin(object):
             _registered_method=True)
 
     @staticmethod
+    def ChangeTopic(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Admin/ChangeTopic',
+            weir_dot_v1_dot_weir__pb2.ChangeTopicRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
     def DeleteTopic(request,
             target,
             options=(),
@@ -1799,6 +1996,33 @@ class Admin(object):
             target,
             '/weir.v1.Admin/ApplySubscription',
             weir_dot_v1_dot_weir__pb2.ApplySubscriptionRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ChangeSubscription(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Admin/ChangeSubscription',
+            weir_dot_v1_dot_weir__pb2.ChangeSubscriptionRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
             options,
             channel_credentials,

@@ -8,9 +8,10 @@ topics, subscriptions and snapshots have 1 to 255 bytes and are not `.` or `..`.
 `/ % * # @` and control characters, but no others, are written as `%XX` in upper case.
 
 Errors use the codes of google.rpc. Any broker takes any call, except PublishStream,
-StreamingPull, Fetch, FetchStream and those of Groups. For these, a broker that does not lead the
-partition answers FAILED_PRECONDITION with a google.rpc.ErrorInfo detail. Its reason is NOT_LEADER,
-and its metadata contains `leader`, the address of the leader, if it is known.
+StreamingPull, Fetch, FetchStream, ListPending, DeleteRecords and those of Groups. For these, a
+broker that does not lead the partition answers FAILED_PRECONDITION with a google.rpc.ErrorInfo
+detail. Its reason is NOT_LEADER, and its metadata contains `leader`, the address of the leader,
+if it is known.
 
 A topic that is deleted and re-created has another id. Offsets and sequence numbers of the
 earlier topic are not valid for the new one. A request that carries the id of the earlier topic
@@ -296,7 +297,39 @@ _LogGetLatestType = typing_extensions.TypeVar(
     ],
 )
 
-class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogListOffsetsType, _LogGetLatestType]):
+_LogListPendingType = typing_extensions.TypeVar(
+    '_LogListPendingType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListPendingRequest,
+        weir.v1.weir_pb2.ListPendingResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListPendingRequest,
+        weir.v1.weir_pb2.ListPendingResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListPendingRequest,
+        weir.v1.weir_pb2.ListPendingResponse,
+    ],
+)
+
+_LogDeleteRecordsType = typing_extensions.TypeVar(
+    '_LogDeleteRecordsType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteRecordsRequest,
+        weir.v1.weir_pb2.DeleteRecordsResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteRecordsRequest,
+        weir.v1.weir_pb2.DeleteRecordsResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteRecordsRequest,
+        weir.v1.weir_pb2.DeleteRecordsResponse,
+    ],
+)
+
+class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogListOffsetsType, _LogGetLatestType, _LogListPendingType, _LogDeleteRecordsType]):
     """Reads the log of a partition by offset, for replay and for tools."""
 
     @typing.overload
@@ -316,6 +349,14 @@ class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogListOffsets
         grpc.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.GetLatestRequest,
             weir.v1.weir_pb2.GetLatestResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ListPendingRequest,
+            weir.v1.weir_pb2.ListPendingResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.DeleteRecordsRequest,
+            weir.v1.weir_pb2.DeleteRecordsResponse,
         ],
     ], channel: grpc.Channel) -> None: ...
 
@@ -337,6 +378,14 @@ class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogListOffsets
             weir.v1.weir_pb2.GetLatestRequest,
             weir.v1.weir_pb2.GetLatestResponse,
         ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ListPendingRequest,
+            weir.v1.weir_pb2.ListPendingResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.DeleteRecordsRequest,
+            weir.v1.weir_pb2.DeleteRecordsResponse,
+        ],
     ], channel: grpc.aio.Channel) -> None: ...
 
     Fetch: _LogFetchType
@@ -352,6 +401,14 @@ class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogListOffsets
     """Returns the latest message with a key in a compacted topic. Other topics are refused with the
     reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
     and fails with UNAVAILABLE, a repetition continues it.
+    """
+
+    ListPending: _LogListPendingType
+    """Returns the offsets that a subscription has not acknowledged. It leases nothing."""
+
+    DeleteRecords: _LogDeleteRecordsType
+    """Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
+    snapshot still needs one of them, or if the cleanup policy is COMPACT.
     """
 
 LogAsyncStub: typing_extensions.TypeAlias = LogStub[
@@ -370,6 +427,14 @@ LogAsyncStub: typing_extensions.TypeAlias = LogStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.GetLatestRequest,
         weir.v1.weir_pb2.GetLatestResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListPendingRequest,
+        weir.v1.weir_pb2.ListPendingResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteRecordsRequest,
+        weir.v1.weir_pb2.DeleteRecordsResponse,
     ],
 ]
 
@@ -409,6 +474,24 @@ class LogServicer(metaclass=abc.ABCMeta):
         """Returns the latest message with a key in a compacted topic. Other topics are refused with the
         reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
         and fails with UNAVAILABLE, a repetition continues it.
+        """
+
+    @abc.abstractmethod
+    def ListPending(
+        self,
+        request: weir.v1.weir_pb2.ListPendingRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ListPendingResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListPendingResponse]]:
+        """Returns the offsets that a subscription has not acknowledged. It leases nothing."""
+
+    @abc.abstractmethod
+    def DeleteRecords(
+        self,
+        request: weir.v1.weir_pb2.DeleteRecordsRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.DeleteRecordsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.DeleteRecordsResponse]]:
+        """Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
+        snapshot still needs one of them, or if the cleanup policy is COMPACT.
         """
 
 def add_LogServicer_to_server(servicer: LogServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
@@ -1118,7 +1201,23 @@ _GroupsResetGroupType = typing_extensions.TypeVar(
     ],
 )
 
-class GroupsStub(typing.Generic[_GroupsListGroupsType, _GroupsDescribeGroupType, _GroupsResetGroupType]):
+_GroupsDeleteGroupType = typing_extensions.TypeVar(
+    '_GroupsDeleteGroupType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteGroupRequest,
+        weir.v1.weir_pb2.DeleteGroupResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteGroupRequest,
+        weir.v1.weir_pb2.DeleteGroupResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteGroupRequest,
+        weir.v1.weir_pb2.DeleteGroupResponse,
+    ],
+)
+
+class GroupsStub(typing.Generic[_GroupsListGroupsType, _GroupsDescribeGroupType, _GroupsResetGroupType, _GroupsDeleteGroupType]):
     """Shows and moves the consumer groups of Kafka's clients. Their names follow the rules for
     subscriptions, and so do their grants. A broker that does not lead the coordinator of a group
     answers with the reason NOT_LEADER.
@@ -1138,6 +1237,10 @@ class GroupsStub(typing.Generic[_GroupsListGroupsType, _GroupsDescribeGroupType,
             weir.v1.weir_pb2.ResetGroupRequest,
             weir.v1.weir_pb2.ResetGroupResponse,
         ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.DeleteGroupRequest,
+            weir.v1.weir_pb2.DeleteGroupResponse,
+        ],
     ], channel: grpc.Channel) -> None: ...
 
     @typing.overload
@@ -1154,6 +1257,10 @@ class GroupsStub(typing.Generic[_GroupsListGroupsType, _GroupsDescribeGroupType,
             weir.v1.weir_pb2.ResetGroupRequest,
             weir.v1.weir_pb2.ResetGroupResponse,
         ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.DeleteGroupRequest,
+            weir.v1.weir_pb2.DeleteGroupResponse,
+        ],
     ], channel: grpc.aio.Channel) -> None: ...
 
     ListGroups: _GroupsListGroupsType
@@ -1167,6 +1274,9 @@ class GroupsStub(typing.Generic[_GroupsListGroupsType, _GroupsDescribeGroupType,
     group has members. Requires feature level 5.
     """
 
+    DeleteGroup: _GroupsDeleteGroupType
+    """Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members."""
+
 GroupsAsyncStub: typing_extensions.TypeAlias = GroupsStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.ListGroupsRequest,
@@ -1179,6 +1289,10 @@ GroupsAsyncStub: typing_extensions.TypeAlias = GroupsStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.ResetGroupRequest,
         weir.v1.weir_pb2.ResetGroupResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteGroupRequest,
+        weir.v1.weir_pb2.DeleteGroupResponse,
     ],
 ]
 
@@ -1213,6 +1327,14 @@ class GroupsServicer(metaclass=abc.ABCMeta):
         """Sets offsets of a group, and creates it if necessary. Fails with the reason CONFLICT while the
         group has members. Requires feature level 5.
         """
+
+    @abc.abstractmethod
+    def DeleteGroup(
+        self,
+        request: weir.v1.weir_pb2.DeleteGroupRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.DeleteGroupResponse, collections.abc.Awaitable[weir.v1.weir_pb2.DeleteGroupResponse]]:
+        """Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members."""
 
 def add_GroupsServicer_to_server(servicer: GroupsServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
 
@@ -1337,6 +1459,22 @@ _AdminApplyTopicType = typing_extensions.TypeVar(
     ],
 )
 
+_AdminChangeTopicType = typing_extensions.TypeVar(
+    '_AdminChangeTopicType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ChangeTopicRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ChangeTopicRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ChangeTopicRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+)
+
 _AdminDeleteTopicType = typing_extensions.TypeVar(
     '_AdminDeleteTopicType',
     grpc.UnaryUnaryMultiCallable[
@@ -1365,6 +1503,22 @@ _AdminApplySubscriptionType = typing_extensions.TypeVar(
     ],
     default=grpc.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.ApplySubscriptionRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+)
+
+_AdminChangeSubscriptionType = typing_extensions.TypeVar(
+    '_AdminChangeSubscriptionType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ChangeSubscriptionRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ChangeSubscriptionRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ChangeSubscriptionRequest,
         weir.v1.weir_pb2.ApplyResponse,
     ],
 )
@@ -1513,7 +1667,7 @@ _AdminSetLogLevelType = typing_extensions.TypeVar(
     ],
 )
 
-class AdminStub(typing.Generic[_AdminApplyTopicType, _AdminDeleteTopicType, _AdminApplySubscriptionType, _AdminDeleteSubscriptionType, _AdminTakeSnapshotType, _AdminDeleteSnapshotType, _AdminOpenRedriveType, _AdminAddBrokerType, _AdminDrainBrokerType, _AdminSetBrokerRackType, _AdminFinalizeUpgradeType, _AdminSetLogLevelType]):
+class AdminStub(typing.Generic[_AdminApplyTopicType, _AdminChangeTopicType, _AdminDeleteTopicType, _AdminApplySubscriptionType, _AdminChangeSubscriptionType, _AdminDeleteSubscriptionType, _AdminTakeSnapshotType, _AdminDeleteSnapshotType, _AdminOpenRedriveType, _AdminAddBrokerType, _AdminDrainBrokerType, _AdminSetBrokerRackType, _AdminFinalizeUpgradeType, _AdminSetLogLevelType]):
     """Administration. All calls are idempotent. Any broker accepts them and forwards them to the
     metadata leader.
     """
@@ -1525,11 +1679,19 @@ class AdminStub(typing.Generic[_AdminApplyTopicType, _AdminDeleteTopicType, _Adm
             weir.v1.weir_pb2.ApplyResponse,
         ],
         grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ChangeTopicRequest,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.DeleteRequest,
             weir.v1.weir_pb2.ApplyResponse,
         ],
         grpc.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.ApplySubscriptionRequest,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ChangeSubscriptionRequest,
             weir.v1.weir_pb2.ApplyResponse,
         ],
         grpc.UnaryUnaryMultiCallable[
@@ -1577,11 +1739,19 @@ class AdminStub(typing.Generic[_AdminApplyTopicType, _AdminDeleteTopicType, _Adm
             weir.v1.weir_pb2.ApplyResponse,
         ],
         grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ChangeTopicRequest,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.DeleteRequest,
             weir.v1.weir_pb2.ApplyResponse,
         ],
         grpc.aio.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.ApplySubscriptionRequest,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ChangeSubscriptionRequest,
             weir.v1.weir_pb2.ApplyResponse,
         ],
         grpc.aio.UnaryUnaryMultiCallable[
@@ -1625,11 +1795,22 @@ class AdminStub(typing.Generic[_AdminApplyTopicType, _AdminDeleteTopicType, _Adm
     ApplyTopic: _AdminApplyTopicType
     """Creates or changes a topic."""
 
+    ChangeTopic: _AdminChangeTopicType
+    """As ApplyTopic, under a condition. The topic keeps its owner, and the settings that only other
+    protocols show. Fails with the reason CONFLICT if the topic must not exist and does, and with
+    STALE if it is not the expected one.
+    """
+
     DeleteTopic: _AdminDeleteTopicType
 
     ApplySubscription: _AdminApplySubscriptionType
     """Creates or changes a subscription. A new one receives everything that is published after the
     response. Fails with UNAVAILABLE if a partition has no leader; the change is stored then.
+    """
+
+    ChangeSubscription: _AdminChangeSubscriptionType
+    """As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
+    its value, unless the endpoint changes.
     """
 
     DeleteSubscription: _AdminDeleteSubscriptionType
@@ -1673,11 +1854,19 @@ AdminAsyncStub: typing_extensions.TypeAlias = AdminStub[
         weir.v1.weir_pb2.ApplyResponse,
     ],
     grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ChangeTopicRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.DeleteRequest,
         weir.v1.weir_pb2.ApplyResponse,
     ],
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.ApplySubscriptionRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ChangeSubscriptionRequest,
         weir.v1.weir_pb2.ApplyResponse,
     ],
     grpc.aio.UnaryUnaryMultiCallable[
@@ -1732,6 +1921,17 @@ class AdminServicer(metaclass=abc.ABCMeta):
         """Creates or changes a topic."""
 
     @abc.abstractmethod
+    def ChangeTopic(
+        self,
+        request: weir.v1.weir_pb2.ChangeTopicRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+        """As ApplyTopic, under a condition. The topic keeps its owner, and the settings that only other
+        protocols show. Fails with the reason CONFLICT if the topic must not exist and does, and with
+        STALE if it is not the expected one.
+        """
+
+    @abc.abstractmethod
     def DeleteTopic(
         self,
         request: weir.v1.weir_pb2.DeleteRequest,
@@ -1746,6 +1946,16 @@ class AdminServicer(metaclass=abc.ABCMeta):
     ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
         """Creates or changes a subscription. A new one receives everything that is published after the
         response. Fails with UNAVAILABLE if a partition has no leader; the change is stored then.
+        """
+
+    @abc.abstractmethod
+    def ChangeSubscription(
+        self,
+        request: weir.v1.weir_pb2.ChangeSubscriptionRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+        """As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
+        its value, unless the endpoint changes.
         """
 
     @abc.abstractmethod

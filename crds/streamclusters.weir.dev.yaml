@@ -188,6 +188,12 @@ spec:
                 - auto
                 - manual
                 type: string
+              hibernated:
+                description: |-
+                  Stops all brokers, and keeps their volumes and Services. They return with their ids and data
+                  when this is false again. Default: false.
+                nullable: true
+                type: boolean
               image:
                 description: 'Image of the brokers. Default: the image that the operator was installed with.'
                 nullable: true
@@ -437,6 +443,13 @@ spec:
                   rule: self.all(a, self.exists_one(b, a.name == b.name || a.port == b.port))
                 - message: the first listener must have the protocol grpc and the API weir, because it is the address of the cluster
                   rule: size(self) == 0 || self[0].protocol == 'grpc' && (!has(self[0].apis) || 'weir' in self[0].apis)
+              logFormat:
+                description: Format of a log.
+                enum:
+                - text
+                - json
+                nullable: true
+                type: string
               logLevel:
                 default: info
                 description: |-
@@ -515,6 +528,14 @@ spec:
                       type: object
                     maxItems: 64
                     type: array
+                  topicsMax:
+                    description: |-
+                      Limit of the topics with metrics of their own at each broker. The least active of more
+                      topics share the label `topic="other"`. Default: 1000.
+                    maximum: 1000000.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
                 type: object
               networkPolicy:
                 default:
@@ -941,21 +962,37 @@ spec:
                 properties:
                   className:
                     description: |-
-                      Storage class of the volume. Default: the default class of Kubernetes. It can change only
-                      until a volume is bound.
+                      Storage class of the volume. Default: the default class of Kubernetes. Another class
+                      replaces the brokers one at a time.
                     nullable: true
                     type: string
+                  replaceLostVolumes:
+                    description: |-
+                      Rebuilds a broker whose volume is bound to a node that no longer exists, one at a time, and
+                      only if the other brokers have all its partitions. Default: never.
+                    nullable: true
+                    properties:
+                      after:
+                        description: How long the node must be absent, such as `30m`; `1s` to `30d`.
+                        maxLength: 64
+                        pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
+                        type: string
+                    required:
+                    - after
+                    type: object
                   size:
                     default: 10Gi
                     description: |-
-                      Size of the volume, at least `1Gi`. A part of it is used by the file system, and a broker
-                      needs 512 MiB to start. It can grow if the storage class allows it. It can shrink only
-                      until a volume is bound.
+                      Size of the volume, such as `10Gi` or `500G`; at least `1Gi`. A part of it is used by the
+                      file system, and a broker needs 512 MiB to start. It can grow if the storage class allows it.
+                      A smaller size replaces the brokers one at a time, if their data fits.
                     pattern: ^[0-9]+((\.[0-9]+)?([KMGT]i|[kMGT]))?$
                     type: string
                     x-kubernetes-validations:
                     - message: storage must be at least 1Gi
-                      rule: quantity(self).compareTo(quantity('1Gi')) >= 0
+                      rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''1Gi'')) >= 0'
+                    - message: use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                      rule: type(self) != string || self.matches(r'^[0-9]+((\.[0-9]+)?([KMGT]i|[kMGT]))?$')
                 type: object
               subscriptionDefaults:
                 description: Limits of Subscriptions that set none of their own. A change applies to existing ones.
@@ -974,6 +1011,8 @@ spec:
                         x-kubernetes-validations:
                         - message: bytes must be 1Mi to 1024Ti
                           rule: 'type(self) == string ? (!isQuantity(self) || (quantity(self).compareTo(quantity(''1Mi'')) >= 0 && quantity(self).compareTo(quantity(''1024Ti'')) <= 0)) : (self >= 1048576 && self <= 1125899906842624)'
+                        - message: use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                          rule: type(self) != string || self.matches(r'^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$')
                       messages:
                         description: Unacknowledged messages, including those that consumers hold.
                         maximum: 1000000000000.0
@@ -1217,6 +1256,8 @@ spec:
                         x-kubernetes-validations:
                         - message: retention.bytes must be 1 to 1024Ti; omit it for no limit
                           rule: 'type(self) == string ? (!isQuantity(self) || (quantity(self).compareTo(quantity(''1'')) >= 0 && quantity(self).compareTo(quantity(''1024Ti'')) <= 0)) : (self >= 1 && self <= 1125899906842624)'
+                        - message: use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                          rule: type(self) != string || self.matches(r'^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$')
                       time:
                         description: |-
                           Age after which records may be deleted, such as `7d` or `12h`; `1s` to `36500d`. Default: no
@@ -1550,12 +1591,6 @@ spec:
         - message: 'the names of the Services of an exposed listener would be too long: use at most 52 characters for metadata.name and the name of the listener together'
           optionalOldSelf: true
           rule: 'oldSelf.hasValue() || !has(self.spec.listeners) || self.spec.listeners.all(l, !has(l.exposure) || l.exposure.type == ''PortForward'' || size(self.metadata.name) + size(l.name) <= (self.spec.brokers > 10 || has(l.exposure.bootstrapHost) ? 52 : 53))'
-        - fieldPath: .spec.storage.className
-          message: 'className cannot change once a volume is bound: volumes cannot move between classes'
-          rule: '!has(oldSelf.status) || !has(oldSelf.status.clusterId) && (!has(oldSelf.status.boundVolumes) || oldSelf.status.boundVolumes == 0) || has(self.spec.storage.className) == has(oldSelf.spec.storage.className) && (!has(self.spec.storage.className) || self.spec.storage.className == oldSelf.spec.storage.className)'
-        - fieldPath: .spec.storage.size
-          message: storage can grow, never shrink, once a volume is bound
-          rule: '!has(oldSelf.status) || !has(oldSelf.status.clusterId) && (!has(oldSelf.status.boundVolumes) || oldSelf.status.boundVolumes == 0) || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0'
     served: true
     storage: true
     subresources:

@@ -68,6 +68,8 @@ spec:
                     x-kubernetes-validations:
                     - message: bytes must be 1Mi to 1024Ti
                       rule: 'type(self) == string ? (!isQuantity(self) || (quantity(self).compareTo(quantity(''1Mi'')) >= 0 && quantity(self).compareTo(quantity(''1024Ti'')) <= 0)) : (self >= 1048576 && self <= 1125899906842624)'
+                    - message: use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                      rule: type(self) != string || self.matches(r'^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$')
                   messages:
                     description: Unacknowledged messages, including those that consumers hold.
                     maximum: 1000000000000.0
@@ -90,7 +92,7 @@ spec:
               clusterRef:
                 description: |-
                   StreamCluster that holds the topic. Default: the one named `default` in the subscription's
-                  namespace. Cannot change.
+                  namespace. It can change only while that cluster has never been found.
                 nullable: true
                 properties:
                   name:
@@ -210,6 +212,11 @@ spec:
                 - keyShared
                 - group
                 type: string
+              paused:
+                description: |-
+                  Deliver and push nothing. Consumers stay connected, and the subscription does not expire.
+                  `messageTtl` and `backlogQuota` still apply. Not in mode `group`.
+                type: boolean
               priorities:
                 description: |-
                   Deliver messages by priority, the digit in their header `weir-priority`, 9 first. Every
@@ -278,6 +285,8 @@ spec:
                     x-kubernetes-validations:
                     - message: rate.bytesPerSecond must be 1 to 1Ti; omit it for no limit
                       rule: 'type(self) == string ? (!isQuantity(self) || (quantity(self).compareTo(quantity(''1'')) >= 0 && quantity(self).compareTo(quantity(''1Ti'')) <= 0)) : (self >= 1 && self <= 1099511627776)'
+                    - message: use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                      rule: type(self) != string || self.matches(r'^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$')
                   messagesPerSecond:
                     description: Messages per second.
                     maximum: 1000000000.0
@@ -363,8 +372,6 @@ spec:
             - topic
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef cannot change: create a new subscription'
-              rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
             - message: 'priorities require mode shared: the other modes keep the order'
               rule: '!has(self.priorities) || !self.priorities || self.mode == ''shared'''
             - message: selector cannot be combined with a filter
@@ -396,6 +403,7 @@ spec:
                   `Ready`: consumers can connect. `DeadLetterTopicMissing`: that topic does not exist.
                   `FilterMistyped`: a part of the filter fails, or has the same result, for every message.
                   `BacklogFull`, `QuotaLowered`, `Expiring` and `Expired` report the effects of limits.
+                  `Paused`: nothing is delivered.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -467,6 +475,10 @@ spec:
         - spec
         title: Subscription
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: 'clusterRef cannot change unless its cluster was never found: create a new subscription'
+          rule: has(self.spec.clusterRef) == has(oldSelf.spec.clusterRef) && (!has(self.spec.clusterRef) || self.spec.clusterRef == oldSelf.spec.clusterRef) || has(oldSelf.status) && !has(oldSelf.status.measuredAt) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ClusterNotFound')
     served: true
     storage: true
     subresources:

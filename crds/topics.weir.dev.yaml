@@ -91,7 +91,7 @@ spec:
               clusterRef:
                 description: |-
                   StreamCluster that holds the topic. Default: the one named `default` in the topic's
-                  namespace. Cannot change.
+                  namespace. It can change only while that cluster has never been found.
                 nullable: true
                 properties:
                   name:
@@ -143,6 +143,8 @@ spec:
                     x-kubernetes-validations:
                     - message: limits.publishBytesPerSecond must be 1 to 1Ti; omit it for no limit
                       rule: 'type(self) == string ? (!isQuantity(self) || (quantity(self).compareTo(quantity(''1'')) >= 0 && quantity(self).compareTo(quantity(''1Ti'')) <= 0)) : (self >= 1 && self <= 1099511627776)'
+                    - message: use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                      rule: type(self) != string || self.matches(r'^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$')
                 type: object
               maxMessageBytes:
                 description: |-
@@ -155,6 +157,8 @@ spec:
                 x-kubernetes-validations:
                 - message: maxMessageBytes must be 64 to 32Mi
                   rule: 'type(self) == string ? (!isQuantity(self) || (quantity(self).compareTo(quantity(''64'')) >= 0 && quantity(self).compareTo(quantity(''32Mi'')) <= 0)) : (self >= 64 && self <= 33554432)'
+                - message: use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                  rule: type(self) != string || self.matches(r'^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$')
               partitions:
                 default: 1
                 description: |-
@@ -192,6 +196,8 @@ spec:
                     x-kubernetes-validations:
                     - message: retention.bytes must be 1 to 1024Ti; omit it for no limit
                       rule: 'type(self) == string ? (!isQuantity(self) || (quantity(self).compareTo(quantity(''1'')) >= 0 && quantity(self).compareTo(quantity(''1024Ti'')) <= 0)) : (self >= 1 && self <= 1125899906842624)'
+                    - message: use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                      rule: type(self) != string || self.matches(r'^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$')
                   time:
                     description: |-
                       Age after which records may be deleted, such as `7d` or `12h`; `1s` to `36500d`. Default: no
@@ -219,8 +225,6 @@ spec:
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef cannot change: create a new topic and move its consumers'
-              rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
             - message: 'topicName cannot change: create a new topic'
               rule: has(self.topicName) == has(oldSelf.topicName) && (!has(self.topicName) || self.topicName == oldSelf.topicName)
             - message: a topic with the policy compact has no retention; omit it, or use compactAndDelete
@@ -326,6 +330,10 @@ spec:
         - spec
         title: Topic
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: 'clusterRef cannot change unless its cluster was never found: create a new topic and move its consumers'
+          rule: has(self.spec.clusterRef) == has(oldSelf.spec.clusterRef) && (!has(self.spec.clusterRef) || self.spec.clusterRef == oldSelf.spec.clusterRef) || has(oldSelf.status) && !has(oldSelf.status.measuredAt) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ClusterNotFound')
     served: true
     storage: true
     subresources:

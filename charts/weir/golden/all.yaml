@@ -38,6 +38,952 @@ metadata:
 apiVersion: v1
 kind: ConfigMap
 metadata:
+  name: weir-dashboard-broker
+  namespace: weir
+  labels:
+    app.kubernetes.io/instance: weir
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: weir-operator
+    app.kubernetes.io/part-of: weir
+    app.kubernetes.io/version: 0.2.0
+    grafana_dashboard: "1"
+    helm.sh/chart: weir-0.2.0
+data:
+  weir-broker.json: |-
+    {
+     "uid": "weir-broker",
+     "title": "Weir broker and store",
+     "description": "Requests, memory, replication and RocksDB of each broker.",
+     "tags": [
+      "weir"
+     ],
+     "schemaVersion": 39,
+     "version": 1,
+     "editable": true,
+     "timezone": "browser",
+     "refresh": "10s",
+     "time": {
+      "from": "now-30m",
+      "to": "now"
+     },
+     "annotations": {
+      "list": []
+     },
+     "links": [
+      {
+       "type": "dashboards",
+       "tags": [
+        "weir"
+       ],
+       "title": "Weir",
+       "asDropdown": false,
+       "includeVars": true,
+       "keepTime": true,
+       "icon": "external link",
+       "targetBlank": false,
+       "tooltip": ""
+      }
+     ],
+     "templating": {
+      "list": [
+       {
+        "name": "datasource",
+        "label": "Prometheus",
+        "type": "datasource",
+        "query": "prometheus",
+        "refresh": 1
+       },
+       {
+        "name": "namespace",
+        "label": "Namespace",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led, namespace)",
+         "refId": "namespace"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       },
+       {
+        "name": "cluster",
+        "label": "Cluster",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led{namespace=~\"$namespace\"}, weir_cluster)",
+         "refId": "cluster"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       },
+       {
+        "name": "pod",
+        "label": "Broker",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}, pod)",
+         "refId": "pod"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       }
+      ]
+     },
+     "panels": [
+      {
+       "id": 1,
+       "type": "timeseries",
+       "title": "Requests",
+       "description": "Requests of clients. A stream counts once.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 0,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "reqps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (protocol, method) (rate(weir_requests_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval]))",
+         "legendFormat": "{{protocol}} {{method}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 2,
+       "type": "timeseries",
+       "title": "Requests with errors",
+       "description": "By the code of their protocol.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 0,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "reqps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (protocol, method, code) (rate(weir_requests_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\", code!~\"OK|NONE|[12]..\"}[$__rate_interval])) > 0 or on () label_replace(0 * sum(rate(weir_requests_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval])), \"code\", \"none\", \"\", \"\")",
+         "legendFormat": "{{protocol}} {{method}} {{code}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 3,
+       "type": "timeseries",
+       "title": "Request duration, p99",
+       "description": "Pulls and fetches include their wait for messages, and streams their whole life.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 8,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "s",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "histogram_quantile(0.99, sum by (le, protocol, method) (rate(weir_request_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval])))",
+         "legendFormat": "{{protocol}} {{method}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 4,
+       "type": "timeseries",
+       "title": "Requests in flight",
+       "description": "Requests and streams whose response has not ended.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 8,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (protocol, method) (weir_requests_in_flight{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"})",
+         "legendFormat": "{{protocol}} {{method}}"
+        }
+       ]
+      },
+      {
+       "id": 5,
+       "type": "timeseries",
+       "title": "Use of memory pools",
+       "description": "Use of each pool in the broker where it is highest. Requests wait or are refused at 100%; tails and block_cache are caches, and normally full.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 16,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "percentunit",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (pool) (weir_memory_pool_used_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\", pool!=\"process\"} / weir_memory_pool_limit_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"})",
+         "legendFormat": "{{pool}}"
+        }
+       ]
+      },
+      {
+       "id": 6,
+       "type": "timeseries",
+       "title": "Memory",
+       "description": "Resident memory, and the sum of the limits of all pools.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 16,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "bytes",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "process_resident_memory_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"} and on (job, instance) weir_partitions_led{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}",
+         "legendFormat": "{{pod}}"
+        },
+        {
+         "refId": "B",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (pod) (weir_memory_pool_limit_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"})",
+         "legendFormat": "{{pod}} limit"
+        }
+       ]
+      },
+      {
+       "id": 7,
+       "type": "timeseries",
+       "title": "Processor",
+       "description": "Cores in use.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 24,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "rate(process_cpu_seconds_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval]) and on (job, instance) weir_partitions_led{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}",
+         "legendFormat": "{{pod}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 8,
+       "type": "timeseries",
+       "title": "Connections",
+       "description": "Open connections of all listeners.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 24,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "weir_connections{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}",
+         "legendFormat": "{{pod}}"
+        }
+       ]
+      },
+      {
+       "id": 9,
+       "type": "timeseries",
+       "title": "Leader changes",
+       "description": "Partitions of which a broker became the leader, per second.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 32,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "cps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "rate(weir_leader_changes_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval])",
+         "legendFormat": "{{pod}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 10,
+       "type": "timeseries",
+       "title": "Catch-up",
+       "description": "Old entries that a leader reads for replicas that are behind.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 32,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "Bps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "rate(weir_catch_up_bytes_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval])",
+         "legendFormat": "{{pod}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 11,
+       "type": "timeseries",
+       "title": "Reads from memory and disk",
+       "description": "Readers that are behind are served by the store, from the page cache or the disk.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 40,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "Bps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (source) (rate(weir_log_read_bytes_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval]))",
+         "legendFormat": "{{source}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 12,
+       "type": "timeseries",
+       "title": "Sync latency, p99",
+       "description": "Writing and syncing one round of the log.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 40,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "s",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "histogram_quantile(0.99, sum by (le, pod) (rate(weir_sync_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval])))",
+         "legendFormat": "{{pod}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 13,
+       "type": "timeseries",
+       "title": "Pending compaction",
+       "description": "Bytes that RocksDB has yet to compact. Writes stall if this keeps growing.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 48,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "bytes",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "weir_store_pending_compaction_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}",
+         "legendFormat": "{{pod}}"
+        }
+       ]
+      },
+      {
+       "id": 14,
+       "type": "timeseries",
+       "title": "Write stalls",
+       "description": "Share of the time for which RocksDB delays or stops writes.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 48,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "percentunit",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "rate(weir_store_stall_seconds_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval])",
+         "legendFormat": "{{pod}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 15,
+       "type": "timeseries",
+       "title": "Size of the store",
+       "description": "Blob files far above the live data hold garbage.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 56,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "bytes",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "weir_store_live_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}",
+         "legendFormat": "{{pod}} live"
+        },
+        {
+         "refId": "B",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "weir_store_blob_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}",
+         "legendFormat": "{{pod}} blob files"
+        }
+       ]
+      },
+      {
+       "id": 16,
+       "type": "timeseries",
+       "title": "Deleted by retention",
+       "description": "Bytes that retention deletes from the replicas of a broker.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 56,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "Bps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (pod) (rate(weir_retention_deleted_bytes_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval]))",
+         "legendFormat": "{{pod}}",
+         "interval": "15s"
+        }
+       ]
+      }
+     ]
+    }
+---
+# Source: weir/templates/monitoring.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
   name: weir-dashboard-groups
   namespace: weir
   labels:
@@ -117,6 +1063,29 @@ data:
         }
        },
        {
+        "name": "cluster",
+        "label": "Cluster",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led{namespace=~\"$namespace\"}, weir_cluster)",
+         "refId": "cluster"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       },
+       {
         "name": "group",
         "label": "Group",
         "type": "query",
@@ -125,7 +1094,7 @@ data:
          "uid": "${datasource}"
         },
         "query": {
-         "query": "label_values(weir_group_members{namespace=~\"$namespace\"}, group)",
+         "query": "label_values(weir_group_members{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}, group)",
          "refId": "group"
         },
         "refresh": 2,
@@ -187,7 +1156,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (group, topic) (weir_group_lag_records{namespace=~\"$namespace\", group=~\"$group\"})",
+         "expr": "sum by (group, topic) (weir_group_lag_records{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", group=~\"$group\"})",
          "legendFormat": "{{group}} in {{topic}}"
         }
        ]
@@ -237,7 +1206,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "max by (group, topic) (weir_group_lag_seconds{namespace=~\"$namespace\", group=~\"$group\"})",
+         "expr": "max by (group, topic) (weir_group_lag_seconds{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", group=~\"$group\"})",
          "legendFormat": "{{group}} in {{topic}}"
         }
        ]
@@ -287,7 +1256,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (group, topic) (deriv(weir_group_committed_offset{namespace=~\"$namespace\", group=~\"$group\"}[$__rate_interval]))",
+         "expr": "sum by (group, topic) (deriv(weir_group_committed_offset{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", group=~\"$group\"}[$__rate_interval]))",
          "legendFormat": "{{group}} in {{topic}}",
          "interval": "15s"
         }
@@ -338,7 +1307,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "max by (group, state) (weir_group_members{namespace=~\"$namespace\", group=~\"$group\"})",
+         "expr": "max by (group, state) (weir_group_members{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", group=~\"$group\"})",
          "legendFormat": "{{group}} {{state}}"
         }
        ]
@@ -387,7 +1356,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (pod) (weir_groups{namespace=~\"$namespace\"})",
+         "expr": "sum by (pod) (weir_groups{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
          "legendFormat": "{{pod}}"
         }
        ]
@@ -436,7 +1405,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(weir_groups_omitted{namespace=~\"$namespace\"})",
+         "expr": "sum(weir_groups_omitted{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
          "legendFormat": "omitted"
         }
        ]
@@ -448,7 +1417,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: weir-dashboard-overview
+  name: weir-dashboard-operator
   namespace: weir
   labels:
     app.kubernetes.io/instance: weir
@@ -459,11 +1428,11 @@ metadata:
     grafana_dashboard: "1"
     helm.sh/chart: weir-0.2.0
 data:
-  weir-overview.json: |-
+  weir-operator.json: |-
     {
-     "uid": "weir-overview",
-     "title": "Weir overview",
-     "description": "All clusters of a namespace: throughput, latency, health, backlogs, disks.",
+     "uid": "weir-operator",
+     "title": "Weir operator",
+     "description": "Reconciliations and resources of the operator. Namespace and cluster select only the panel of brokers.",
      "tags": [
       "weir"
      ],
@@ -514,6 +1483,803 @@ data:
         "query": {
          "query": "label_values(weir_partitions_led, namespace)",
          "refId": "namespace"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       },
+       {
+        "name": "cluster",
+        "label": "Cluster",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led{namespace=~\"$namespace\"}, weir_cluster)",
+         "refId": "cluster"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       },
+       {
+        "name": "operator",
+        "label": "Namespace of the operator",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_operator_leader, namespace)",
+         "refId": "operator"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       }
+      ]
+     },
+     "panels": [
+      {
+       "id": 1,
+       "type": "stat",
+       "title": "Leaders",
+       "description": "One replica must lead, or no change of a resource is applied.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 0,
+        "w": 6,
+        "h": 4
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "thresholds": {
+          "mode": "absolute",
+          "steps": [
+           {
+            "color": "red",
+            "value": null
+           },
+           {
+            "color": "green",
+            "value": 1
+           }
+          ]
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "reduceOptions": {
+         "calcs": [
+          "lastNotNull"
+         ],
+         "fields": "",
+         "values": false
+        },
+        "colorMode": "value",
+        "graphMode": "area",
+        "textMode": "auto",
+        "justifyMode": "auto",
+        "orientation": "auto"
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(weir_operator_leader{namespace=~\"$operator\"})",
+         "legendFormat": ""
+        }
+       ]
+      },
+      {
+       "id": 2,
+       "type": "stat",
+       "title": "Ready replicas",
+       "description": "Replicas that reach the API server.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 6,
+        "y": 0,
+        "w": 6,
+        "h": 4
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "thresholds": {
+          "mode": "absolute",
+          "steps": [
+           {
+            "color": "red",
+            "value": null
+           },
+           {
+            "color": "green",
+            "value": 1
+           }
+          ]
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "reduceOptions": {
+         "calcs": [
+          "lastNotNull"
+         ],
+         "fields": "",
+         "values": false
+        },
+        "colorMode": "value",
+        "graphMode": "area",
+        "textMode": "auto",
+        "justifyMode": "auto",
+        "orientation": "auto"
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(weir_operator_ready{namespace=~\"$operator\"})",
+         "legendFormat": ""
+        }
+       ]
+      },
+      {
+       "id": 3,
+       "type": "stat",
+       "title": "Resources",
+       "description": "Resources of all kinds.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 0,
+        "w": 6,
+        "h": 4
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "thresholds": {
+          "mode": "absolute",
+          "steps": [
+           {
+            "color": "green",
+            "value": null
+           }
+          ]
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "reduceOptions": {
+         "calcs": [
+          "lastNotNull"
+         ],
+         "fields": "",
+         "values": false
+        },
+        "colorMode": "value",
+        "graphMode": "area",
+        "textMode": "auto",
+        "justifyMode": "auto",
+        "orientation": "auto"
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(weir_operator_resources{namespace=~\"$operator\"})",
+         "legendFormat": ""
+        }
+       ]
+      },
+      {
+       "id": 4,
+       "type": "stat",
+       "title": "Clusters that are not ready",
+       "description": "Anything but 0 needs attention.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 18,
+        "y": 0,
+        "w": 6,
+        "h": 4
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "thresholds": {
+          "mode": "absolute",
+          "steps": [
+           {
+            "color": "green",
+            "value": null
+           },
+           {
+            "color": "red",
+            "value": 1
+           }
+          ]
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "reduceOptions": {
+         "calcs": [
+          "lastNotNull"
+         ],
+         "fields": "",
+         "values": false
+        },
+        "colorMode": "value",
+        "graphMode": "area",
+        "textMode": "auto",
+        "justifyMode": "auto",
+        "orientation": "auto"
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(weir_operator_resources{namespace=~\"$operator\", kind=\"StreamCluster\", ready=\"false\"})",
+         "legendFormat": ""
+        }
+       ]
+      },
+      {
+       "id": 5,
+       "type": "timeseries",
+       "title": "Resources that are not ready",
+       "description": "kubectl get weir shows the reasons.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 4,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (kind) (weir_operator_resources{namespace=~\"$operator\", ready=\"false\"})",
+         "legendFormat": "{{kind}}"
+        }
+       ]
+      },
+      {
+       "id": 6,
+       "type": "timeseries",
+       "title": "Resources that wait",
+       "description": "Resources whose latest version is not reconciled yet.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 4,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (kind) (weir_operator_resources_waiting{namespace=~\"$operator\"})",
+         "legendFormat": "{{kind}}"
+        }
+       ]
+      },
+      {
+       "id": 7,
+       "type": "timeseries",
+       "title": "Reconciliations",
+       "description": "By their outcome.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 12,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "ops",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (kind, outcome) (rate(weir_operator_reconcile_seconds_count{namespace=~\"$operator\"}[$__rate_interval]))",
+         "legendFormat": "{{kind}} {{outcome}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 8,
+       "type": "timeseries",
+       "title": "Duration of reconciliations, p99",
+       "description": "Includes the calls to the API server and to the brokers.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 12,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "s",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "histogram_quantile(0.99, sum by (le, kind) (rate(weir_operator_reconcile_seconds_bucket{namespace=~\"$operator\"}[$__rate_interval])))",
+         "legendFormat": "{{kind}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 9,
+       "type": "timeseries",
+       "title": "Running reconciliations",
+       "description": "Reconciliations in progress.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 20,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (kind) (weir_operator_reconciles_running{namespace=~\"$operator\"})",
+         "legendFormat": "{{kind}}"
+        }
+       ]
+      },
+      {
+       "id": 10,
+       "type": "timeseries",
+       "title": "Brokers of each cluster",
+       "description": "Brokers that have joined, and those that Prometheus reaches.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 20,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (namespace, weir_cluster) (weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
+         "legendFormat": "{{namespace}}/{{weir_cluster}} joined"
+        },
+        {
+         "refId": "B",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "count by (namespace, weir_cluster) (weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
+         "legendFormat": "{{namespace}}/{{weir_cluster}} reached"
+        }
+       ]
+      },
+      {
+       "id": 11,
+       "type": "timeseries",
+       "title": "Memory",
+       "description": "Resident memory of each replica.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 28,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "bytes",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "process_resident_memory_bytes{namespace=~\"$operator\"} and on (job, instance) weir_operator_leader{namespace=~\"$operator\"}",
+         "legendFormat": "{{pod}}"
+        }
+       ]
+      },
+      {
+       "id": 12,
+       "type": "timeseries",
+       "title": "Processor",
+       "description": "Cores in use.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 28,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "rate(process_cpu_seconds_total{namespace=~\"$operator\"}[$__rate_interval]) and on (job, instance) weir_operator_leader{namespace=~\"$operator\"}",
+         "legendFormat": "{{pod}}",
+         "interval": "15s"
+        }
+       ]
+      }
+     ]
+    }
+---
+# Source: weir/templates/monitoring.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: weir-dashboard-overview
+  namespace: weir
+  labels:
+    app.kubernetes.io/instance: weir
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: weir-operator
+    app.kubernetes.io/part-of: weir
+    app.kubernetes.io/version: 0.2.0
+    grafana_dashboard: "1"
+    helm.sh/chart: weir-0.2.0
+data:
+  weir-overview.json: |-
+    {
+     "uid": "weir-overview",
+     "title": "Weir overview",
+     "description": "Throughput, latency, health, backlogs and disks of the chosen clusters.",
+     "tags": [
+      "weir"
+     ],
+     "schemaVersion": 39,
+     "version": 1,
+     "editable": true,
+     "timezone": "browser",
+     "refresh": "10s",
+     "time": {
+      "from": "now-30m",
+      "to": "now"
+     },
+     "annotations": {
+      "list": []
+     },
+     "links": [
+      {
+       "type": "dashboards",
+       "tags": [
+        "weir"
+       ],
+       "title": "Weir",
+       "asDropdown": false,
+       "includeVars": true,
+       "keepTime": true,
+       "icon": "external link",
+       "targetBlank": false,
+       "tooltip": ""
+      }
+     ],
+     "templating": {
+      "list": [
+       {
+        "name": "datasource",
+        "label": "Prometheus",
+        "type": "datasource",
+        "query": "prometheus",
+        "refresh": 1
+       },
+       {
+        "name": "namespace",
+        "label": "Namespace",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led, namespace)",
+         "refId": "namespace"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       },
+       {
+        "name": "cluster",
+        "label": "Cluster",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led{namespace=~\"$namespace\"}, weir_cluster)",
+         "refId": "cluster"
         },
         "refresh": 2,
         "sort": 1,
@@ -584,7 +2350,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(max by (namespace, weir_cluster) (weir_partitions_leaderless{namespace=~\"$namespace\"}))",
+         "expr": "sum(max by (namespace, weir_cluster) (weir_partitions_leaderless{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}))",
          "legendFormat": ""
         }
        ]
@@ -644,7 +2410,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(weir_partitions_under_replicated{namespace=~\"$namespace\"})",
+         "expr": "sum(weir_partitions_under_replicated{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
          "legendFormat": ""
         }
        ]
@@ -700,7 +2466,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(weir_partitions_led{namespace=~\"$namespace\"})",
+         "expr": "sum(weir_partitions_led{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
          "legendFormat": ""
         }
        ]
@@ -760,8 +2526,108 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(weir_damaged_replicas_total{namespace=~\"$namespace\"})",
+         "expr": "sum(weir_damaged_replicas_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
          "legendFormat": ""
+        }
+       ]
+      },
+      {
+       "id": 22,
+       "type": "timeseries",
+       "title": "Publishes that succeed",
+       "description": "Share of the attempts to publish that do not fail because of the cluster. The alerts assume an objective of 99.9%.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 4,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "percentunit",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "1 - sum(rate(weir_publishes_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", outcome=\"failed\"}[$__rate_interval])) / sum(rate(weir_publishes_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", outcome!=\"refused\"}[$__rate_interval]))",
+         "legendFormat": "succeed",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 23,
+       "type": "timeseries",
+       "title": "Publishes within 50 ms",
+       "description": "Share of the batches that are committed within 50 ms. The alerts assume an objective of 99%.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 4,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "percentunit",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(rate(weir_publish_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", le=\"0.05\"}[$__rate_interval])) / sum(rate(weir_publish_seconds_count{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
+         "legendFormat": "within 50 ms",
+         "interval": "15s"
         }
        ]
       },
@@ -776,7 +2642,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 4,
+        "y": 12,
         "w": 12,
         "h": 8
        },
@@ -810,7 +2676,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (topic) (rate(weir_records_in_total{namespace=~\"$namespace\"}[$__rate_interval]))",
+         "expr": "sum by (topic) (rate(weir_records_in_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
          "legendFormat": "{{topic}}",
          "interval": "15s"
         }
@@ -827,7 +2693,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 4,
+        "y": 12,
         "w": 12,
         "h": 8
        },
@@ -861,7 +2727,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (topic) (rate(weir_records_out_total{namespace=~\"$namespace\"}[$__rate_interval]))",
+         "expr": "sum by (topic) (rate(weir_records_out_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
          "legendFormat": "{{topic}}",
          "interval": "15s"
         }
@@ -878,7 +2744,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 12,
+        "y": 20,
         "w": 12,
         "h": 8
        },
@@ -912,7 +2778,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(rate(weir_bytes_in_total{namespace=~\"$namespace\"}[$__rate_interval]))",
+         "expr": "sum(rate(weir_bytes_in_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
          "legendFormat": "in",
          "interval": "15s"
         },
@@ -922,7 +2788,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(rate(weir_bytes_out_total{namespace=~\"$namespace\"}[$__rate_interval]))",
+         "expr": "sum(rate(weir_bytes_out_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
          "legendFormat": "out",
          "interval": "15s"
         }
@@ -939,7 +2805,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 12,
+        "y": 20,
         "w": 12,
         "h": 8
        },
@@ -972,7 +2838,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "histogram_quantile(0.5, sum by (le) (rate(weir_publish_seconds_bucket{namespace=~\"$namespace\"}[$__rate_interval])))",
+         "expr": "histogram_quantile(0.5, sum by (le) (rate(weir_publish_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])))",
          "legendFormat": "p50",
          "interval": "15s"
         },
@@ -982,7 +2848,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "histogram_quantile(0.99, sum by (le) (rate(weir_publish_seconds_bucket{namespace=~\"$namespace\"}[$__rate_interval])))",
+         "expr": "histogram_quantile(0.99, sum by (le) (rate(weir_publish_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])))",
          "legendFormat": "p99",
          "interval": "15s"
         },
@@ -992,7 +2858,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "histogram_quantile(0.999, sum by (le) (rate(weir_publish_seconds_bucket{namespace=~\"$namespace\"}[$__rate_interval])))",
+         "expr": "histogram_quantile(0.999, sum by (le) (rate(weir_publish_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])))",
          "legendFormat": "p99.9",
          "interval": "15s"
         }
@@ -1009,7 +2875,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 20,
+        "y": 28,
         "w": 12,
         "h": 8
        },
@@ -1042,7 +2908,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "histogram_quantile(0.99, sum by (le, pod) (rate(weir_sync_seconds_bucket{namespace=~\"$namespace\"}[$__rate_interval])))",
+         "expr": "histogram_quantile(0.99, sum by (le, pod) (rate(weir_sync_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])))",
          "legendFormat": "{{pod}}",
          "interval": "15s"
         }
@@ -1059,7 +2925,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 20,
+        "y": 28,
         "w": 12,
         "h": 8
        },
@@ -1093,7 +2959,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (subscription) (weir_subscription_backlog_messages{namespace=~\"$namespace\"})",
+         "expr": "sum by (subscription) (weir_subscription_backlog_messages{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
          "legendFormat": "{{subscription}}"
         }
        ]
@@ -1109,7 +2975,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 28,
+        "y": 36,
         "w": 12,
         "h": 8
        },
@@ -1143,7 +3009,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "max by (subscription) (weir_subscription_oldest_unacked_seconds{namespace=~\"$namespace\"})",
+         "expr": "max by (subscription) (weir_subscription_oldest_unacked_seconds{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
          "legendFormat": "{{subscription}}"
         }
        ]
@@ -1159,7 +3025,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 28,
+        "y": 36,
         "w": 12,
         "h": 8
        },
@@ -1193,7 +3059,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (broker) (weir_replication_lag_bytes{namespace=~\"$namespace\"})",
+         "expr": "sum by (broker) (weir_replication_lag_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
          "legendFormat": "broker {{broker}}"
         }
        ]
@@ -1209,7 +3075,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 36,
+        "y": 44,
         "w": 12,
         "h": 8
        },
@@ -1242,7 +3108,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "1 - weir_disk_free_bytes{namespace=~\"$namespace\"} / weir_disk_size_bytes{namespace=~\"$namespace\"}",
+         "expr": "1 - weir_disk_free_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"} / weir_disk_size_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}",
          "legendFormat": "{{pod}}"
         }
        ]
@@ -1258,7 +3124,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 36,
+        "y": 44,
         "w": 12,
         "h": 8
        },
@@ -1291,7 +3157,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "process_resident_memory_bytes{namespace=~\"$namespace\"} and on (job, instance) weir_partitions_led{namespace=~\"$namespace\"}",
+         "expr": "process_resident_memory_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"} and on (job, instance) weir_partitions_led{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}",
          "legendFormat": "{{pod}}"
         }
        ]
@@ -1307,7 +3173,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 44,
+        "y": 52,
         "w": 12,
         "h": 8
        },
@@ -1340,7 +3206,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "weir_partitions_led{namespace=~\"$namespace\"}",
+         "expr": "weir_partitions_led{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}",
          "legendFormat": "{{pod}}"
         }
        ]
@@ -1356,7 +3222,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 44,
+        "y": 52,
         "w": 12,
         "h": 8
        },
@@ -1389,7 +3255,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (reason) (rate(weir_rejected_total{namespace=~\"$namespace\"}[$__rate_interval])) > 0 or on () label_replace(sum(rate(weir_rejected_total{namespace=~\"$namespace\"}[$__rate_interval])), \"reason\", \"none\", \"\", \"\")",
+         "expr": "sum by (reason) (rate(weir_rejected_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])) > 0 or on () label_replace(sum(rate(weir_rejected_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])), \"reason\", \"none\", \"\", \"\")",
          "legendFormat": "{{reason}}",
          "interval": "15s"
         }
@@ -1406,7 +3272,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 52,
+        "y": 60,
         "w": 6,
         "h": 8
        },
@@ -1440,7 +3306,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "min by (listener) (weir_tls_not_after_seconds{namespace=~\"$namespace\"}) - time()",
+         "expr": "min by (listener) (weir_tls_not_after_seconds{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}) - time()",
          "legendFormat": "{{listener}}"
         }
        ]
@@ -1456,7 +3322,7 @@ data:
        },
        "gridPos": {
         "x": 6,
-        "y": 52,
+        "y": 60,
         "w": 6,
         "h": 8
        },
@@ -1489,7 +3355,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(rate(weir_tls_handshake_failures_total{namespace=~\"$namespace\"}[$__rate_interval]))",
+         "expr": "sum(rate(weir_tls_handshake_failures_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
          "legendFormat": "handshakes",
          "interval": "15s"
         },
@@ -1499,7 +3365,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(rate(weir_tls_reload_failures_total{namespace=~\"$namespace\"}[$__rate_interval]))",
+         "expr": "sum(rate(weir_tls_reload_failures_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
          "legendFormat": "reloads",
          "interval": "15s"
         }
@@ -1516,7 +3382,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 52,
+        "y": 60,
         "w": 6,
         "h": 8
        },
@@ -1549,7 +3415,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (result) (rate(weir_authentication_total{namespace=~\"$namespace\"}[$__rate_interval]))",
+         "expr": "sum by (result) (rate(weir_authentication_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
          "legendFormat": "{{result}}",
          "interval": "15s"
         },
@@ -1559,7 +3425,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "max(rate(weir_revocations_dropped_total{namespace=~\"$namespace\"}[$__rate_interval]))",
+         "expr": "max(rate(weir_revocations_dropped_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
          "legendFormat": "revocations dropped",
          "interval": "15s"
         }
@@ -1576,7 +3442,7 @@ data:
        },
        "gridPos": {
         "x": 18,
-        "y": 52,
+        "y": 60,
         "w": 6,
         "h": 8
        },
@@ -1609,7 +3475,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (action) (rate(weir_authorization_denied_total{namespace=~\"$namespace\"}[$__rate_interval]))",
+         "expr": "sum by (action) (rate(weir_authorization_denied_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
          "legendFormat": "{{action}}",
          "interval": "15s"
         },
@@ -1619,7 +3485,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(rate(weir_access_would_deny_total[$__rate_interval]) and on (job, instance) weir_partitions_led{namespace=~\"$namespace\"})",
+         "expr": "sum(rate(weir_access_would_deny_total[$__rate_interval]) and on (job, instance) weir_partitions_led{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
          "legendFormat": "served in mode Audit",
          "interval": "15s"
         }
@@ -1636,7 +3502,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 60,
+        "y": 68,
         "w": 24,
         "h": 8
        },
@@ -1669,8 +3535,774 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "max by (quota) (rate(weir_throttled_seconds_total{namespace=~\"$namespace\"}[$__rate_interval]))",
+         "expr": "max by (quota) (rate(weir_throttled_seconds_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
          "legendFormat": "{{quota}}",
+         "interval": "15s"
+        }
+       ]
+      }
+     ]
+    }
+---
+# Source: weir/templates/monitoring.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: weir-dashboard-subscriptions
+  namespace: weir
+  labels:
+    app.kubernetes.io/instance: weir
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: weir-operator
+    app.kubernetes.io/part-of: weir
+    app.kubernetes.io/version: 0.2.0
+    grafana_dashboard: "1"
+    helm.sh/chart: weir-0.2.0
+data:
+  weir-subscriptions.json: |-
+    {
+     "uid": "weir-subscriptions",
+     "title": "Weir subscriptions",
+     "description": "Why a subscription lags: its backlog, its consumers, and what becomes of its deliveries.",
+     "tags": [
+      "weir"
+     ],
+     "schemaVersion": 39,
+     "version": 1,
+     "editable": true,
+     "timezone": "browser",
+     "refresh": "10s",
+     "time": {
+      "from": "now-30m",
+      "to": "now"
+     },
+     "annotations": {
+      "list": []
+     },
+     "links": [
+      {
+       "type": "dashboards",
+       "tags": [
+        "weir"
+       ],
+       "title": "Weir",
+       "asDropdown": false,
+       "includeVars": true,
+       "keepTime": true,
+       "icon": "external link",
+       "targetBlank": false,
+       "tooltip": ""
+      }
+     ],
+     "templating": {
+      "list": [
+       {
+        "name": "datasource",
+        "label": "Prometheus",
+        "type": "datasource",
+        "query": "prometheus",
+        "refresh": 1
+       },
+       {
+        "name": "namespace",
+        "label": "Namespace",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led, namespace)",
+         "refId": "namespace"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       },
+       {
+        "name": "cluster",
+        "label": "Cluster",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led{namespace=~\"$namespace\"}, weir_cluster)",
+         "refId": "cluster"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       },
+       {
+        "name": "subscription",
+        "label": "Subscription",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_subscription_backlog_messages{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}, subscription)",
+         "refId": "subscription"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       }
+      ]
+     },
+     "panels": [
+      {
+       "id": 1,
+       "type": "timeseries",
+       "title": "Backlog",
+       "description": "Messages that are not acknowledged, including those in flight.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 0,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (subscription) (weir_subscription_backlog_messages{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"})",
+         "legendFormat": "{{subscription}}"
+        }
+       ]
+      },
+      {
+       "id": 2,
+       "type": "timeseries",
+       "title": "Oldest unacknowledged message",
+       "description": "If this grows while the backlog does not, one message keeps failing.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 0,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "s",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (subscription) (weir_subscription_oldest_unacked_seconds{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"})",
+         "legendFormat": "{{subscription}}"
+        }
+       ]
+      },
+      {
+       "id": 3,
+       "type": "timeseries",
+       "title": "Delivered",
+       "description": "Messages sent to consumers, including redeliveries.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 8,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "cps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (subscription) (rate(weir_subscription_delivered_messages_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"}[$__rate_interval]))",
+         "legendFormat": "{{subscription}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 4,
+       "type": "timeseries",
+       "title": "Acknowledged",
+       "description": "If this stays below the rate of publishes, the backlog grows.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 8,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "cps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (subscription) (rate(weir_subscription_acknowledged_messages_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"}[$__rate_interval]))",
+         "legendFormat": "{{subscription}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 5,
+       "type": "timeseries",
+       "title": "Redelivered",
+       "description": "Messages sent again because a consumer failed them or let their leases expire.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 16,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "cps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (subscription) (rate(weir_subscription_redelivered_messages_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"}[$__rate_interval]))",
+         "legendFormat": "{{subscription}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 6,
+       "type": "timeseries",
+       "title": "In flight",
+       "description": "Messages leased to consumers. A flat line above 0 suggests a limit of credit or of maxInFlightPerConsumer.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 16,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (subscription) (weir_subscription_in_flight_messages{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"})",
+         "legendFormat": "{{subscription}}"
+        }
+       ]
+      },
+      {
+       "id": 7,
+       "type": "timeseries",
+       "title": "Consumers",
+       "description": "Consumers of the partition that has most of them.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 24,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (subscription) (weir_subscription_consumers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"})",
+         "legendFormat": "{{subscription}}"
+        }
+       ]
+      },
+      {
+       "id": 8,
+       "type": "timeseries",
+       "title": "Paused, stalled or full",
+       "description": "1 while a subscription is paused, while waiting messages stop later ones, or while a backlog uses 90% of its quota.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 24,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (subscription) (weir_subscription_stalled{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"})",
+         "legendFormat": "{{subscription}} stalled"
+        },
+        {
+         "refId": "B",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (subscription) (weir_subscription_backlog_full{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"})",
+         "legendFormat": "{{subscription}} full"
+        },
+        {
+         "refId": "C",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "max by (subscription) (weir_subscription_paused{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"})",
+         "legendFormat": "{{subscription}} paused"
+        }
+       ]
+      },
+      {
+       "id": 9,
+       "type": "timeseries",
+       "title": "Dropped messages",
+       "description": "Messages that were removed without a dead letter.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 32,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "cps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (subscription, reason) (rate(weir_subscription_dropped_messages_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"}[$__rate_interval])) > 0 or on () label_replace(0 * sum(rate(weir_subscription_dropped_messages_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", subscription=~\"$subscription\"}[$__rate_interval])), \"reason\", \"none\", \"\", \"\")",
+         "legendFormat": "{{subscription}} {{reason}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 10,
+       "type": "timeseries",
+       "title": "Time from append to delivery",
+       "description": "First deliveries of all subscriptions, and fetches by offset such as those of Kafka.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 32,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "s",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "histogram_quantile(0.5, sum by (le) (rate(weir_delivery_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])))",
+         "legendFormat": "p50",
+         "interval": "15s"
+        },
+        {
+         "refId": "B",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "histogram_quantile(0.99, sum by (le) (rate(weir_delivery_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])))",
+         "legendFormat": "p99",
+         "interval": "15s"
+        },
+        {
+         "refId": "C",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "histogram_quantile(0.99, sum by (le) (rate(weir_fetch_age_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])))",
+         "legendFormat": "p99 of fetches",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 11,
+       "type": "timeseries",
+       "title": "Scheduled messages",
+       "description": "Messages that wait for their time, in the ten topics that have most.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 40,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "topk(10, sum by (topic) (weir_scheduled_messages{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}))",
+         "legendFormat": "{{topic}}"
+        }
+       ]
+      },
+      {
+       "id": 12,
+       "type": "timeseries",
+       "title": "Lateness of scheduled messages",
+       "description": "Time from when a message is due until it is in its topic.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 40,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "s",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "histogram_quantile(0.99, sum by (le) (rate(weir_scheduled_lateness_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])))",
+         "legendFormat": "p99",
          "interval": "15s"
         }
        ]
@@ -1761,6 +4393,29 @@ data:
         }
        },
        {
+        "name": "cluster",
+        "label": "Cluster",
+        "type": "query",
+        "datasource": {
+         "type": "prometheus",
+         "uid": "${datasource}"
+        },
+        "query": {
+         "query": "label_values(weir_partitions_led{namespace=~\"$namespace\"}, weir_cluster)",
+         "refId": "cluster"
+        },
+        "refresh": 2,
+        "sort": 1,
+        "multi": true,
+        "includeAll": true,
+        "allValue": ".*",
+        "current": {
+         "selected": true,
+         "text": "All",
+         "value": "$__all"
+        }
+       },
+       {
         "name": "topic",
         "label": "Topic",
         "type": "query",
@@ -1769,7 +4424,7 @@ data:
          "uid": "${datasource}"
         },
         "query": {
-         "query": "label_values(weir_partition_high_watermark{namespace=~\"$namespace\"}, topic)",
+         "query": "label_values(weir_partition_log_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}, topic)",
          "refId": "topic"
         },
         "refresh": 2,
@@ -1830,7 +4485,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (topic, partition) (rate(weir_partition_high_watermark{namespace=~\"$namespace\", topic=~\"$topic\"}[$__rate_interval]))",
+         "expr": "sum by (topic, partition) (rate(weir_partition_high_watermark{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}[$__rate_interval]))",
          "legendFormat": "{{topic}}/{{partition}}",
          "interval": "15s"
         }
@@ -1880,7 +4535,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(rate(weir_records_in_total{namespace=~\"$namespace\", topic=~\"$topic\"}[$__rate_interval]))",
+         "expr": "sum(rate(weir_records_in_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}[$__rate_interval]))",
          "legendFormat": "in",
          "interval": "15s"
         },
@@ -1890,7 +4545,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(rate(weir_records_out_total{namespace=~\"$namespace\", topic=~\"$topic\"}[$__rate_interval]))",
+         "expr": "sum(rate(weir_records_out_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}[$__rate_interval]))",
          "legendFormat": "out",
          "interval": "15s"
         }
@@ -1940,7 +4595,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(rate(weir_bytes_in_total{namespace=~\"$namespace\", topic=~\"$topic\"}[$__rate_interval]))",
+         "expr": "sum(rate(weir_bytes_in_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}[$__rate_interval]))",
          "legendFormat": "in",
          "interval": "15s"
         },
@@ -1950,7 +4605,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(rate(weir_bytes_out_total{namespace=~\"$namespace\", topic=~\"$topic\"}[$__rate_interval]))",
+         "expr": "sum(rate(weir_bytes_out_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}[$__rate_interval]))",
          "legendFormat": "out",
          "interval": "15s"
         }
@@ -2000,7 +4655,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (topic, partition) (weir_partition_log_bytes{namespace=~\"$namespace\", topic=~\"$topic\"})",
+         "expr": "sum by (topic, partition) (weir_partition_log_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
          "legendFormat": "{{topic}}/{{partition}}"
         }
        ]
@@ -2049,7 +4704,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "min by (topic, partition) (weir_partition_in_sync_replicas{namespace=~\"$namespace\", topic=~\"$topic\"})",
+         "expr": "min by (topic, partition) (weir_partition_in_sync_replicas{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
          "legendFormat": "{{topic}}/{{partition}}"
         }
        ]
@@ -2099,7 +4754,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (broker) (weir_replication_lag_bytes{namespace=~\"$namespace\", topic=~\"$topic\"})",
+         "expr": "sum by (broker) (weir_replication_lag_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
          "legendFormat": "broker {{broker}}"
         }
        ]
@@ -2149,7 +4804,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (subscription) (weir_subscription_backlog_messages{namespace=~\"$namespace\", topic=~\"$topic\"})",
+         "expr": "sum by (subscription) (weir_subscription_backlog_messages{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
          "legendFormat": "{{subscription}}"
         }
        ]
@@ -2199,7 +4854,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "max by (subscription) (weir_subscription_oldest_unacked_seconds{namespace=~\"$namespace\", topic=~\"$topic\"})",
+         "expr": "max by (subscription) (weir_subscription_oldest_unacked_seconds{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
          "legendFormat": "{{subscription}}"
         }
        ]
@@ -2248,7 +4903,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "max by (topic, partition) (weir_raft_term{namespace=~\"$namespace\", topic=~\"$topic\"})",
+         "expr": "max by (topic, partition) (weir_raft_term{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
          "legendFormat": "{{topic}}/{{partition}}"
         }
        ]
@@ -2298,7 +4953,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "max by (subscription) (weir_subscription_consumers{namespace=~\"$namespace\", topic=~\"$topic\"})",
+         "expr": "max by (subscription) (weir_subscription_consumers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
          "legendFormat": "{{subscription}}"
         }
        ]
@@ -2348,7 +5003,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (subscription, reason) (rate(weir_subscription_dropped_messages_total{namespace=~\"$namespace\"}[$__rate_interval]) and on (namespace, subscription) last_over_time(weir_subscription_backlog_messages{namespace=~\"$namespace\", topic=~\"$topic\"}[$__rate_interval])) > 0 or on () label_replace(sum(rate(weir_subscription_dropped_messages_total{namespace=~\"$namespace\"}[$__rate_interval]) and on (namespace, subscription) last_over_time(weir_subscription_backlog_messages{namespace=~\"$namespace\", topic=~\"$topic\"}[$__rate_interval])), \"reason\", \"none\", \"\", \"\")",
+         "expr": "sum by (subscription, reason) (rate(weir_subscription_dropped_messages_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]) and on (namespace, subscription) last_over_time(weir_subscription_backlog_messages{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}[$__rate_interval])) > 0 or on () label_replace(sum(rate(weir_subscription_dropped_messages_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]) and on (namespace, subscription) last_over_time(weir_subscription_backlog_messages{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}[$__rate_interval])), \"reason\", \"none\", \"\", \"\")",
          "legendFormat": "{{subscription}} {{reason}}",
          "interval": "15s"
         }
@@ -2399,8 +5054,107 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (subscription) (weir_subscription_backlog_full{namespace=~\"$namespace\", topic=~\"$topic\"})",
+         "expr": "sum by (subscription) (weir_subscription_backlog_full{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
          "legendFormat": "{{subscription}}"
+        }
+       ]
+      },
+      {
+       "id": 13,
+       "type": "timeseries",
+       "title": "Deleted by retention",
+       "description": "Bytes that retention deletes, on all replicas together.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 48,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "Bps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (topic) (rate(weir_retention_deleted_bytes_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}[$__rate_interval]))",
+         "legendFormat": "{{topic}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 14,
+       "type": "timeseries",
+       "title": "Folded topics",
+       "description": "Topics that share the label other at each broker, because there are too many.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 48,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "weir_topics_folded{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}",
+         "legendFormat": "{{pod}}"
         }
        ]
       }
@@ -2448,9 +5202,12 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # the zones of brokers
+  # the zones of brokers, and whether the node of a volume still exists
   - apiGroups: [""]
     resources: [nodes]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [persistentvolumes]
     verbs: [get]
   - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
     verbs: [get]
@@ -2827,11 +5584,13 @@ spec:
           # brokers know it. Once no broker has reported it for ten minutes, the targets are counted.
           # Only the chart's PodMonitor adds the label weir_cluster. With other scrapers, the pod's name tells the cluster.
           expr: >-
-            (min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+            ((min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
             or count by (namespace, weir_cluster) (up{weir_cluster!=""}))
             - (sum by (namespace, weir_cluster) (up{weir_cluster!=""})
             or count by (namespace, weir_cluster) (label_replace(weir_cluster_brokers, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
-            or 0 * min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))) > 0
+            or 0 * min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+")))
+            unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1,
+            "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0
           for: 2m
           labels:
             severity: warning
@@ -2921,6 +5680,64 @@ spec:
             summary: "Weir publishing is slow"
             description: "Publishing takes {{ $value | humanizeDuration }} (p99) at {{ $labels.pod }}."
             runbook_url: https://runbook.example/weir#weirpublishslow
+        # Burn rates for two objectives: 99.9% of publishes succeed, and 99% take at most 50 ms. The long window decides, and the short one
+        # ends the alert. A cluster counts as having at least 0.1 publishes a second, so that a single failure alerts nobody.
+        - alert: WeirPublishFailuresBurnFast
+          expr: >-
+            (sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome="failed"}[5m]))
+            / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome!="refused"}[5m])), 0.1)
+            * (sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome="failed"}[1h]))
+            / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome!="refused"}[1h])), 0.1) > bool 0.0144)
+            unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1, "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0.0144
+          for: 2m
+          labels:
+            severity: critical
+          annotations:
+            summary: "Weir publishes fail"
+            description: '{{ $value | humanizePercentage }} of the publishes to cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} fail. The error budget of 30 days lasts about 2 days or less.'
+            runbook_url: https://runbook.example/weir#weirpublishfailuresburnfast
+        - alert: WeirPublishFailuresBurnSlowly
+          expr: >-
+            (sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome="failed"}[30m]))
+            / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome!="refused"}[30m])), 0.1)
+            * (sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome="failed"}[6h]))
+            / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publishes_total{outcome!="refused"}[6h])), 0.1) > bool 0.006)
+            unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1, "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0.006
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir publishes keep failing"
+            description: '{{ $value | humanizePercentage }} of the publishes to cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} fail. The error budget of 30 days lasts about 5 days or less.'
+            runbook_url: https://runbook.example/weir#weirpublishfailuresburnslowly
+        - alert: WeirPublishLatencyBurnsFast
+          expr: >-
+            (sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[5m]) - ignoring (le) rate(weir_publish_seconds_bucket{le="0.05"}[5m]))
+            / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[5m])), 0.1)
+            * (sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[1h]) - ignoring (le) rate(weir_publish_seconds_bucket{le="0.05"}[1h]))
+            / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[1h])), 0.1) > bool 0.144)
+            unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1, "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0.144
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir publishes miss their latency objective"
+            description: '{{ $value | humanizePercentage }} of the publishes to cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} take over 50 ms. The error budget of 30 days lasts about 2 days or less.'
+            runbook_url: https://runbook.example/weir#weirpublishlatencyburnsfast
+        - alert: WeirPublishLatencyBurnsSlowly
+          expr: >-
+            (sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[30m]) - ignoring (le) rate(weir_publish_seconds_bucket{le="0.05"}[30m]))
+            / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[30m])), 0.1)
+            * (sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[6h]) - ignoring (le) rate(weir_publish_seconds_bucket{le="0.05"}[6h]))
+            / clamp_min(sum by (namespace, weir_cluster) (rate(weir_publish_seconds_count[6h])), 0.1) > bool 0.06)
+            unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1, "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0.06
+          for: 30m
+          labels:
+            severity: info
+          annotations:
+            summary: "Weir publishes keep missing their latency objective"
+            description: '{{ $value | humanizePercentage }} of the publishes to cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} take over 50 ms. The error budget of 30 days lasts about 5 days or less.'
+            runbook_url: https://runbook.example/weir#weirpublishlatencyburnsslowly
         - alert: WeirSubscriptionBehind
           expr: max by (namespace, subscription) (weir_subscription_oldest_unacked_seconds) > 900
           for: 10m
@@ -3115,7 +5932,7 @@ spec:
             severity: warning
           annotations:
             summary: "Weir replica is not catching up"
-            description: "Publishers of {{ $labels.topic }}/{{ $labels.partition }} have been throttled by {{ $value }}% for ten minutes, and a replica is still far behind."
+            description: "Publishers of {{ if $labels.partition }}{{ $labels.topic }}/{{ $labels.partition }}{{ else }}a folded topic{{ end }} have been throttled by {{ $value }}% for ten minutes, and a replica is still far behind."
             runbook_url: https://runbook.example/weir#weirreplicadoesnotcatchup
         - alert: WeirOperatorNotReconciling
           expr: max by (namespace) (weir_operator_leader) < 1 or absent(weir_operator_leader)
@@ -3126,6 +5943,17 @@ spec:
             summary: "Weir operator has no leader"
             description: "No replica of the operator has held the lease for five minutes. Changes of resources are not applied."
             runbook_url: https://runbook.example/weir#weiroperatornotreconciling
+        - alert: WeirBackupTooOld
+          expr: >-
+            (time() - max by (namespace) (kube_cronjob_status_last_successful_time{cronjob="weir-backup"} or kube_cronjob_created{cronjob="weir-backup"})
+            unless on (namespace) label_replace(weir_operator_cluster_hibernated{cluster="default"} == 1, "namespace", "$1", "cluster_namespace", "(.+)")) > 26 * 3600
+          for: 10m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir has no recent backup"
+            description: "The CronJob weir-backup in {{ $labels.namespace }} has not succeeded for more than 26 hours."
+            runbook_url: https://runbook.example/weir#weirbackuptooold
 ---
 # Source: weir/templates/cluster.yaml
 apiVersion: weir.dev/v1alpha1

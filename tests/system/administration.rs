@@ -34,7 +34,7 @@ fn values(cluster: &Cluster, line: &str) -> String {
 fn an_object_is_created_once_altered_in_part_and_printed_as_its_resource() {
     let c = &Cluster::start(1);
     assert!(weir(c, "topic create t --partitions 6 --dry-run").contains("created (dry run)"));
-    fails(c, "topic alter t --partitions 2", 1, "topic t does not exist");
+    fails(c, "topic alter t --partitions 2", 1, "default/t does not exist");
     weir(c, "topic create t --partitions 6 --retention 7d");
     fails(c, "topic create t", 1, "already exists; change it with `weir topic alter`");
     fails(c, "topic alter t", 2, "nothing to change");

@@ -19,8 +19,13 @@ pub(super) async fn set_paused(
     paused: bool,
     output: Output,
 ) -> anyhow::Result<()> {
-    let edit =
-        |stored: &v1::SubscriptionSpec| Ok(v1::SubscriptionSpec { paused, ..stored.clone() });
+    let edit = |stored: &v1::SubscriptionSpec| {
+        anyhow::ensure!(
+            !paused || stored.mode() != v1::SubscriptionMode::Group,
+            "in the mode group, Kafka's clients read the topic themselves; stop them instead"
+        );
+        Ok(v1::SubscriptionSpec { paused, ..stored.clone() })
+    };
     let spec = change::subscription(client, name, false, edit).await?.after;
     let name = client.full_name(name);
     if paused && !has_stopped(client, &name).await? {

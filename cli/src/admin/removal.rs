@@ -88,7 +88,7 @@ pub(super) async fn of_seek(
     let found = client.subscription(name, v1::Action::Seek).await?;
     let effect = match to {
         Some(From::Earliest) => "All retained messages are delivered again.",
-        Some(From::Latest) => "They are never delivered.",
+        Some(From::Latest) => "Its backlog is never delivered.",
         None => "What was not acknowledged at the snapshot is delivered again.",
         Some(_) => "Those before the new position are skipped, and all later ones are delivered.",
     };

@@ -223,9 +223,13 @@ pub(super) async fn trim(client: &Client, args: Trim, output: Output) -> anyhow:
         args.confirm.require(what, output)?;
         let progress = indicatif::ProgressBar::new(cuts.len() as u64);
         for (done, cut) in cuts.iter().enumerate().filter(|(_, cut)| cut.records() > 0) {
-            let deleted = delete(client, topic, cut).await;
-            let context = format!("{done} of {} partitions are trimmed", cuts.len());
-            deleted.map_err(|error| anyhow::Error::from(error).context(context))?;
+            if let Err(error) = delete(client, topic, cut).await {
+                progress.finish_and_clear();
+                if done > 0 {
+                    output.note(format_args!("{done} of {} partitions are trimmed", cuts.len()));
+                }
+                return Err(error.into());
+            }
             progress.set_position(done as u64 + 1);
         }
         progress.finish_and_clear();

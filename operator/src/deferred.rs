@@ -128,6 +128,7 @@ async fn delete(
     };
     let address = Names::of(cluster).admin_address(&context.settings.domain);
     context.brokers.call(&address, call).await?;
-    context.event(&cluster.object_ref(&()), Reason::Withdrawn, "Delete", note).await;
+    let action = format!("Delete-{uid}"); // otherwise the events become one series
+    context.event(&cluster.object_ref(&()), Reason::Withdrawn, &action, note).await;
     Ok(())
 }

@@ -156,7 +156,9 @@ async fn delete_claim(
     match api(context, names).delete(&name, &parameters).await {
         Ok(_) => {
             let note = format!("{name} is deleted, because {why}");
-            context.event(&cluster.object_ref(&()), reason, "Scale", note).await;
+            // events with the same action would be merged into a series with the first note
+            let action = format!("DeleteClaim{}", claim.ordinal);
+            context.event(&cluster.object_ref(&()), reason, &action, note).await;
             Ok(())
         }
         // it has changed or was deleted: the next reconciliation decides again

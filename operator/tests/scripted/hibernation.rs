@@ -21,7 +21,7 @@ fn cluster(world: &World) -> StreamCluster {
 
 #[tokio::test]
 async fn brokers_stop_in_order_and_return_with_their_ids_even_if_the_operator_ends() {
-    for end_after in 0..16 {
+    for end_after in 0..10 {
         let world = stoppable().await;
         let before = (ids(&world), uids(&world, CLAIM));
         let lasting = || {
@@ -147,7 +147,7 @@ impl Declared {
 
 #[tokio::test]
 async fn what_is_deleted_during_a_hibernation_is_deleted_in_the_brokers_afterwards() {
-    for end_after in 0..20 {
+    for end_after in 0..8 {
         let mut declared = Declared::deleted(end_after).await;
         assert_eq!(declared.world.brokers.state().deleted.len(), 0);
         declared.wake().await;

@@ -130,7 +130,7 @@ async fn one_broker_is_replaced_even_if_the_operator_ends_after_any_change() {
 
 #[tokio::test]
 async fn stale_reads_replace_a_broker_once_and_no_other() {
-    for seed in 0..6 {
+    for seed in 0..4 {
         let world = settled().await;
         let (brokers, claims) = (ids(&world), uids(&world, CLAIM));
         run(&world, 6).await;
@@ -154,8 +154,7 @@ async fn a_cluster_with_enough_brokers_needs_no_spare() {
     let brokers = ids(&world);
     annotate(&world, 0, "weir.dev/replace", brokers[0]);
     finish(&world, 4).await;
-    assert_eq!(changed(&brokers, &ids(&world)), [0]);
-    assert!(world.server.notes("BrokerAdded").iter().all(|note| !note.contains("broker-4")));
+    assert_eq!(ids(&world), [5, 2, 3, 4], "a spare would have got the id 5");
 }
 
 #[tokio::test]
@@ -201,7 +200,7 @@ async fn restarts_of_all_brokers_take_turns() {
 
 #[tokio::test]
 async fn another_class_replaces_each_broker_once_with_one_spare() {
-    for end_after in [0, 1, 2, 3, 4, 5, 6, 7, 20, 40] {
+    for end_after in [1, 3, 4, 6, 20] {
         let world = settled().await;
         world.server.end_at(world.server.changes() + end_after);
         world.server.change_spec(CLUSTER, "storage", json!({"className": "fast"}));

@@ -153,6 +153,7 @@ impl Node {
         // Most commands only allocate producer ids, which concerns no leader.
         self.recheck_all |= !changed.is_empty()
             || meta.last_id != before.last_id
+            || meta.restores != before.restores
             || !meta.subscriptions.ptr_eq(&before.subscriptions);
         for id in &changed {
             if let Some(assignment) = meta.assignment(*id) {

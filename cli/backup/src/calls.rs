@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 use weir_client::transport::Transport;
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -79,7 +79,7 @@ pub(crate) fn has_reason(error: &Error, wanted: &str) -> bool {
 
 /// Returns true for the answer of a broker of version 0.1.0 to a call of the service Backup.
 pub(crate) fn is_unknown_call(error: &Error) -> bool {
-    matches!(error, Error::Refused { code: Code::Unimplemented, .. })
+    has_reason(&weir_admin::versions::or_too_old(error.clone()), "BROKER_TOO_OLD")
 }
 
 /// Returns the consumer groups of a namespace.

@@ -107,7 +107,7 @@ impl Copier {
         let read = calls::for_each(sources, move |source| copier.clone().copy_log(source));
         let write = async {
             while let Some(piece) = received.recv().await {
-                write(piece, writer, observer).await.context("cannot write the backup")?;
+                write(piece, writer, observer).await.context(super::UNWRITTEN)?;
             }
             anyhow::Ok(())
         };

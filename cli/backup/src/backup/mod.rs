@@ -17,6 +17,9 @@ use weir_proto::v1;
 /// Default of a topic's `deleteRetention`, in ms.
 const DELETE_RETENTION_MS: u64 = weir_proto::limits::DELETE_RETENTION.default;
 
+/// Context of an error of the output.
+const UNWRITTEN: &str = "cannot write the backup";
+
 /// What a backup contains.
 #[derive(Clone, Debug, Default)]
 pub struct BackupOptions {
@@ -70,7 +73,7 @@ async fn write(
     let positions =
         positions::read(client, &cluster.metadata, &sources, is_supported, &observer).await?;
 
-    let mut writer = Writer::open(output, &catalog).await?;
+    let mut writer = Writer::open(output, &catalog).await.context(UNWRITTEN)?;
     let mut copied = BTreeMap::new();
     for sources in in_order(sources, &catalog) {
         copied.extend(Copier::copy(client, sources, &mut writer, &observer).await?);
@@ -95,7 +98,7 @@ async fn write(
         position.clamp(log.start, log.end);
         writer.item(Item::Position(position), &[]).await?;
     }
-    let counts = writer.finish().await?;
+    let counts = writer.finish().await.context(UNWRITTEN)?;
     Ok(Summary {
         topics: catalog.topics.len() as u64,
         subscriptions: catalog.subscriptions.len() as u64,

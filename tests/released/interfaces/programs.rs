@@ -82,12 +82,14 @@ fn add_option(facts: &mut Facts, command: &str, line: &str) {
 fn add_required_options(facts: &mut Facts, command: &str, help: &str) {
     let usage = help.lines().find(|line| line.starts_with("Usage: ")).expect("a usage");
     let mut groups: Vec<Vec<&str>> = Vec::new();
-    for word in usage.split(' ') {
-        let option = word.find("--").map(|at| word[at..].trim_end_matches('>'));
-        match option.filter(|option| option.len() > 2 && !word.starts_with('[')) {
-            Some(option) if word.contains('|') => groups.last_mut().unwrap().push(option),
-            Some(option) => groups.push(vec![option]),
-            None => {}
+    for word in usage.split(' ').filter(|word| !word.starts_with('[')) {
+        for (alternative, part) in word.split('|').enumerate() {
+            let option = part.find("--").map(|at| part[at..].trim_end_matches('>'));
+            match (option.filter(|option| option.len() > 2), groups.last_mut()) {
+                (Some(option), Some(group)) if alternative > 0 => group.push(option),
+                (Some(option), _) => groups.push(vec![option]),
+                (None, _) => {}
+            }
         }
     }
     for group in groups {

@@ -57,7 +57,8 @@ async fn connect(cluster: &Cluster) -> Client {
 }
 
 fn number(message: &weir_client::consumer::Message) -> u64 {
-    String::from_utf8_lossy(message.record.value.as_ref().unwrap()).trim().parse().unwrap()
+    let digits = message.record.value.as_ref().unwrap().split(|byte| *byte == b' ').next();
+    String::from_utf8_lossy(digits.unwrap()).parse().unwrap()
 }
 
 async fn next(reader: &mut Reader) -> Event {

@@ -5,6 +5,7 @@
 pub mod alone;
 pub mod causes;
 pub mod dashboards;
+mod deployment;
 pub mod faults;
 pub mod feature_levels;
 pub mod invalid;

@@ -1,6 +1,6 @@
 //! `kubectl weir status` and `support-bundle`, run on this machine.
 
-use crate::security::access::scale_operator;
+use crate::deployment::scale_operator;
 use crate::{Kubernetes, LONG, NAMESPACE, faults, invalid, tool};
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::{Pod, Secret};

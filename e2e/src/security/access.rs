@@ -1,13 +1,13 @@
 //! Grants across namespaces, revoked ServiceAccounts, users, and the permissions of Weir itself.
 
 use super::direct::with_token;
+use crate::deployment::scale_operator;
 use crate::{Kubernetes, LONG, NAMESPACE, apply, invalid};
 use anyhow::{Context as _, bail, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
-use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::authorization::v1::SelfSubjectRulesReview;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, ServiceAccount};
-use kube::api::{DeleteParams, ListParams, Patch};
+use kube::api::DeleteParams;
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use std::cell::Cell;
@@ -138,20 +138,6 @@ pub async fn revoke(k: &Kubernetes) -> anyhow::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Sets the number of the operator's pods, and returns the former one.
-pub(crate) async fn scale_operator(k: &Kubernetes, replicas: usize) -> anyhow::Result<usize> {
-    let deployments = k.api::<Deployment>();
-    let before = deployments.get_scale("weir-operator").await?.spec.and_then(|s| s.replicas);
-    let patch = Patch::Merge(json!({"spec": {"replicas": replicas}}));
-    deployments.patch_scale("weir-operator", &Default::default(), &patch).await?;
-    let selector = ListParams::default().labels("app.kubernetes.io/name=weir-operator");
-    k.until(&format!("{replicas} operators"), LONG, async || {
-        (k.api::<Pod>().list(&selector).await.ok()?.items.len() == replicas).then_some(())
-    })
-    .await?;
-    Ok(before.unwrap_or(0) as usize)
 }
 
 /// Waits until a broker lets the token follow a partition of the topic `orders`.

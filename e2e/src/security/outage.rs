@@ -1,6 +1,6 @@
 //! Brokers and their clients need neither the API server nor the operator.
 
-use super::access::scale_operator;
+use crate::deployment::scale_operator;
 use super::direct::with_token;
 use crate::load::Load;
 use crate::{Kubernetes, LONG, NAMESPACE, faults, invalid};

@@ -10,6 +10,8 @@ from served import Served
 PATIENCE_MS = 60_000
 # The browser reaches only loopback. `other.test` stands for a name that an attacker has pointed there.
 CONFINED = ["--no-proxy-server", "--host-resolver-rules=MAP other.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+# What Chromium logs for a refusal, and for a page without TLS at another host than loopback.
+EXPECTED = ("Failed to load resource", "The Cross-Origin-Opener-Policy header has been ignored")
 
 
 @pytest.fixture(scope="session")
@@ -37,7 +39,7 @@ def blank(browser):
     faults = []
 
     def logged(message):
-        if message.type == "error" and not message.text.startswith("Failed to load resource"):
+        if message.type == "error" and not message.text.startswith(EXPECTED):
             faults.append(message.text)
 
     def requested(request):

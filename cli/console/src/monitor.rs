@@ -19,7 +19,8 @@ use weir_proto::v1;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// A slow survey is followed by a pause of this many times its duration, to spare the brokers.
 const PAUSE_FACTOR: u32 = 4;
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Surveys are also slow while a broker hangs, which is when users watch.
+const PAUSE_MAX: Duration = Duration::from_secs(4);
 /// Time over which rates are averaged.
 const RATE_WINDOW_MS: u64 = 10_000;
 /// Time within which the coordinators must list their groups.

@@ -82,7 +82,7 @@ pub(crate) async fn group(visit: &Visit) -> Result<Page, Failure> {
         }
         dl.tiles {
             (tile("Lag", &at_least(summary.lag, summary.unreported), &trend(summary.lag, rate)))
-            (tile("Oldest message", &format::age(age_ms as f64), "that is not committed"))
+            (tile("Oldest message", &format::age(age_ms as f64), "uncommitted"))
             (tile("Members", &format::count(summary.group.members.into()),
                 &format!("{}, generation {}", summary.group.state, found.generation)))
             (tile("Published / s", &format::rate(rate.published), "to its partitions"))

@@ -52,7 +52,7 @@ pub(crate) fn overview(visit: &Visit) -> Result<Page, Failure> {
                 &format!("in {}", counted(behind, "subscription"))))
             (tile("Stored", &format::bytes(stored as f64),
                 &format!("in {}", counted(partitions as u64, "partition"))))
-            (tile("Brokers", &format!("{answering} of {}", brokers.len()), "answer"))
+            (tile("Brokers", &format!("{answering} of {}", brokers.len()), "are answering"))
         }
         div.optional {
             @if !view.findings.is_empty() {

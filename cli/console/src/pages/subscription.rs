@@ -43,7 +43,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Failure> {
             @for finding in &own { (parts::explanation(finding)) }
             @if summary.unreported > 0 {
                 (parts::alert("warning", &format!(
-                    "The figures lack {}, whose leaders do not answer.",
+                    "The figures lack {} that no leader reports.",
                     counted(summary.unreported as u64, "partition"))))
             } @else if own.is_empty() {
                 div.explanation.good { p {
@@ -55,9 +55,9 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Failure> {
             (tile("Backlog", &at_least(summary.backlog, summary.unreported),
                 &trend(summary.backlog, rate)))
             (tile("Oldest message", &format::age(age),
-                "that is not acknowledged"))
+                "unacknowledged"))
             (tile("Consumers", &format::count(summary.consumers.into()),
-                &format!("hold {}", counted(in_flight, "message"))))
+                &format!("{} in flight", counted(in_flight, "message"))))
             (tile("Published / s", &format::rate(rate.published),
                 &format!("to {}", counted(summary.subscription.topics.len() as u64, "topic"))))
             (tile("Acknowledged / s", &format::rate(rate.acknowledged), "or skipped"))

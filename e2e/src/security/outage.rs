@@ -1,7 +1,7 @@
 //! Brokers and their clients need neither the API server nor the operator.
 
-use crate::deployment::scale_operator;
 use super::direct::with_token;
+use crate::deployment::scale_operator;
 use crate::load::Load;
 use crate::{Kubernetes, LONG, NAMESPACE, faults, invalid};
 use anyhow::Context as _;

@@ -171,7 +171,7 @@ pub(crate) async fn backup(
     }
     let name = format!("weir-{}.backup", shown(weir_proto::now_ms()).replace(['-', ':'], ""));
     let target = target.or_within(&name);
-    if since.as_ref().is_some_and(|since| *since == target && target != Location::Standard) {
+    if since.as_ref().is_some_and(|since| since.is_same_as(&target)) {
         return Err(usage(
             "an increment cannot replace the backup that it continues; name another",
         ));

@@ -287,6 +287,7 @@ async fn increments_are_restored_in_their_order_and_up_to_a_time() {
     eventually("time has passed", async || weir_proto::now_ms() > until_ms + 100).await;
     publish(&source, "t", None).await.unwrap();
     good(&from, &["subscription", "seek", "s", "--to", "latest"], "");
+    good(&from, &["publish", "t", "--delay", "1h"], "waiting\n");
     make_topic(&source, "new", 1, 1).await;
     publish(&source, "new", None).await.unwrap();
     good(&from, &["backup", "--since", &second, &third], "");
@@ -296,7 +297,7 @@ async fn increments_are_restored_in_their_order_and_up_to_a_time() {
         assert!(refusal(&to, &[&["restore"], wrong].concat(), "").contains("does not precede it"));
     }
     good(&to, &["restore", &full, &second, &third], "");
-    assert_eq!(topics(&copy).await, ["default/new", "default/t"]);
+    assert_eq!(topics(&copy).await[..2], ["default/new", "default/t"]);
     assert_equal_logs(&source, &copy, "t", 1).await;
     assert_equal_logs(&source, &copy, "new", 1).await;
 
@@ -309,6 +310,7 @@ async fn increments_are_restored_in_their_order_and_up_to_a_time() {
     assert_eq!(bounds(&copy, "t", 0).await, (0, 7));
     assert_eq!(publish(&copy, "t", None).await.unwrap(), 7);
     assert_eq!(pull(&copy, "s").await, [7], "the position was not ahead of its data");
+    good(&to, &["scheduled", "cancel", "t", "0", "0"], "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -417,10 +419,30 @@ async fn a_backup_that_fails_keeps_the_file_of_the_previous_one() {
     let (from, _) = source().await;
     let backup = file(&from, "full");
     std::fs::write(&backup, "previous").unwrap();
+    std::fs::create_dir(file(&from, "x")).unwrap();
     assert!(
         refusal(&from, &["backup", &backup, "--topic", "x.*"], "").contains("no topic matches")
     );
     assert_eq!(std::fs::read(Path::new(&backup)).unwrap(), b"previous");
+    let (code, _, said) = run(&from, &["backup", &backup, "--since", &file(&from, "./x/../full")], "");
+    assert!(code == 2 && said.contains("cannot replace"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_an_increment_left_out_is_restored_from_its_later_copy_alone() {
+    let (from, source) = source().await;
+    make_topic(&source, "other", 1, 1).await;
+    let [full, second, third] = ["full", "second", "third"].map(|name| file(&from, name));
+    good(&from, &["backup", &full], "");
+    good(&from, &["backup", "--since", &full, &second, "--topic", "other"], "");
+    delete_subscription(&source, "s").await;
+    let mut log = LogClient::new(source.any_broker().await.unwrap());
+    let removal = v1::DeleteRecordsRequest { topic: "t".into(), before_offset: 6, ..Default::default() };
+    eventually("the records are deleted", async || log.delete_records(removal.clone()).await).await;
+    good(&from, &["backup", "--since", &second, &third], "");
+    let (to, copy) = empty(1);
+    assert_eq!(json(&to, &["restore", &full, &second, &third])["records"], 0);
+    assert_equal_logs(&source, &copy, "t", 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -68,6 +68,19 @@ impl Location {
         }
     }
 
+    /// Returns true if both are one file or object, however their paths are written.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::File(one), Self::File(other)) => {
+                one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|to| to == one))
+            }
+            (Self::S3 { bucket, key }, Self::S3 { bucket: its_bucket, key: its_key }) => {
+                bucket == its_bucket && key.trim_matches('/') == its_key.trim_matches('/')
+            }
+            _ => false,
+        }
+    }
+
     /// The context of an error while the backup is read.
     pub(crate) fn unreadable(&self) -> String {
         match self {

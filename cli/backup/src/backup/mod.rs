@@ -121,6 +121,8 @@ fn catalog(
     metadata: &v1::GetMetadataResponse,
     previous: Option<&Contents>,
 ) -> anyhow::Result<Catalog> {
+    let continued = previous.iter().flat_map(|contents| &contents.catalog.topics);
+    let continued: HashMap<u64, u64> = continued.map(|t| (t.id, t.first_backup)).collect();
     let previous = previous.map(|contents| &contents.catalog.header);
     ensure!(
         previous.is_none_or(|header| header.cluster_id == metadata.cluster_id),
@@ -134,6 +136,7 @@ fn catalog(
         program: env!("CARGO_PKG_VERSION").to_owned(),
         objects: 0,
     };
+    let id = header.id;
     let schedules = schedules(metadata);
     let topic = |topic: &v1::Topic| {
         let schedule = schedules.get(&*topic.name).into_iter().flatten().find(|s| s.id > topic.id);
@@ -141,6 +144,7 @@ fn catalog(
             id: topic.id,
             name: topic.name.clone(),
             spec: topic.spec.unwrap_or_default(),
+            first_backup: continued.get(&topic.id).copied().unwrap_or(id),
             schedule_partitions: schedule.map_or(0, |schedule| schedule.partitions.len() as u32),
         }
     };

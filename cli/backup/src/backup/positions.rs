@@ -3,14 +3,23 @@
 use super::log::Source;
 use crate::format::{Catalog, LogId, Position};
 use crate::{SharedObserver, calls};
+use anyhow::ensure;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 use weir_client::{Client, Error};
 use weir_proto::v1;
 
 /// Limit of the acknowledged ranges of all positions, which are held in memory.
 const RANGES_MAX: usize = 500_000;
+/// Limit of the ranges that brokers return for one position.
+const RANGES_OF_ONE_MAX: usize = 50_000;
+/// The consequence of ranges that a backup lacks.
+const REPEATED: &str = "after a restore, acknowledged messages may be delivered again, and scheduled \
+    ones that were published or cancelled may be published";
+/// Interval at which brokers of version 0.1.0 are asked for positions that are missing.
+const DESCRIBE_EVERY: Duration = Duration::from_millis(200);
 
 /// Returns true if all brokers have the service Backup. Fails unless the caller may use it.
 pub(super) async fn is_supported(client: &Client) -> Result<bool, Error> {
@@ -41,11 +50,10 @@ pub(super) async fn groups(
             groups.extend(calls::groups(client, &namespace).await?);
         }
     } else {
-        observer.note(
-            "brokers of version 0.1.0 report no acknowledgements after a position, the groups of the \
-             caller's namespace only, and only the topics that the caller may see"
-                .to_owned(),
-        );
+        observer.note(format!(
+            "brokers of version 0.1.0 report only the topics that the caller may see, the groups of \
+             its namespace, and no acknowledgements beyond a position; {REPEATED}"
+        ));
         groups = weir_admin::groups::list(client).await?;
     }
     let offsets = |v1::Group { name, topics, .. }| v1::Group { name, topics, ..Default::default() };
@@ -100,15 +108,21 @@ async fn with_ranges(
     observer: &SharedObserver,
 ) -> anyhow::Result<Found> {
     let ranges = Arc::new(AtomicUsize::new(0));
-    let found =
-        calls::for_each(sources, |source| of_log(client.clone(), source, ranges.clone())).await?;
-    if ranges.load(Ordering::Relaxed) > RANGES_MAX {
+    // Schedules come first, because only a range shows that a message was cancelled.
+    let (schedules, others): (Vec<_>, Vec<_>) = sources.into_iter().partition(|s| s.log.is_schedule);
+    let mut found = Found::new();
+    for sources in [schedules, others] {
+        let read = calls::for_each(sources, |source| of_log(client.clone(), source, ranges.clone()));
+        found.extend(read.await?);
+    }
+    let is_full = |position: &v1::SavedPosition| position.acked.len() >= RANGES_OF_ONE_MAX;
+    if ranges.load(Ordering::Relaxed) > RANGES_MAX || found.values().flatten().any(is_full) {
         observer.note(format!(
-            "subscriptions have more than {RANGES_MAX} acknowledged ranges after their positions; \
-             the messages of the others are delivered again after a restore"
+            "a backup keeps {RANGES_OF_ONE_MAX} acknowledged ranges of a position, and {RANGES_MAX} \
+             in all, which were reached; {REPEATED}"
         ));
     }
-    Ok(found.into_iter().collect())
+    Ok(found)
 }
 
 async fn of_log(
@@ -141,18 +155,64 @@ async fn of_log(
     }
 }
 
+/// Asks until the leaders of all logs have answered. A position that is missing would repeat its
+/// whole log.
 async fn without_ranges(client: &Client, sources: &[Source]) -> anyhow::Result<Found> {
-    let described = client.describe(&[]).await?;
+    let begun = Instant::now();
+    let mut found = Found::new();
+    loop {
+        let described = client.describe(&[]).await?;
+        let Some(missing) = add_described(&mut found, sources, described, &client.cluster().metadata)
+        else {
+            return Ok(found);
+        };
+        ensure!(begun.elapsed() < calls::WITHIN, "{}: no leader reports it", missing.unread());
+        tokio::time::sleep(DESCRIBE_EVERY).await;
+    }
+}
+
+/// Adds the positions that leaders have reported. Returns a log that exists and still has none.
+fn add_described<'a>(
+    found: &mut Found,
+    sources: &'a [Source],
+    described: Vec<v1::PartitionStatus>,
+    metadata: &v1::GetMetadataResponse,
+) -> Option<&'a Source> {
     let logs: HashMap<_, _> =
-        sources.iter().map(|s| ((&*s.at.topic, s.at.partition), s.log)).collect();
-    let of_partition = |status: v1::PartitionStatus| {
-        let log = *logs.get(&(&*status.topic, status.partition))?;
+        sources.iter().map(|s| ((s.at.topic.clone(), s.at.partition), s.log)).collect();
+    for status in described {
+        let Some(&log) = logs.get(&(status.topic, status.partition)) else { continue };
         let saved = |of: v1::SubscriptionStatus| v1::SavedPosition {
             subscription: if log.is_schedule { String::new() } else { of.subscription },
             offset: of.position,
             acked: Vec::new(),
         };
-        Some((log, status.subscriptions.into_iter().map(saved).collect()))
-    };
-    Ok(described.into_iter().filter_map(of_partition).collect())
+        found.insert(log, status.subscriptions.into_iter().map(saved).collect());
+    }
+    let exists = |source: &Source| metadata.topics.iter().any(|t| t.id == source.log.topic);
+    sources.iter().find(|source| !found.contains_key(&source.log) && exists(source))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_that_no_leader_reports_is_missing_unless_its_topic_was_deleted() {
+        let source = |partition| Source {
+            log: LogId { topic: 7, is_schedule: false, partition },
+            at: v1::BackupPartition { topic: "a/t".into(), topic_id: 7, partition },
+            from: 0,
+            batch_bytes_max: 0,
+        };
+        let sources = [source(0), source(1)];
+        let topics = vec![v1::Topic { id: 7, ..Default::default() }];
+        let metadata = v1::GetMetadataResponse { topics, ..Default::default() };
+        let report = |partition| vec![v1::PartitionStatus { topic: "a/t".into(), partition, ..Default::default() }];
+        let mut found = Found::new();
+        let missing = add_described(&mut found, &sources, report(0), &metadata);
+        assert_eq!(missing.map(|source| source.log), Some(sources[1].log));
+        assert!(add_described(&mut found, &sources, Vec::new(), &Default::default()).is_none());
+        assert!(add_described(&mut found, &sources, report(1), &metadata).is_none());
+    }
 }

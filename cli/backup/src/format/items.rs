@@ -73,6 +73,9 @@ pub struct Topic {
     /// Number of its logs of scheduled messages.
     #[prost(uint32, tag = "4")]
     pub schedule_partitions: u32,
+    /// Id of the backup in which the copy of its logs begins. Earlier ones may lack deletions.
+    #[prost(fixed64, tag = "5")]
+    pub first_backup: u64,
 }
 
 impl Topic {

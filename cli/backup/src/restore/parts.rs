@@ -101,14 +101,18 @@ pub(super) fn read(
     };
     let (last_location, earlier) = backups.split_last().expect("it has a catalog");
     let mut previous = 0;
+    let copies: BTreeSet<_> = topics.iter().map(|topic| (topic.id, topic.first_backup)).collect();
     for location in earlier {
         let (catalog, mut input) = location.open(runtime)?;
         check_chain(previous, &catalog.header)?;
         previous = catalog.header.id;
-        parts.read(&mut input, false).with_context(|| location.unreadable())?;
+        // A later backup has copied a topic anew if one in between has left it out.
+        let continued = catalog.topics.iter().filter(|t| copies.contains(&(t.id, t.first_backup)));
+        parts.read(&mut input, &continued.map(|topic| topic.id).collect(), false).with_context(|| location.unreadable())?;
     }
     check_chain(previous, &last_header)?;
-    parts.read(&mut last, true).with_context(|| last_location.unreadable())?;
+    let all = topics.iter().map(|topic| topic.id).collect();
+    parts.read(&mut last, &all, true).with_context(|| last_location.unreadable())?;
     parts.flush()?;
     let Parts { logs, mut outcome, .. } = parts;
     if logs.iter().any(|(id, log)| !log.is_complete && !outcome.deleted.contains(&id.topic)) {
@@ -119,8 +123,8 @@ pub(super) fn read(
 }
 
 impl Parts<'_> {
-    /// Only the last backup decides the positions, and which topics exist.
-    fn read(&mut self, input: &mut Input, is_last: bool) -> anyhow::Result<()> {
+    /// Takes the records of `topics`. Only the last backup decides the ends and the positions.
+    fn read(&mut self, input: &mut Input, topics: &BTreeSet<u64>, is_last: bool) -> anyhow::Result<()> {
         while let Some(item) = input.next_item()? {
             match item {
                 Item::Start(Mark { log, offset }) => {
@@ -128,7 +132,7 @@ impl Parts<'_> {
                         log.stated_start = log.stated_start.max(offset);
                     }
                 }
-                Item::Batch(batch) => self.batch(&batch, input)?,
+                Item::Batch(batch) if topics.contains(&batch.log.topic) => self.batch(&batch, input)?,
                 Item::End(mark) if is_last => self.end(mark, input)?,
                 Item::Position(position) if is_last => self.position(position)?,
                 Item::Deleted(topic) if is_last => _ = self.outcome.deleted.insert(topic),
@@ -138,10 +142,17 @@ impl Parts<'_> {
         Ok(())
     }
 
+    /// Scheduled messages are restored whole. Brokers rewrite waiting ones at the end of their log,
+    /// so the append time does not tell when one was scheduled.
+    fn until_ms_of(&self, log: LogId) -> Option<u64> {
+        self.until_ms.filter(|_| !log.is_schedule)
+    }
+
     fn batch(&mut self, batch: &Batch, input: &mut Input) -> anyhow::Result<()> {
         let Batch { log: id, base_offset, count, append_time_ms, .. } = *batch;
+        let until_ms = self.until_ms_of(id);
         let Some(log) = self.logs.get_mut(&id) else { return Ok(()) };
-        log.is_cut_off |= self.until_ms.is_some_and(|until_ms| append_time_ms > until_ms);
+        log.is_cut_off |= until_ms.is_some_and(|until_ms| append_time_ms > until_ms);
         if log.is_cut_off || batch.end_offset() <= log.end {
             return Ok(());
         }
@@ -172,15 +183,16 @@ impl Parts<'_> {
     }
 
     fn end(&mut self, mark: Mark, input: &Input) -> anyhow::Result<()> {
+        let is_whole = self.until_ms_of(mark.log).is_none();
         let Some(log) = self.logs.get_mut(&mark.log) else { return Ok(()) };
         let offset = log.end;
         // At an earlier time, the log still had the records that retention removed later.
-        if self.until_ms.is_none() || log.end == 0 {
+        if is_whole || log.end == 0 {
             log.start = log.stated_start;
         }
         log.end = log.end.max(log.start);
         log.is_complete = true;
-        if self.until_ms.is_none() && log.end != mark.offset {
+        if is_whole && log.end != mark.offset {
             return Err(input.damaged("a log lacks batches").into());
         }
         let Log { start, end, .. } = *log;

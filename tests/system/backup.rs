@@ -424,7 +424,8 @@ async fn a_backup_that_fails_keeps_the_file_of_the_previous_one() {
         refusal(&from, &["backup", &backup, "--topic", "x.*"], "").contains("no topic matches")
     );
     assert_eq!(std::fs::read(Path::new(&backup)).unwrap(), b"previous");
-    let (code, _, said) = run(&from, &["backup", &backup, "--since", &file(&from, "./x/../full")], "");
+    let (code, _, said) =
+        run(&from, &["backup", &backup, "--since", &file(&from, "./x/../full")], "");
     assert!(code == 2 && said.contains("cannot replace"), "{said}");
 }
 
@@ -437,7 +438,8 @@ async fn a_topic_that_an_increment_left_out_is_restored_from_its_later_copy_alon
     good(&from, &["backup", "--since", &full, &second, "--topic", "other"], "");
     delete_subscription(&source, "s").await;
     let mut log = LogClient::new(source.any_broker().await.unwrap());
-    let removal = v1::DeleteRecordsRequest { topic: "t".into(), before_offset: 6, ..Default::default() };
+    let removal =
+        v1::DeleteRecordsRequest { topic: "t".into(), before_offset: 6, ..Default::default() };
     eventually("the records are deleted", async || log.delete_records(removal.clone()).await).await;
     good(&from, &["backup", "--since", &second, &third], "");
     let (to, copy) = empty(1);

@@ -109,10 +109,12 @@ async fn with_ranges(
 ) -> anyhow::Result<Found> {
     let ranges = Arc::new(AtomicUsize::new(0));
     // Schedules come first, because only a range shows that a message was cancelled.
-    let (schedules, others): (Vec<_>, Vec<_>) = sources.into_iter().partition(|s| s.log.is_schedule);
+    let (schedules, others): (Vec<_>, Vec<_>) =
+        sources.into_iter().partition(|s| s.log.is_schedule);
     let mut found = Found::new();
     for sources in [schedules, others] {
-        let read = calls::for_each(sources, |source| of_log(client.clone(), source, ranges.clone()));
+        let read =
+            calls::for_each(sources, |source| of_log(client.clone(), source, ranges.clone()));
         found.extend(read.await?);
     }
     let is_full = |position: &v1::SavedPosition| position.acked.len() >= RANGES_OF_ONE_MAX;
@@ -162,7 +164,8 @@ async fn without_ranges(client: &Client, sources: &[Source]) -> anyhow::Result<F
     let mut found = Found::new();
     loop {
         let described = client.describe(&[]).await?;
-        let Some(missing) = add_described(&mut found, sources, described, &client.cluster().metadata)
+        let Some(missing) =
+            add_described(&mut found, sources, described, &client.cluster().metadata)
         else {
             return Ok(found);
         };
@@ -208,7 +211,9 @@ mod tests {
         let sources = [source(0), source(1)];
         let topics = vec![v1::Topic { id: 7, ..Default::default() }];
         let metadata = v1::GetMetadataResponse { topics, ..Default::default() };
-        let report = |partition| vec![v1::PartitionStatus { topic: "a/t".into(), partition, ..Default::default() }];
+        let report = |partition| {
+            vec![v1::PartitionStatus { topic: "a/t".into(), partition, ..Default::default() }]
+        };
         let mut found = Found::new();
         let missing = add_described(&mut found, &sources, report(0), &metadata);
         assert_eq!(missing.map(|source| source.log), Some(sources[1].log));

@@ -108,7 +108,9 @@ pub(super) fn read(
         previous = catalog.header.id;
         // A later backup has copied a topic anew if one in between has left it out.
         let continued = catalog.topics.iter().filter(|t| copies.contains(&(t.id, t.first_backup)));
-        parts.read(&mut input, &continued.map(|topic| topic.id).collect(), false).with_context(|| location.unreadable())?;
+        parts
+            .read(&mut input, &continued.map(|topic| topic.id).collect(), false)
+            .with_context(|| location.unreadable())?;
     }
     check_chain(previous, &last_header)?;
     let all = topics.iter().map(|topic| topic.id).collect();
@@ -124,7 +126,12 @@ pub(super) fn read(
 
 impl Parts<'_> {
     /// Takes the records of `topics`. Only the last backup decides the ends and the positions.
-    fn read(&mut self, input: &mut Input, topics: &BTreeSet<u64>, is_last: bool) -> anyhow::Result<()> {
+    fn read(
+        &mut self,
+        input: &mut Input,
+        topics: &BTreeSet<u64>,
+        is_last: bool,
+    ) -> anyhow::Result<()> {
         while let Some(item) = input.next_item()? {
             match item {
                 Item::Start(Mark { log, offset }) => {
@@ -132,7 +139,9 @@ impl Parts<'_> {
                         log.stated_start = log.stated_start.max(offset);
                     }
                 }
-                Item::Batch(batch) if topics.contains(&batch.log.topic) => self.batch(&batch, input)?,
+                Item::Batch(batch) if topics.contains(&batch.log.topic) => {
+                    self.batch(&batch, input)?
+                }
                 Item::End(mark) if is_last => self.end(mark, input)?,
                 Item::Position(position) if is_last => self.position(position)?,
                 Item::Deleted(topic) if is_last => _ = self.outcome.deleted.insert(topic),

@@ -6,6 +6,7 @@ mod declare;
 mod lint;
 mod pause;
 mod peek;
+mod purge;
 mod removal;
 mod resource;
 #[cfg(test)]

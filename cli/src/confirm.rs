@@ -1,6 +1,7 @@
 //! The question before a command removes something.
 
 use crate::Output;
+use rustix::process::{getpgrp, getpid};
 use std::fmt::Display;
 use std::io::IsTerminal as _;
 use weir_client::Error;
@@ -15,10 +16,12 @@ pub(crate) struct Confirm {
 }
 
 impl Confirm {
-    /// Returns true if a user reads the question and can answer it. A command that scripts have
-    /// always run without `--yes` calls [`Self::require`] only then.
+    /// Returns true if a user has typed the command. One that scripts have always run without
+    /// `--yes` calls [`Self::require`] only then. A script inherits its user's terminal, but only
+    /// an interactive shell makes a command the leader of a process group.
     pub(crate) fn asks(self) -> bool {
-        !self.yes && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+        let is_typed = std::io::stdout().is_terminal() && getpgrp() == getpid();
+        !self.yes && has_terminal() && is_typed
     }
 
     /// Shows what the command will do, and fails unless the user or `--yes` agrees.
@@ -27,7 +30,7 @@ impl Confirm {
             output.note(what);
             return Ok(());
         }
-        if !self.asks() {
+        if !has_terminal() {
             return Err(unconfirmed(format!("{what}\nNothing was changed; confirm with --yes")));
         }
         output::note(format_args!("{what}\nContinue? [y/N]"));
@@ -39,6 +42,10 @@ impl Confirm {
             _ => Err(unconfirmed("not confirmed; nothing was changed".to_owned())),
         }
     }
+}
+
+fn has_terminal() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
 fn unconfirmed(message: String) -> anyhow::Error {

@@ -3,7 +3,7 @@
 use super::apply::{fit_replicas, note_dead_letters, note_start};
 use super::common::{dry, result};
 use super::resource::{self, Resource};
-use super::settings::{Kind, Settings, with_flag};
+use super::settings::{HasSettings, Settings, with_flag};
 use crate::{Output, args, usage};
 use serde_json::{Value, json};
 use weir_admin::change::{self, Changed};
@@ -14,7 +14,7 @@ use weir_proto::{limits, v1};
 
 /// Arguments of `create`, and with `ALTERS` of `alter`.
 #[derive(clap::Args)]
-pub(crate) struct Declare<K: Kind, const ALTERS: bool> {
+pub(crate) struct Declare<K: HasSettings, const ALTERS: bool> {
     /// Name, with or without its namespace.
     #[arg(value_parser = args::name)]
     name: String,
@@ -36,7 +36,7 @@ struct Outcome<'a> {
 }
 
 impl Outcome<'_> {
-    fn print<K: Kind>(self, output: Output) -> anyhow::Result<()> {
+    fn print<K: HasSettings>(self, output: Output) -> anyhow::Result<()> {
         let Self { kind, name, result, is_dry_run, before, after } = self;
         if output == Output::Yaml {
             return Ok(resource::print(&[after])?);
@@ -66,7 +66,7 @@ fn note_ineffective(declared: &Declared, output: Output) {
     declared.notes.iter().for_each(|note| output.note(with_flag(&note.message)));
 }
 
-impl<K: Kind> Declare<K, false> {
+impl<K: HasSettings> Declare<K, false> {
     /// Validates the settings. Prints them and returns false if nothing else is asked.
     pub(super) fn needs_broker(&self, kind: &str, output: Output) -> anyhow::Result<bool> {
         let resource = self.settings.applied_to(Resource::new(kind, &self.name));
@@ -88,7 +88,7 @@ impl<K: Kind> Declare<K, false> {
     }
 }
 
-impl<K: Kind> Declare<K, true> {
+impl<K: HasSettings> Declare<K, true> {
     fn check_not_empty(&self) -> anyhow::Result<()> {
         if self.settings.is_empty() {
             return Err(usage("nothing to change; name a setting, or use --unset"));

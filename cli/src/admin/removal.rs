@@ -1,4 +1,4 @@
-//! What deleting, purging and seeking take away, for the question before them.
+//! What deleting and seeking take away, for the question before them.
 
 use crate::counted;
 use weir_admin::redrive::read_by;
@@ -45,14 +45,8 @@ pub(super) async fn of_topic(client: &Client, name: &str) -> Result<String, Erro
     Ok(text + if topic.owner_uid.is_empty() { "" } else { DECLARED })
 }
 
-/// The unacknowledged messages of a subscription.
-pub(super) struct Backlog {
-    pub(super) messages: u64,
-    /// Their number in words.
-    pub(super) text: String,
-}
-
-pub(super) async fn backlog(client: &Client, of: &v1::Subscription) -> Result<Backlog, Error> {
+/// Returns the number of unacknowledged messages in words.
+async fn backlog(client: &Client, of: &v1::Subscription) -> Result<String, Error> {
     let reports = read_by(client, of).await?;
     let all = reports.iter().flat_map(|log| &log.subscriptions);
     let own: Vec<_> = all.filter(|status| status.subscription == of.name).collect();
@@ -60,15 +54,12 @@ pub(super) async fn backlog(client: &Client, of: &v1::Subscription) -> Result<Ba
     let topics = of.topics.iter().filter_map(|topic| cluster.topic(topic));
     let bound = bound(own.len(), topics.map(|topic| topic.partitions.len()).sum());
     let messages = own.iter().map(|status| status.backlog).sum();
-    Ok(Backlog {
-        messages,
-        text: format!("{bound}{}", counted(messages, "unacknowledged message")),
-    })
+    Ok(format!("{bound}{}", counted(messages, "unacknowledged message")))
 }
 
 pub(super) async fn of_subscription(client: &Client, name: &str) -> Result<String, Error> {
     let found = client.subscription(name, v1::Action::Manage).await?;
-    let backlog = backlog(client, &found).await?.text;
+    let backlog = backlog(client, &found).await?;
     let mut text = format!("This deletes subscription {} with {backlog}.", found.name);
     let cluster = client.cluster();
     let snapshots = cluster.metadata.subscriptions.iter().filter(|s| s.snapshot_of == found.id);
@@ -92,6 +83,6 @@ pub(super) async fn of_seek(
         None => "What was not acknowledged at the snapshot is delivered again.",
         Some(_) => "Those before the new position are skipped, and all later ones are delivered.",
     };
-    let backlog = backlog(client, &found).await?.text;
+    let backlog = backlog(client, &found).await?;
     Ok(format!("This moves subscription {}, which has {backlog}. {effect}", found.name))
 }

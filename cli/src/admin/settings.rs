@@ -23,18 +23,18 @@ pub(crate) struct Flag {
 }
 
 /// A kind of resource with settings.
-pub(crate) trait Kind {
+pub(crate) trait HasSettings {
     fn flags() -> &'static [Flag];
 }
 
-impl Kind for weir_crds::Topic {
+impl HasSettings for weir_crds::Topic {
     fn flags() -> &'static [Flag] {
         static FLAGS: LazyLock<Vec<Flag>> = LazyLock::new(|| flags(fields::of_topic()));
         &FLAGS
     }
 }
 
-impl Kind for weir_crds::Subscription {
+impl HasSettings for weir_crds::Subscription {
     fn flags() -> &'static [Flag] {
         static FLAGS: LazyLock<Vec<Flag>> = LazyLock::new(|| flags(fields::of_subscription()));
         &FLAGS
@@ -122,7 +122,7 @@ pub(crate) struct Settings<K, const ALTERS: bool> {
     kind: PhantomData<K>,
 }
 
-impl<K: Kind, const ALTERS: bool> Settings<K, ALTERS> {
+impl<K: HasSettings, const ALTERS: bool> Settings<K, ALTERS> {
     fn flags() -> impl Iterator<Item = &'static Flag> {
         K::flags().iter().filter(|flag| !ALTERS || !FIXED.contains(&flag.field.path.as_str()))
     }
@@ -157,7 +157,7 @@ impl<K: Kind, const ALTERS: bool> Settings<K, ALTERS> {
     }
 }
 
-impl<K: Kind, const ALTERS: bool> clap::Args for Settings<K, ALTERS> {
+impl<K: HasSettings, const ALTERS: bool> clap::Args for Settings<K, ALTERS> {
     fn augment_args(command: Command) -> Command {
         let command = command.args(Self::flags().map(Flag::arg));
         if !ALTERS {
@@ -177,7 +177,7 @@ impl<K: Kind, const ALTERS: bool> clap::Args for Settings<K, ALTERS> {
     }
 }
 
-impl<K: Kind, const ALTERS: bool> clap::FromArgMatches for Settings<K, ALTERS> {
+impl<K: HasSettings, const ALTERS: bool> clap::FromArgMatches for Settings<K, ALTERS> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let unset = if ALTERS { matches.get_many::<String>("unset") } else { None };
         let unset: Vec<&str> = unset.into_iter().flatten().map(String::as_str).collect();

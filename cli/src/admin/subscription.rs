@@ -1,10 +1,11 @@
 //! `weir subscription`.
 
 use super::apply::{Apply, apply_files};
-use super::common::{DEAD_MISSING, Listed, deletion, dry, is_missing, with_numbers};
+use super::common::{DEAD_MISSING, Listed, deletion, is_missing, with_numbers};
 use super::declare::{self, Declare};
 use super::pause::set_paused;
 use super::peek::{Peek, peek};
+use super::purge::purge;
 use super::removal;
 use super::resource::{self, Resource};
 use crate::confirm::Confirm;
@@ -155,17 +156,7 @@ pub(crate) async fn subscription(
         Subscription::Resume(of) => set_paused(client, &of.name, false, output).await?,
         Subscription::Peek(extent) => peek(client, extent, output).await?,
         Subscription::Purge { of, dry_run, confirm } => {
-            let found = client.subscription(&of.name, v1::Action::Seek).await?;
-            let name = &found.name;
-            let backlog = removal::backlog(client, &found).await?;
-            if !dry_run {
-                let what = format!("This discards the backlog of {name}, now {}.", backlog.text);
-                confirm.require(what, output)?;
-                seek(client, name, Some(From::Latest), None, output).await?;
-            }
-            let text = format!("{} of {name} purged{}", backlog.text, dry(dry_run));
-            output
-                .done(text, json!({"name": name, "purged": backlog.messages, "dryRun": dry_run}))?;
+            purge(client, &of.name, dry_run, confirm, output).await?;
         }
         Subscription::List(_) if output == Output::Yaml => {
             let cluster = client.cluster();

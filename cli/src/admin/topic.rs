@@ -5,7 +5,7 @@ use super::common::{Listed, deletion, with_numbers};
 use super::declare::{self, Declare};
 use super::removal;
 use super::resource::{self, Resource, policy_of};
-use super::settings::Kind as _;
+use super::settings::HasSettings as _;
 use super::trim::{Trim, trim};
 use crate::confirm::Confirm;
 use crate::{Output, args, consume, scheduled};
@@ -52,7 +52,7 @@ pub(crate) enum Topic {
     /// Lists all topics.
     #[command(after_help = "Example: weir topic list")]
     List(Listed),
-    /// Prints the settings of a topic, and its partitions.
+    /// Prints the partitions and the settings of a topic.
     #[command(after_help = "Example: weir topic describe orders")]
     Describe(TopicName),
     /// Creates a topic. Fails if it exists.
@@ -117,6 +117,7 @@ fn print_settings(topic: &v1::Topic) -> anyhow::Result<()> {
     let is_compacted = topic.spec.is_some_and(|spec| {
         spec.cleanup.is_some_and(|cleanup| cleanup.policy() != v1::CleanupPolicy::Delete)
     });
+    outln!("SETTINGS{}", if topic.owner_uid.is_empty() { "" } else { ", declared by a resource" })?;
     for flag in weir_crds::Topic::flags() {
         let text = match (resource.get(&flag.field.path), &flag.field.kind, flag.limit()) {
             (serde_json::Value::String(text), ..) => text.clone(),
@@ -197,9 +198,6 @@ fn heading(topic: &v1::Topic) -> String {
     if let Some(limit) = spec.publish_bytes_per_second {
         heading += &format!(", limited to {limit} published bytes per second");
     }
-    if !topic.owner_uid.is_empty() {
-        heading += ", declared by a resource";
-    }
     heading
 }
 
@@ -272,7 +270,6 @@ pub(crate) async fn topic(
                 return Ok(());
             }
             outln!("{}", heading(topic))?;
-            print_settings(topic)?;
             outln!(
                 "{:>9} {:>7} {:<12} {:<12} {:>12} {:>12} {:>11} MOVING",
                 "PARTITION",
@@ -302,6 +299,7 @@ pub(crate) async fn topic(
                     if p.settled { "no" } else { "yes" }
                 )?;
             }
+            print_settings(topic)?;
         }
         Topic::Get(get) => print_latest(client, get, output).await?,
         Topic::Unschedule(message) => {

@@ -1,6 +1,7 @@
 //! `weir topic trim`: deletes the oldest records of a topic, or all.
 
 use super::common::dry;
+use super::purge::{Offsets, advance};
 use crate::confirm::Confirm;
 use crate::{Output, args, counted, usage};
 use serde_json::json;
@@ -10,9 +11,8 @@ use tonic::{Code, Status};
 use weir_admin::modes::adopted_group;
 use weir_admin::versions::or_too_old;
 use weir_client::consumer::{self, From};
-use weir_client::transport::Transport;
 use weir_client::{Client, Cluster, Error};
-use weir_proto::v1::{self, log_client::LogClient, subscriber_client::SubscriberClient};
+use weir_proto::v1::{self, log_client::LogClient};
 
 /// Time within which the leader of a partition must answer.
 const WITHIN: Duration = Duration::from_secs(10);
@@ -119,9 +119,19 @@ async fn cuts(client: &Client, topic: &v1::Topic, args: &Trim) -> anyhow::Result
     Ok(cuts)
 }
 
-/// Returns the unacknowledged records that each subscription loses, at most. Fails if one must not.
-fn losses(cluster: &Cluster, cuts: &[Cut], args: &Trim) -> anyhow::Result<BTreeMap<String, u64>> {
-    let mut losses = BTreeMap::new();
+/// What a trim does to a subscription.
+#[derive(Default)]
+struct Loss {
+    /// Upper bound of the unacknowledged messages that are deleted.
+    messages: u64,
+    /// True if it may have acknowledged records that are kept. Moving it forgets that.
+    repeats: bool,
+    offsets: Offsets,
+}
+
+/// Returns the subscriptions that lose messages, by name. Fails if one must not.
+fn losses(cluster: &Cluster, cuts: &[Cut], args: &Trim) -> anyhow::Result<BTreeMap<String, Loss>> {
+    let mut losses = BTreeMap::<String, Loss>::new();
     for cut in cuts {
         for (of, status) in cut.holders(cluster) {
             let mut all = cluster.metadata.subscriptions.iter();
@@ -140,18 +150,16 @@ fn losses(cluster: &Cluster, cuts: &[Cut], args: &Trim) -> anyhow::Result<BTreeM
                     of.name
                 )
             } else {
-                let lost = status.backlog.min(cut.offset - status.position);
-                *losses.entry(of.name.clone()).or_default() += lost;
+                let loss = losses.entry(of.name.clone()).or_default();
+                loss.messages += status.backlog.min(cut.offset - status.position);
+                loss.repeats |= status.acked_above > 0 && cut.offset < cut.log.high_watermark;
+                loss.offsets.insert(cut.log.group, cut.offset);
                 continue;
             };
             return Err(refused(Code::FailedPrecondition, "CONFLICT", why));
         }
     }
     Ok(losses)
-}
-
-fn channel(client: &Client, address: &str) -> Result<Transport, Status> {
-    client.channel(address).map_err(|error| Status::internal(error.to_string()))
 }
 
 async fn delete_before(
@@ -167,35 +175,10 @@ async fn delete_before(
             before_offset,
             topic_id: topic.id,
         };
-        LogClient::new(channel(client, &address)?).delete_records(request).await.map(drop)
+        let channel = client.channel(&address).map_err(|e| Status::internal(e.to_string()))?;
+        LogClient::new(channel).delete_records(request).await.map(drop)
     };
     client.at_leader(&topic.name, partition, WITHIN, call).await.map_err(or_too_old)
-}
-
-/// Moves the subscriptions that were before the cut, and deletes the records.
-async fn delete(client: &Client, topic: &v1::Topic, cut: &Cut) -> Result<(), Error> {
-    let (name, partition) = (&topic.name, cut.log.partition);
-    let cluster = client.cluster();
-    let holders: Vec<_> = cut.holders(&cluster).map(|(of, _)| of).collect();
-    if !holders.is_empty() {
-        // deletes nothing, but fails before any seek if the deletion is not allowed
-        delete_before(client, topic, partition, 0).await?;
-    }
-    for of in holders {
-        let call = |address: String| async move {
-            let request = v1::SeekRequest {
-                subscription: of.name.clone(),
-                subscription_id: of.id,
-                topic: name.clone(),
-                topic_id: topic.id,
-                partition: Some(partition),
-                to: Some(v1::seek_request::To::Offset(cut.offset)),
-            };
-            SubscriberClient::new(channel(client, &address)?).seek(request).await.map(drop)
-        };
-        client.at_leader(name, partition, WITHIN, call).await?;
-    }
-    delete_before(client, topic, partition, cut.offset).await
 }
 
 pub(super) async fn trim(client: &Client, args: Trim, output: Output) -> anyhow::Result<()> {
@@ -213,17 +196,26 @@ pub(super) async fn trim(client: &Client, args: Trim, output: Output) -> anyhow:
     let losses = losses(&client.cluster(), &cuts, &args)?;
     let records: u64 = cuts.iter().map(Cut::records).sum();
     let mut what = format!("This deletes {} of topic {name}.", counted(records, "record"));
-    for (subscription, lost) in &losses {
-        let lost = counted(*lost, "unacknowledged message");
-        what += &format!("\n  subscription {subscription} loses up to {lost}");
+    for (subscription, loss) in &losses {
+        let lost = counted(loss.messages, "unacknowledged message");
+        let also = if loss.repeats { ", and may receive acknowledged ones again" } else { "" };
+        what += &format!("\n  subscription {subscription} loses up to {lost}{also}");
     }
     if args.dry_run {
         output.note(what);
     } else if records > 0 {
         args.confirm.require(what, output)?;
+        if !losses.is_empty() {
+            // deletes nothing, but fails before any seek if the deletion is not allowed
+            delete_before(client, topic, cuts[0].log.partition, 0).await?;
+        }
+        for (subscription, loss) in &losses {
+            let of = client.subscription(subscription, v1::Action::Seek).await?;
+            advance(client, &of, &loss.offsets).await?;
+        }
         let progress = indicatif::ProgressBar::new(cuts.len() as u64);
         for (done, cut) in cuts.iter().enumerate().filter(|(_, cut)| cut.records() > 0) {
-            if let Err(error) = delete(client, topic, cut).await {
+            if let Err(error) = delete_before(client, topic, cut.log.partition, cut.offset).await {
                 progress.finish_and_clear();
                 if done > 0 {
                     output.note(format_args!("{done} of {} partitions are trimmed", cuts.len()));

@@ -371,7 +371,7 @@ struct Report {
     clients: Vec<String>,
     /// Those of `--secure`.
     files: Option<ClientFiles>,
-    console: Option<String>,
+    console: Option<console::Entrance>,
 }
 
 /// Returns the lines that set up a shell for a cluster of `--secure`.
@@ -407,7 +407,12 @@ async fn print(
             json
         };
         let brokers: Vec<_> = list.iter().enumerate().map(broker).collect();
-        let mut json = serde_json::json!({"brokers": brokers, "console": report.console});
+        let console = report.console.as_ref();
+        let url = console.map(|console| &console.url);
+        let mut json = serde_json::json!({"brokers": brokers, "console": url});
+        if let Some(file) = console.and_then(|console| console.file.as_ref()) {
+            json["console_url_file"] = file.to_string_lossy().into();
+        }
         if let Some(ClientFiles { ca, token, admin_token }) = &report.files {
             json["ca_file"] = ca.to_string_lossy().into();
             json["token_file"] = token.to_string_lossy().into();
@@ -428,8 +433,8 @@ async fn print(
             )
         };
         let exports = report.files.iter().flat_map(|files| exports(&clients.join(","), files));
-        let console = report.console.iter().map(|url| format!("console: {url}"));
-        Vec::from_iter(list.iter().enumerate().map(broker).chain(exports).chain(console)).join("\n")
+        let console = report.console.iter().map(console::Entrance::line);
+        Vec::from_iter(list.iter().enumerate().map(broker).chain(console).chain(exports)).join("\n")
     };
     let (done, printed) = oneshot::channel();
     std::thread::spawn(move || done.send(line(text)));

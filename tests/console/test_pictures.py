@@ -12,11 +12,12 @@ from harness import ROOT
 from PIL import Image
 from playwright.sync_api import expect
 from served import Served
+from weir import v1
 
 LOAD_SECONDS = 75
 DAY_MS = 86_400_000
 # Messages a second, and partitions.
-TOPICS = {"orders": (120, 6), "clicks": (420, 3), "payments": (60, 3), "signups": (8, 1)}
+TOPICS = {"orders": (120, 3), "clicks": (260, 1), "payments": (60, 1), "signups": (8, 1)}
 # The topic, and the messages a second that the consumers can take.
 SUBSCRIPTIONS = {
     "shipping": ("orders", 85),
@@ -26,6 +27,13 @@ SUBSCRIPTIONS = {
     "welcome": ("signups", 0),
 }
 REJECTIONS = ["address not found"] * 3 + ["carrier timed out"] * 2 + ["parcel too heavy"]
+
+
+def order():
+    item = random.choice(["coffee", "tea", "cake"])
+    value = json.dumps({"id": random.randrange(10**5, 10**6), "item": item, "quantity": random.randint(1, 5)})
+    region = v1.Header(name="region", value=random.choice([b"eu", b"us"]))
+    return v1.Message(key=f"customer-{random.randrange(900)}".encode(), value=value.encode(), headers=[region])
 
 
 class Shop(Served):
@@ -45,18 +53,14 @@ class Shop(Served):
 
     def repeat(self, step, name):
         last = time.monotonic()
-        while not self.closed.wait(0.2):
+        while not self.closed.wait(0.5):
             seconds, last = time.monotonic() - last, time.monotonic()
-            step(name, min(seconds, 1))
+            step(name, min(seconds, 3))
 
     def produce(self, topic, seconds):
         wave = 1 + 0.4 * math.sin(time.time() / 7 + len(topic))
-        customer = f"customer-{random.randrange(900)}"
-        values = [
-            json.dumps({"id": random.randrange(10**5, 10**6), "item": item, "quantity": random.randint(1, 5)})
-            for item in random.choices(["coffee", "tea", "cake"], k=math.ceil(TOPICS[topic][0] * seconds * wave))
-        ]
-        self.publish(topic, *values, key=customer, region=random.choice(["eu", "us"]))
+        count = math.ceil(TOPICS[topic][0] * seconds * wave)
+        self.client.publish_all(topic, [order() for _ in range(count)])
 
     def process(self, name, seconds):
         left = round(SUBSCRIPTIONS[name][1] * seconds)

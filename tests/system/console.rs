@@ -20,7 +20,9 @@ async fn a_console_shows_what_its_credentials_may_see() {
     let admin = cluster::administrator(&secure);
     cluster::make_topic(&admin, "own", 1, 1).await;
     cluster::make_topic(&admin, "bank/secret", 1, 1).await;
-    let of_serve = secure.printed["console"].as_str().unwrap();
+    let of_serve = &std::fs::read_to_string(secure.file("console_url_file")).unwrap();
+    let (_, token) = of_serve.split_once("?token=").unwrap();
+    assert!(!secure.printed.to_string().contains(token), "the output may end up in a log");
     assert!(console_page(of_serve, "/messages?topic=bank/secret").starts_with("HTTP/1.0 200"));
     let mut weir = secure.weir();
     let (mut console, url) =

@@ -77,9 +77,21 @@ class Shop(Served):
         super().stop()
 
 
+def with_palette(picture):
+    """Reduces a picture to 256 colours. Those of large areas stay exact."""
+    common = [colour for _, colour in sorted(picture.getcolors(1 << 24), reverse=True)[:32]]
+    others = picture.quantize(256 - len(common), Image.Quantize.MAXCOVERAGE)
+    indexes = {colour: 256 - len(common) + at for at, colour in enumerate(common)}
+    pixels = zip(picture.getdata(), others.getdata(), strict=True)
+    others.putdata([indexes.get(colour, index) for colour, index in pixels])
+    palette = (others.getpalette() + [0] * 768)[: 3 * (256 - len(common))]
+    others.putpalette(palette + [part for colour in common for part in colour])
+    return others
+
+
 def take(page, name):
     picture = Image.open(io.BytesIO(page.screenshot())).convert("RGB")
-    picture = picture.quantize(256, Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE)
+    picture = with_palette(picture)
     picture.save(ROOT / "docs" / "images" / f"console-{name}.png", optimize=True)
 
 

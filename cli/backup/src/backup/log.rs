@@ -16,6 +16,9 @@ const FETCH_BYTES: u32 = 2 << 20;
 /// Limit of the responses that are requested and not written yet, in bytes. A larger one is alone.
 const BUFFERED_BYTES_MAX: u32 = 16 << 20;
 
+/// Context of an error of the output.
+pub(super) const UNWRITTEN: &str = "cannot write the backup";
+
 /// A log to copy.
 #[derive(Clone)]
 pub(super) struct Source {
@@ -107,7 +110,7 @@ impl Copier {
         let read = calls::for_each(sources, move |source| copier.clone().copy_log(source));
         let write = async {
             while let Some(piece) = received.recv().await {
-                write(piece, writer, observer).await.context(super::UNWRITTEN)?;
+                write(piece, writer, observer).await.context(UNWRITTEN)?;
             }
             anyhow::Ok(())
         };

@@ -9,16 +9,13 @@ use crate::inspect::{Contents, inspect};
 use crate::location::{Location, Output};
 use crate::{SharedObserver, Summary, calls};
 use anyhow::{Context as _, anyhow, ensure};
-use log::{Copied, Copier, Source};
+use log::{Copied, Copier, Source, UNWRITTEN};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use weir_client::Client;
 use weir_proto::v1;
 
 /// Default of a topic's `deleteRetention`, in ms.
 const DELETE_RETENTION_MS: u64 = weir_proto::limits::DELETE_RETENTION.default;
-
-/// Context of an error of the output.
-const UNWRITTEN: &str = "cannot write the backup";
 
 /// What a backup contains.
 #[derive(Clone, Debug, Default)]

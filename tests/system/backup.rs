@@ -38,7 +38,8 @@ async fn topics(client: &Client) -> Vec<String> {
 
 async fn bounds(client: &Client, topic: &str, partition: u32) -> (u64, u64) {
     client.connect(PATIENCE).await.unwrap();
-    let log = weir_client::consumer::offsets(client, topic, partition, None).await.unwrap();
+    let offsets = async || weir_client::consumer::offsets(client, topic, partition, None).await;
+    let log = eventually("the partition has a leader", offsets).await;
     (log.start_offset, log.high_watermark)
 }
 

@@ -24,11 +24,9 @@ async fn under_load() -> anyhow::Result<(Kubernetes, Load)> {
     k.settled(3, LONG).await?;
     k.topic_ready("load").await?;
     let load = Load::start(&k, &["--topic=weir/load", "--rate=20", "--keys=4"]).await?;
-    let has_records = async || {
-        let said = k.run("first", &["consume", "--topic=weir/load", "--from=latest", "--max=1"]);
-        said.await.map(drop)
-    };
-    k.until_ok("the load publishes", LONG, has_records).await?;
+    // the brokers must have acknowledged records before the first fault
+    let first = ["consume", "--topic=weir/load", "--from=latest", "--max=1"];
+    k.run(&format!("first-{}", weir_proto::now_ms()), &first).await?;
     Ok((k, load))
 }
 

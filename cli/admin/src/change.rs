@@ -97,10 +97,11 @@ pub async fn subscription(
     }
 }
 
-/// Returns false if the change was stale, and must be derived from the new metadata.
+/// Returns false if the change was stale or met an election, and must be derived again.
 async fn is_done(client: &Client, sent: Result<(), Error>, until: Instant) -> Result<bool, Error> {
+    let is_stale = matches!(&sent, Err(Error::Refused { reason, .. }) if reason == "STALE");
     match sent {
-        Err(Error::Refused { reason, .. }) if reason == "STALE" && Instant::now() < until => {
+        Err(error) if (is_stale || error.is_unavailable()) && Instant::now() < until => {
             sleep(PAUSE).await;
             client.connect(WITHIN).await.map(|_| false)
         }

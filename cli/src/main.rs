@@ -117,7 +117,7 @@ The exit code is 1 if a check fails or the cluster is unhealthy.")]
     Top(top::Top),
     /// Stores the addresses and credentials of clusters under names. It calls no broker.
     #[command(subcommand)]
-    Context(context::command::Command),
+    Context(context::command::ContextCommand),
     /// Prints the identity that brokers see.
     #[command(after_help = "Example: weir whoami --ca-file ca.crt --token-file token")]
     Whoami,

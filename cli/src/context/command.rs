@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 
 #[derive(Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum ContextCommand {
     /// Stores --server and the other flags of the connection under a name. Credentials stay in
     /// their files.
     Add(Add),
@@ -56,11 +56,15 @@ pub(crate) struct Add {
     replace: bool,
 }
 
-pub(crate) fn run(command: Command, flags: Connection, output: Output) -> anyhow::Result<()> {
+pub(crate) fn run(
+    command: ContextCommand,
+    flags: Connection,
+    output: Output,
+) -> anyhow::Result<()> {
     let path = Contexts::path();
     match command {
-        Command::Add(add) => self::add(add, flags, &path, output),
-        Command::Use { name, .. } => {
+        ContextCommand::Add(add) => self::add(add, flags, &path, output),
+        ContextCommand::Use { name, .. } => {
             Contexts::edit(&path, |before, file| {
                 name.as_ref().map(|name| before.find(name, &path)).transpose()?;
                 file.set_current(name.as_deref());
@@ -70,8 +74,8 @@ pub(crate) fn run(command: Command, flags: Connection, output: Output) -> anyhow
             let text = format!("{} is the current context", name.as_deref().unwrap_or("none"));
             Ok(output.done(text, json!({"current": name}))?)
         }
-        Command::List => list(&Contexts::read(&path)?, output),
-        Command::Remove { name } => {
+        ContextCommand::List => list(&Contexts::read(&path)?, output),
+        ContextCommand::Remove { name } => {
             Contexts::edit(&path, |before, file| {
                 before.find(&name, &path)?;
                 file.remove(&name);

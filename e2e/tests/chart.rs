@@ -671,7 +671,7 @@ fn an_operator_that_watches_some_namespaces_has_roles_only_in_these() {
         let everywhere = named("ClusterRole", "weir-operator").remove(0);
         let rules = everywhere["rules"].as_array().unwrap().iter();
         let resources: Vec<_> = rules.filter_map(|rule| rule.get("resources")).collect();
-        assert_eq!(resources, [&json!(["nodes"])]);
+        assert_eq!(resources, [&json!(["nodes"]), &json!(["persistentvolumes"])]);
         for pod in &pods(&text)[..3] {
             assert_eq!(variable(pod, "WEIR_WATCH_NAMESPACES"), "weir,shop,bank");
         }

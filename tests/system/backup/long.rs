@@ -22,7 +22,7 @@ fn peak_mib(mut command: Spawned) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "copies BACKUP_MIB (1024) of records"]
+#[ignore = "copies BACKUP_MIB (1024) of records: make backup"]
 async fn a_backup_under_load_is_restored_with_equal_offsets_and_records() {
     let mib = setting("BACKUP_MIB", 1_024);
     let (from, source) = start_with_partitions(3, PARTITIONS).await;
@@ -70,7 +70,7 @@ async fn a_backup_under_load_is_restored_with_equal_offsets_and_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs SeaweedFS"]
+#[ignore = "needs SeaweedFS: make backup"]
 async fn backups_are_written_to_s3_and_restored_from_there() {
     requires(Need::Program("weed"));
     let folder = tempfile::tempdir().unwrap();

@@ -149,7 +149,7 @@ mutate "heartbeats wait for the disk" scenarios/announces_quiescence $core/repli
 mutate "replicas that are far behind share what the disks leave" core/catch_up:: $core/node/catch_up.rs 'f.group == first.group || !self.lags(f.group),' 'f.group == first.group || true,'
 mutate "the first replicas of a group are forgotten at its reassignment" scenarios/reassigned_before $core/machine/metadata/topics.rs 'assignment.founders.clone_from(&assignment.replicas);' ''
 mutate "producer ids missing from a checkpoint of the metadata" scenarios/the_log_of_the_metadata $core/machine/metadata/encoding.rs 'next_producer_id: stored.next_producer_id,' 'next_producer_id: 1,'
-mutate "outdated metadata deletes the position of a new subscription" scenarios/with_outdated_metadata $core/node/maintenance.rs '.filter(|id| *id <= meta.last_id)' ''
+mutate "outdated metadata deletes the position of a new subscription" scenarios/with_outdated_metadata $core/node/maintenance.rs '.filter(is_known)' ''
 mutate "a former retention is applied while the metadata is rebuilt" scenarios/a_former_retention $core/node/replicas.rs 'held.0 > self.meta.last_id' 'held.0 == 0'
 mutate "an election starts while a checkpoint is written" scenarios/starts_no_election $core/replica/election.rs 'index <= self.raft.raft.raft_log.applied' 'index > 0'
 mutate "a broker that returns applies former settings" scenarios/applies_no_settings $core/node/replicas.rs '|| self.meta.version < self.guard.version_at_start' ''

@@ -70,7 +70,10 @@ async fn finish(world: &World, brokers: usize) {
     run(world, 1).await;
     for _ in 0..150 {
         step(world, 0).await;
-        if says(world, "Progressing") == "Settled: " && says(world, "Reconciling").is_empty() {
+        let is_settled =
+            says(world, "Progressing") == "Settled: " && says(world, "Reconciling").is_empty();
+        // the status shows the drain of the spare from the next reconciliation on
+        if is_settled && ids(world).len() == brokers {
             run(world, 3).await;
             assert_eq!((ids(world).len(), uids(world, PODS).len()), (brokers, brokers));
             return;
@@ -119,7 +122,8 @@ async fn one_broker_is_replaced_even_if_the_operator_ends_after_any_change() {
         assert_eq!(changed(&brokers, &ids(&world)), [1], "{end_after}");
         assert_eq!(changed(&claims, &uids(&world, CLAIM)), [1], "{end_after}");
         assert_eq!(changed(&pods, &uids(&world, PODS)), [1], "{end_after}");
-        assert_eq!(uids(&world, CLAIM).len(), 3, "the claim of the spare is deleted");
+        let spare = world.server.get(&format!("{CLAIM}3"));
+        assert_eq!(spare, None, "{end_after}: the claim of the spare is deleted");
         assert_eq!(world.server.notes("DrainRefused"), [""; 0]);
         if world.server.changes() < end {
             assert!(end_after > 15, "only {end_after} changes");

@@ -186,8 +186,13 @@ impl World {
             if let Some(member) = member {
                 assert!(!is_deleted && !is_scaled_away, "{} loses its claim", member.name);
                 let mut users = self.users.lock().unwrap();
-                let user = users.entry(found["metadata"]["uid"].to_string()).or_insert(member.id);
-                assert_eq!(*user, member.id, "{} has an earlier broker's claim", member.name);
+                let uid = found["metadata"]["uid"].to_string();
+                let user = users.get(&uid).copied().unwrap_or(member.id);
+                assert_eq!(user, member.id, "{} has an earlier broker's claim", member.name);
+                // a broker writes its id to the volume when it joins
+                if member.phase == "active" {
+                    users.insert(uid, member.id);
+                }
             }
             if is_scaled_away || is_deleted && !has_pod {
                 self.server.change(|objects| objects.remove(&path));

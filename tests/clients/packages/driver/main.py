@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import select
 import signal
 import sys
 import threading
@@ -39,9 +40,17 @@ def publish_traced(client: weir.Client) -> None:
     print(f"{ids.trace_id:032x}-{ids.span_id:016x}", flush=True)
 
 
+def read_answer() -> str:
+    """Waits in short turns: Python handles a signal that arrives just before a blocking read only after that read."""
+    with open(0, "rb", buffering=0, closefd=False) as answers:
+        while not select.select([answers], [], [], 0.05)[0]:
+            pass
+        return answers.readline().decode().strip()
+
+
 def handle(got: weir.v1.ReceivedMessage) -> None:
     print("got", got.message.value.decode(), got.delivery_attempt, flush=True)
-    answer = input()
+    answer = read_answer()
     if answer == "reject":
         raise weir.Reject("unreadable")
     if answer != "ack":

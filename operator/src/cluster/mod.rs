@@ -190,6 +190,7 @@ async fn execute_plan(
     if let Some(refusal) = results.refusal.filter(|_| results.made == 0) {
         plan.report_blocked(Reason::DrainRefused, &refusal);
     }
+    plan.report_calls();
     if let Some(pod) = &plan.replace {
         volumes::replace(context, cluster, pod).await?;
     }

@@ -114,6 +114,19 @@ impl Plan {
         }
     }
 
+    /// Reports that a broker was added or drained. The metadata shows it only to the next plan.
+    pub fn report_calls(&mut self) {
+        let begun = self.calls.iter().find_map(|call| match call {
+            AdminCall::Add(name) => Some((Reason::Joining, format!("waiting for {name}"))),
+            AdminCall::Drain { name, .. } => Some((Reason::Draining, format!("draining {name}"))),
+            AdminCall::Keep { .. } | AdminCall::SetRack { .. } => None,
+        });
+        let is_settled = self.conditions.iter().any(|c| c.reason == Reason::Settled);
+        if let Some((reason, text)) = begun.filter(|_| is_settled) {
+            self.set_condition(ConditionUpdate::new("Progressing", true, reason, text));
+        }
+    }
+
     /// Reports why a change is blocked. If `Progressing` already reports another change, the text
     /// is appended to its message.
     pub fn report_blocked(&mut self, reason: Reason, text: &str) {

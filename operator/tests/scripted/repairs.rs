@@ -70,10 +70,8 @@ async fn finish(world: &World, brokers: usize) {
     run(world, 1).await;
     for _ in 0..150 {
         step(world, 0).await;
-        let is_settled =
-            says(world, "Progressing") == "Settled: " && says(world, "Reconciling").is_empty();
-        // the status shows the drain of the spare from the next reconciliation on
-        if is_settled && ids(world).len() == brokers {
+        if says(world, "Progressing") == "Settled: " && says(world, "Reconciling").is_empty() {
+            assert_eq!(ids(world).len(), brokers, "settled before the spare has left");
             run(world, 3).await;
             assert_eq!((ids(world).len(), uids(world, PODS).len()), (brokers, brokers));
             return;

@@ -129,6 +129,9 @@ e2e-causes: build deps-e2e ## test that the status and `kubectl weir status` nam
 e2e-repair: build deps-e2e ## hibernate, restart, replace, change the storage and lose a node, under load; ONLY=NAME selects tests
 	SUITE=repair ./e2e/run.sh
 
+e2e-tools: build deps-e2e weed ## use the chart's console and its CronJob for backups, and the plugin's console, backup and restore
+	SUITE=tools ./e2e/run.sh
+
 e2e-upgrade: build deps-e2e ## upgrade from the last release and roll back on a local Kubernetes, under load, with Helm 3 and 4
 	RELEASE=$(RELEASED) SUITE=release ./e2e/run.sh
 
@@ -191,9 +194,11 @@ fuzz: deps rocksdb ## fuzz each decoder of untrusted bytes with libFuzzer, from 
 soak: build ## run load, faults and checks for MINUTES (2); draw memory, open files and disk usage into OUT (soak/)
 	OUT=$(abspath $(or $(OUT),soak)) $(LONG_TEST) soak::
 
-backup: build ## test backups with S3, and of BACKUP_MIB (1024) under load
+backup: build weed ## test backups with S3, and of BACKUP_MIB (1024) under load
+	$(TEST) --test system -- --ignored --nocapture --test-threads 1 backup::
+
+weed:
 	@./.ci/tool weed 4.18 $(TOOLS)
-	$(LONG_TEST) backup::
 
 memory: build ## run a broker in a cgroup of 512 MiB with slow readers and large batches; fail if it is killed (needs root)
 	MEMORY_LIMIT_MIB=512 LOAD_SECONDS=10 $(TEST) --test system -- --nocapture --test-threads 1 memory::

@@ -14,7 +14,7 @@ use weir_crds::Subscription;
 use weir_crds::access::{AccessPolicy, StreamUser};
 
 /// Address of the local cluster's DNS server, as in `e2e/cluster/up.sh`.
-const DNS: &str = "10.200.0.1";
+const DNS: &str = crate::HOST;
 /// Time limit of a run of kcat that is repeated if it fails.
 const ATTEMPT: Duration = Duration::from_secs(60);
 const ACCESS: &str = "{apiVersion: weir.dev/v1alpha1, kind: StreamUser, metadata: {name: kafka},

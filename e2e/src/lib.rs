@@ -39,6 +39,9 @@ use weir_harness::try_eventually;
 /// Namespace in which Weir is installed.
 pub const NAMESPACE: &str = "weir";
 
+/// Address at which the pods of the local cluster reach the tests and the DNS server.
+pub const HOST: &str = "10.200.0.1";
+
 /// Audience of tokens for the default cluster.
 const AUDIENCE: &str = "weir.dev/weir/default";
 

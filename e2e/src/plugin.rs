@@ -1,4 +1,4 @@
-//! `kubectl weir status` and `support-bundle`, run on this machine.
+//! `kubectl weir`, run on this machine, and the tests of `status` and `support-bundle`.
 
 use crate::deployment::scale_operator;
 use crate::{Kubernetes, LONG, NAMESPACE, faults, invalid, tool};
@@ -11,10 +11,25 @@ use tokio::process::Command;
 /// Number of lines of the status among which the cause must be.
 const FIRST_LINES: usize = 3;
 
-async fn run(arguments: &[&str]) -> anyhow::Result<std::process::Output> {
+/// Returns the command `kubectl weir`.
+pub fn command() -> anyhow::Result<Command> {
     let path = format!("{}:{}", tool("").display(), std::env::var("PATH")?);
     let mut plugin = Command::new(weir_harness::program());
-    Ok(plugin.arg0("kubectl-weir").args(arguments).env("PATH", path).output().await?)
+    plugin.arg0("kubectl-weir").env("PATH", path).kill_on_drop(true);
+    Ok(plugin)
+}
+
+async fn run(arguments: &[&str]) -> anyhow::Result<std::process::Output> {
+    Ok(tokio::time::timeout(LONG, command()?.args(arguments).output()).await??)
+}
+
+/// Runs the plugin with the words of a line, and returns its output. An error has its messages.
+pub async fn plugin(line: &str) -> anyhow::Result<String> {
+    let said = run(&Vec::from_iter(line.split(' '))).await?;
+    let [notes, output] = [&said.stderr, &said.stdout].map(|text| String::from_utf8_lossy(text));
+    print!("$ kubectl weir {line}\n{notes}{output}");
+    ensure!(said.status.success(), "{notes}");
+    Ok(output.into_owned())
 }
 
 /// Waits until one of the first lines of a cluster's status has a reason and these words.

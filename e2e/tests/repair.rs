@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use weir_crds::{StreamCluster, Topic};
 use weir_e2e::invalid::topic;
 use weir_e2e::load::Load;
+use weir_e2e::plugin::plugin;
 use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, volumes};
 
 /// Installs Weir unless an earlier test has, and starts the load.
@@ -32,20 +33,6 @@ async fn under_load() -> anyhow::Result<(Kubernetes, Load)> {
 
 async fn kubectl(k: &Kubernetes, line: &str) -> anyhow::Result<String> {
     k.kubectl(&Vec::from_iter(["-n", NAMESPACE].into_iter().chain(line.split(' ')))).await
-}
-
-/// Runs the plugin. An error has its messages.
-async fn plugin(line: &str) -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let program = folder.path().join("kubectl-weir");
-    std::os::unix::fs::symlink(weir_harness::program(), &program)?;
-    let mut command = tokio::process::Command::new(program);
-    command.args(line.split(' ')).env("PATH", weir_e2e::tool("")).kill_on_drop(true);
-    let said = tokio::time::timeout(LONG, command.output()).await??;
-    let notes = String::from_utf8_lossy(&said.stderr);
-    print!("$ kubectl weir {line}\n{notes}{}", String::from_utf8_lossy(&said.stdout));
-    ensure!(said.status.success(), "{notes}");
-    Ok(())
 }
 
 fn assert_refused<T>(result: anyhow::Result<T>, words: &str) {

@@ -1,7 +1,8 @@
 //! The tests of `make backup`.
 
 use super::*;
-use weir_harness::{Need, free_ports, requires, setting};
+use weir_harness::s3::S3;
+use weir_harness::setting;
 
 const PARTITIONS: u32 = 6;
 
@@ -72,37 +73,14 @@ async fn a_backup_under_load_is_restored_with_equal_offsets_and_records() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs SeaweedFS: make backup"]
 async fn backups_are_written_to_s3_and_restored_from_there() {
-    requires(Need::Program("weed"));
-    let folder = tempfile::tempdir().unwrap();
-    let port = free_ports();
-    let mut weed = std::process::Command::new("weed");
-    weed.args(["server", "-s3", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]);
-    weed.args([
-        "-master.volumeSizeLimitMB=64",
-        "-volume.max=50",
-        "-volume.minFreeSpace=0",
-        "-s3.port.iceberg=0",
-    ]);
-    for (service, at) in ["master", "volume", "filer", "s3"].into_iter().zip((port..).step_by(2)) {
-        weed.args([format!("-{service}.port={at}"), format!("-{service}.port.grpc={}", at + 1)]);
-    }
-    let credentials = [("AWS_ACCESS_KEY_ID", "weir"), ("AWS_SECRET_ACCESS_KEY", "secret")];
-    weed.arg("-dir=.")
-        .current_dir(&folder)
-        .envs(credentials)
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    let _weed = Spawned::new(&mut weed);
+    let s3 = S3::start("127.0.0.1");
     let with_s3 = |cluster: &Cluster, secret: &str, args: &[&str]| {
         let mut weir = cluster.weir();
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("AWS_")) {
             weir.env_remove(name);
         }
-        weir.envs(credentials).env("AWS_SECRET_ACCESS_KEY", secret).args(args).args(["-o", "json"]);
-        let done = weir
-            .env("AWS_ENDPOINT_URL", format!("http://127.0.0.1:{}", port + 6))
-            .output()
-            .unwrap();
+        weir.envs(s3.variables()).env("AWS_SECRET_ACCESS_KEY", secret);
+        let done = weir.args(args).args(["-o", "json"]).output().unwrap();
         serde_json::from_slice::<Value>(&done.stdout)
             .map_err(|_| String::from_utf8_lossy(&done.stderr).into_owned())
     };
@@ -110,7 +88,6 @@ async fn backups_are_written_to_s3_and_restored_from_there() {
     let (from, source) = source().await;
     // more than two parts of an upload
     publish_mib(&from, 48);
-    // SeaweedFS creates the bucket for an administrator
     let full = eventually("S3 takes a backup", async || {
         with_s3(&from, "secret", &["backup", "s3://backups/weir/"])
     })

@@ -252,6 +252,10 @@ impl Link {
             if named.is_none() && self.to.0 <= meta.last_id {
                 return; // the peer was removed
             }
+            if named.is_none() {
+                // a broker that joins may have missed its leader, or have forgotten its address
+                self.introductions.confirm_with_members(self.to, &meta).await;
+            }
             let address = named.clone().or_else(|| self.introductions.address(self.to));
             let Some(address) = address else { return };
             let begun = Instant::now();

@@ -1,13 +1,14 @@
 //! Three brokers with mutual TLS.
 
 use crate::secured::{self, Files};
-use crate::trio::Trio;
+use crate::trio::{NAMES, Trio};
 use futures::future::join_all;
 use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
 use weir_broker::Running;
-use weir_harness::eventually;
+use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1;
+use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::metadata_client::MetadataClient;
 use weir_security::settings::Mechanism;
 use weir_tls::dial::Dialer;
@@ -71,4 +72,19 @@ async fn the_certificate_of_one_broker_cannot_speak_or_join_for_another() {
     }
     assert!(term(&files, &brokers).await < 1_000);
     join_all(brokers.into_iter().map(Running::stop)).await;
+}
+
+/// The same happens if the controller is too slow for the first connection.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_joins_without_the_address_of_the_controller_asks_for_it() {
+    let trio = Trio::start(secured::settings(&[Mechanism::Certificate])).await;
+    let mut admin = AdminClient::new(trio.operator());
+    let add = async || admin.add_broker(v1::AddBrokerRequest { name: "d".into() }).await;
+    crate::node::available(add).await.unwrap();
+    let follows = |b: &Running| b.view.controller().is_some_and(|id| id != b.broker);
+    let at = eventually("a broker follows", async || trio.brokers.iter().position(follows)).await;
+    let peers = format!("--peers={}={}", NAMES[at], trio.brokers[at].peer);
+    let joiner = crate::node::begin(trio.files.config("d", &[&peers])).await.unwrap();
+    tokio::time::timeout(PATIENCE, joiner.ready()).await.expect("the broker gets the metadata");
+    tokio::join!(joiner.stop(), trio.stop());
 }

@@ -34,14 +34,14 @@ pub fn check_records(batch: &Bytes) -> Result<Checked, String> {
     let mut first_keyless = None;
     let base_timestamp = i64::from_be_bytes(batch[27..35].try_into().expect("eight bytes"));
     let mut max_timestamp_ms = i64::MIN;
-    let mut ineffective_header = None;
+    let mut ineffective: Option<&[u8]> = None;
     for index in 0..count {
         let mut is_text = true;
         let fields = walker.record(|name, _| {
             let name = &records[name];
             is_text = name.is_ascii() || str::from_utf8(name).is_ok();
-            if ineffective_header.is_none() && is_ineffective_header(name) {
-                ineffective_header = Some(String::from_utf8_lossy(&name[..name.len().min(60)]));
+            if is_ineffective_header(name) {
+                ineffective.get_or_insert(name);
             }
             is_text.then_some(())
         });
@@ -59,7 +59,8 @@ pub fn check_records(batch: &Bytes) -> Result<Checked, String> {
         let timestamp_ms = base_timestamp.wrapping_add(fields.timestamp_delta);
         max_timestamp_ms = max_timestamp_ms.max(timestamp_ms);
     }
-    let ineffective_header = ineffective_header.map(String::from);
+    let ineffective_header =
+        ineffective.map(|name| String::from_utf8_lossy(&name[..name.len().min(60)]).into());
     // librdkafka reads records until the batch ends, whatever number it declares.
     match walker.bytes_left() {
         0 => Ok(Checked { first_keyless, max_timestamp_ms, ineffective_header }),

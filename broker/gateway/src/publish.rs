@@ -5,6 +5,7 @@ use crate::gateway::{CALLS_MAX, Gateway};
 use crate::leader::Leader;
 use crate::links::{Caller, once_known};
 use crate::message;
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use std::cell::LazyCell;
@@ -34,6 +35,8 @@ pub struct Publish {
     pub is_atomic: bool,
     /// At least one message.
     pub messages: Vec<Outgoing>,
+    /// The [`message::trace`] of the call, for messages that have none.
+    pub trace: Vec<(&'static str, Bytes)>,
 }
 
 /// A message to publish.
@@ -132,6 +135,22 @@ impl Publish {
         Err(Error::new(kind, text))
     }
 
+    /// Adds the trace of the call if all messages then still fit in one batch. A trace must not
+    /// make a call fail, nor multiply the memory that it takes.
+    fn share_trace(&mut self, batch_bytes_max: usize) {
+        let mut added = Record::default();
+        message::add_trace(&mut added, "", &self.trace);
+        let all = || self.messages.iter().flat_map(|message| [&message.record, &added]);
+        let bytes =
+            records::batch_bytes_max(&[]) + all().map(records::encoded_bytes_max).sum::<usize>();
+        let headers: u64 = all().map(|record| record.headers.len() as u64).sum();
+        if bytes <= batch_bytes_max && headers <= records::HEADERS_MAX {
+            for Outgoing { record, .. } in &mut self.messages {
+                message::add_trace(record, "", &self.trace);
+            }
+        }
+    }
+
     /// Divides the messages into the batches of each partition. `any` chooses a partition for
     /// messages that may be in any.
     fn divide(
@@ -227,6 +246,9 @@ impl Gateway {
             && record.header(message::MESSAGE_ID).is_none()
         {
             record.set_header(message::MESSAGE_ID, id.clone());
+        }
+        if !request.trace.is_empty() {
+            request.share_trace(to.batch_bytes_max);
         }
         let caller = self.admit(session).await?;
         let mut results = Vec::with_capacity(request.messages.len());

@@ -2,6 +2,7 @@
 
 use crate::GrpcContext;
 use futures::Stream;
+use prost::bytes::Bytes;
 use std::pin::Pin;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
@@ -35,8 +36,8 @@ impl Publisher for GrpcContext {
         let session = &self.session(&request);
         let connection = self.connection(&request);
         let (metadata, _, request) = request.into_parts();
-        let mut request = publication(session, request).or_status()?;
-        share_trace(&metadata, &mut request.messages);
+        let request =
+            Publish { trace: trace(&metadata), ..publication(session, request).or_status()? };
         let topic = request.topic.clone();
         let results = self.gateway.publish(session, request).await.or_status()?;
         let mut response = response(results).or_status()?;
@@ -136,21 +137,19 @@ fn publication(session: &Session, request: v1::PublishRequest) -> Result<Publish
         message_id: Some(message_id).filter(|id| !id.is_empty()),
         is_atomic: true,
         messages: messages.into_iter().map(outgoing).collect(),
+        trace: Vec::new(),
     })
 }
 
-/// Gives the trace of a call to those of its messages that have none.
-fn share_trace(metadata: &MetadataMap, messages: &mut [Outgoing]) {
+/// Returns the trace of a call.
+fn trace(metadata: &MetadataMap) -> Vec<(&'static str, Bytes)> {
     let mut of_call = Record::default();
     for name in [TRACEPARENT, TRACESTATE] {
         for value in metadata.get_all(name).iter() {
             message::add_request_header(&mut of_call, name, value.as_encoded_bytes());
         }
     }
-    if !of_call.headers.is_empty() {
-        let trace = message::trace(&of_call, "");
-        messages.iter_mut().for_each(|next| message::add_trace(&mut next.record, "", &trace));
-    }
+    if of_call.headers.is_empty() { Vec::new() } else { message::trace(&of_call, "") }
 }
 
 /// Returns the positions of all messages of a call, or the first error.

@@ -134,3 +134,14 @@ async fn a_property_of_rocketmq_stays_if_the_field_has_the_same_trace() {
     assert_eq!(got.user_properties, message.user_properties);
     assert_eq!(got.system_properties.unwrap().trace_context.unwrap(), PARENT);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_that_would_be_too_large_with_its_trace_is_stored_without_it() {
+    let fixture = Fixture::start().await;
+    let message = v1::Message { value: Some(vec![0; 100].into()), ..Default::default() };
+    let messages = vec![message; 8_000];
+    let request = v1::PublishRequest { topic: "t".into(), messages, ..Default::default() };
+    let mut request = tonic::Request::new(request);
+    request.metadata_mut().append("traceparent", PARENT.parse().unwrap());
+    Stubs(fixture.channel.clone()).publisher().publish(request).await.unwrap();
+}

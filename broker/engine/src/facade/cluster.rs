@@ -60,7 +60,11 @@ impl Broker {
         let status = self.engine.measure().await;
         let Engine { metrics, view, .. } = self.engine.clone();
         // with thousands of topics, it would keep a worker from its connections for too long
-        let render = move || metrics.render(&status, view.now().mono_ms, &|| view.metadata());
+        let turn = metrics.rendering.clone().lock_owned().await;
+        let render = move || {
+            let _turn = turn;
+            metrics.render(&status, view.now().mono_ms, &|| view.metadata())
+        };
         crate::runtime::blocking::run_blocking(render).await.map_err(|_| Error::stopping())
     }
 }

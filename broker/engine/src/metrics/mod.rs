@@ -142,6 +142,8 @@ table! {
         series: Series,
         /// Its lock also keeps scrapes from mixing their gauges.
         folding: Mutex<(Choice, FoldedCounters)>,
+        /// Scrapes wait here for their turn, where they hold no thread and can be cancelled.
+        pub(crate) rendering: Arc<tokio::sync::Mutex<()>>,
         /// Limits the log lines of events that may occur with every message.
         pub log_limiter: LogLimiter,
         /// The audit log.

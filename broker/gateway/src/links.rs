@@ -153,7 +153,8 @@ impl Caller {
     }
 
     fn publish_here(&self, mut batches: mpsc::Receiver<v1::PublishBatch>) -> <Self as Links>::Acks {
-        let (mut producer, outcomes) = self.broker().produce(&self.session, Arc::default());
+        let (mut producer, mut outcomes) = self.broker().produce(&self.session, Arc::default());
+        outcomes.counts_publishes = false; // the gateway counts the calls
         producer.reports_throttling = true;
         tokio::spawn(async move {
             while let Some(next) = batches.recv().await {

@@ -18,7 +18,7 @@ table! {
         /// Members of a consumer group
         members: IntGaugeVec = "weir_group_members" ["group", "state"],
         /// Committed offset of a consumer group
-        offset: IntGaugeVec = "weir_group_committed_offset" ["group", "topic", "partition"],
+        offset: SampledGauge = "weir_group_committed_offset" ["group", "topic", "partition"],
         /// Offsets that a consumer group has not committed, in the partitions led here
         lag: SampledGauge = "weir_group_lag_records" ["group", "topic"],
         /// Age of the oldest record that a consumer group has not committed, in the partitions led
@@ -31,7 +31,6 @@ impl GroupMetrics {
     pub(super) fn set(&self, status: &BrokerStatus, choice: &Choice) {
         let BrokerStatus { groups, group_lags, metadata, .. } = status;
         self.members.reset();
-        self.offset.reset();
         self.set_lags(group_lags, choice);
         let mut omitted = groups.len() as i64;
         for group in measured_groups(groups) {
@@ -42,8 +41,8 @@ impl GroupMetrics {
                 .set(group.members as i64);
             for offset in offsets {
                 let Some(topic) = metadata.topic(TopicId(offset.topic)) else { continue };
-                let labels = [&group.name, &topic.name, &offset.partition.to_string()];
-                self.offset.with_label_values(&labels).set(offset.offset);
+                let labels = [&*group.name, &topic.name, &offset.partition.to_string()];
+                self.offset.add(&labels, offset.offset as f64);
             }
         }
         self.count.set(groups.len() as i64);

@@ -174,11 +174,13 @@ async fn answer(
     };
     match requester::reply(client, &message.record, reply).await {
         Ok(()) => Ok(true),
+        // the deadline passes if the broker of the requester is down
         Err(
-            error @ Error::Refused {
+            error @ (Error::Deadline { .. }
+            | Error::Refused {
                 code: tonic::Code::NotFound | tonic::Code::InvalidArgument,
                 ..
-            },
+            }),
         ) => {
             output.note(format_args!(
                 "no reply to {}/{}: {error}",

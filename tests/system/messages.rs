@@ -254,6 +254,31 @@ async fn a_tail_accounts_for_what_it_samples_and_finds_new_topics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_tail_reads_a_new_topic_from_where_its_log_starts() {
+    let cluster = Cluster::start(1);
+    let client = connect(&cluster).await;
+    let options = Options { last: None, follow: true, per_second_max: None };
+    let mut reader = Reader::open(&client, &Query::new("t.*"), options).await.unwrap();
+    apply(&cluster, "Topic", "t.a", "partitions: 1");
+    weir(&cluster, "publish t.a 0");
+    weir(&cluster, "topic trim t.a --all --yes");
+    weir(&cluster, "publish t.a 1");
+    assert!(matches!(next(&mut reader).await, Event::Message(m) if number(&m) == 1));
+}
+
+#[test]
+fn peek_shows_a_message_for_another_subscription_only_where_it_is_delivered() {
+    let cluster = Cluster::start(1);
+    apply(&cluster, "Topic", "t", "partitions: 1");
+    weir(&cluster, "publish t redriven --header weir-only-for=default/other");
+    for (name, mode, is_delivered) in [("whole", "exclusive", true), ("single", "shared", false)] {
+        apply(&cluster, "Subscription", name, &format!("topic: t, start: earliest, mode: {mode}"));
+        let peeked = weir(&cluster, &format!("subscription peek {name}"));
+        assert_eq!(peeked.contains("redriven"), is_delivered, "{mode}: {peeked}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_last_messages_are_found_across_compacted_offsets() {
     let cluster = Cluster::start(1);
     apply(&cluster, "Topic", "t", "partitions: 1, cleanup: {policy: compact, maxLag: 1s}");

@@ -6,6 +6,7 @@ use weir_filter::expression::{self, Verdict};
 use weir_filter::routing::is_routed_to;
 use weir_filter::selector::Selector;
 use weir_proto::v1;
+use weir_proto::v1::SubscriptionMode::{Exclusive, Failover, Group};
 
 type Condition = Arc<dyn Fn(&Message) -> bool + Send + Sync>;
 
@@ -19,11 +20,18 @@ impl Filter {
     pub fn of_subscription(subscription: &v1::Subscription) -> Result<Self, String> {
         let spec = subscription.spec.clone().unwrap_or_default();
         let name = subscription.name.clone();
+        // Such a subscription gets whole batches, whatever their headers say.
+        let gets_all = matches!(spec.mode(), Exclusive | Failover | Group)
+            && spec.filter.is_empty()
+            && spec.selector.is_empty()
+            && spec.routing_keys.is_empty()
+            && spec.deliveries_max.is_none()
+            && spec.message_ttl_ms.is_none();
         let keys = spec.routing_keys;
         // Brokers also evaluate a stored filter that has a mistake.
         let compiled = expression::Filter::compile(&spec.filter).map_err(|error| error.message)?;
         Self::default()
-            .and(move |message| is_routed_to(&message.record, name.as_bytes(), &keys))
+            .and(move |message| gets_all || is_routed_to(&message.record, name.as_bytes(), &keys))
             .compiled(compiled)
             .selector(&spec.selector)
     }

@@ -47,6 +47,8 @@ pub(super) struct Tail {
     new: Vec<(Log, u64)>,
     /// All partitions that were followed, by topic id and number.
     known: HashSet<(u64, u32)>,
+    /// Those that were found later and have not answered yet. Their logs may start anywhere.
+    found: HashSet<(u64, u32)>,
     tasks: JoinSet<Finished>,
     turns: Arc<Semaphore>,
     answer: Option<Answer>,
@@ -62,6 +64,7 @@ impl Tail {
             sampler: rate.map(|rate| Sampler::new(rate, Instant::now())),
             new: spans.iter().map(after).collect(),
             known: spans.iter().map(|span| (span.log.topic_id, span.log.partition)).collect(),
+            found: HashSet::new(),
             tasks: JoinSet::new(),
             turns: Arc::new(Semaphore::new(WAITING_MAX)),
             answer: None,
@@ -80,13 +83,15 @@ impl Tail {
         }
         match self.tasks.join_next().await.and_then(Result::ok).ok_or(Error::Closed)? {
             Finished::Fetch(log, offset, Ok(Fetched::Batches(batches, high_watermark))) => {
+                self.found.remove(&(log.topic_id, log.partition));
                 let batches = batches.into();
                 self.answer = Some(Answer { log, offset, high_watermark, batches, shown: 0 });
             }
             Finished::Fetch(log, offset, Ok(Fetched::StartsAt(start))) => {
                 let gap = log.gap(offset..start, Cause::Deleted);
+                let is_first = self.found.remove(&(log.topic_id, log.partition));
                 self.fetch(log, start, None);
-                return Ok(vec![Event::Gap(gap)]);
+                return Ok(Vec::from_iter((!is_first).then_some(Event::Gap(gap))));
             }
             // A pattern outlives its topics.
             Finished::Fetch(_, _, Err(Error::Refused { reason, .. }))
@@ -96,6 +101,7 @@ impl Tail {
             Finished::Refresh => {
                 for log in self.query.logs(&self.client.cluster()) {
                     if self.known.insert((log.topic_id, log.partition)) {
+                        self.found.insert((log.topic_id, log.partition));
                         self.new.push((log, 0));
                     }
                 }

@@ -3,13 +3,16 @@
 
 use crate::versions::or_too_old;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 use weir_client::{Client, Error};
 use weir_proto::v1;
+use weir_proto::v1::metadata_client::MetadataClient;
 
-/// Time for which a change is repeated, and within which all brokers learn of it.
+/// Time for which a change is repeated, and within which a broker must report it.
 const WITHIN: Duration = Duration::from_secs(10);
+/// Time for which the other brokers are awaited.
+const SPREADS_WITHIN: Duration = Duration::from_secs(2);
 /// Pause before the metadata is read again.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -40,8 +43,25 @@ async fn await_version(
     sent: Result<tonic::Response<v1::ApplyResponse>, tonic::Status>,
 ) -> Result<(), Error> {
     let version = sent.map_err(|status| or_too_old(status.into()))?.into_inner().version;
-    let _ = client.refresh_to(version, WITHIN).await; // the change is stored either way
+    spread(client, version).await;
     Ok(())
+}
+
+/// Waits until the client and all brokers that answer have a version of the metadata, so that the
+/// next command sees the change at any broker. The change is stored even if that takes too long.
+pub async fn spread(client: &Client, version: u64) {
+    let Ok(cluster) = client.refresh_to(version, WITHIN).await else { return };
+    let others = cluster.metadata.brokers.iter().filter(|b| b.id != cluster.metadata.answered_by);
+    let waits = others.filter(|broker| broker.phase == "active").map(async |broker| {
+        let Ok(channel) = client.channel(&broker.client_address) else { return };
+        let mut metadata = MetadataClient::new(channel);
+        while let Ok(answer) = metadata.get(v1::GetMetadataRequest::default()).await
+            && answer.get_ref().version < version
+        {
+            sleep(PAUSE).await;
+        }
+    });
+    let _ = timeout(SPREADS_WITHIN, futures::future::join_all(waits)).await;
 }
 
 /// Replaces the spec of a topic by what `edit` makes of it. A dry run only checks the result.

@@ -79,9 +79,6 @@ async fn apply_subscription(
     Ok(client.admin().await?.apply_subscription(subscription_request(of)).await.map(drop)?)
 }
 
-/// Time within which a change reaches all brokers that follow the metadata.
-const KNOWN_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
-
 /// Returns the declarations of manifests, and the errors that were found in them.
 pub(crate) fn read(files: &[PathBuf]) -> (manifest::Declared, Vec<String>) {
     let mut declared = manifest::Declared::default();
@@ -244,7 +241,7 @@ pub(crate) async fn apply_files(
     if output == Output::Json {
         outln!("{}", json!({"applied": applied, "wrong": wrong, "dryRun": dry_run}))?;
     }
-    let _ = client.refresh_to(version, KNOWN_WITHIN).await;
+    weir_admin::change::spread(client, version).await;
     for ValidatedSubscription { name, spec } in &subscriptions {
         if !planned.contains(&spec.dead_letter_topic) {
             note_dead_letters(client, name, spec, output).await;

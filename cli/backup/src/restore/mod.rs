@@ -323,8 +323,7 @@ impl Restore<'_> {
                 Err(error) => return Err(error.into()),
             }
         };
-        // The restore is complete also if no broker answers now.
-        let _ = self.client.refresh_to(version, calls::WITHIN).await;
+        weir_admin::change::spread(self.client, version).await;
         Ok(Summary {
             topics: self.catalog.topics.len() as u64,
             subscriptions: self.catalog.subscriptions.len() as u64,

@@ -8,17 +8,19 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use std::time::Instant;
 use weir_client::Record;
 use weir_client::producer::Producer;
+use weir_harness::foreign::run;
 use weir_harness::{http_get_blocking, metric};
 
-/// Starts three brokers with the topics `t-0` to `t-4999`. Each has one partition, three replicas,
+/// Starts four brokers with the topics `t-0` to `t-4999`. Each has one partition, three replicas,
 /// and a subscription `s-N` with a backlog of one message.
 pub(crate) fn start(load: &Load) -> anyhow::Result<Weir> {
     let count = load.scaled(5_000);
-    let declare = |n| {
-        let name = format!("t-{n}");
-        topic(&name, 1, 3, "") + &subscription(&format!("s-{n}"), &name, "")
-    };
-    let weir = Weir::start(brokers(3), &String::from_iter((0..count).map(declare)))?;
+    let topics = (0..count).map(|n| topic(&format!("t-{n}"), 1, 3, ""));
+    let weir = Weir::start(brokers(4), &String::from_iter(topics))?;
+    let file = tempfile::NamedTempFile::with_suffix(".yaml")?;
+    let subscriptions = (0..count).map(|n| subscription(&format!("s-{n}"), &format!("t-{n}"), ""));
+    std::fs::write(&file, String::from_iter(subscriptions))?;
+    run(weir.cluster.weir().args(["apply", "-f"]).arg(file.path()));
     block_on(async {
         let client = &weir.client()?;
         let publish = |n| async move {

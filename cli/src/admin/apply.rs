@@ -2,6 +2,7 @@
 
 use super::common::{DEAD_MISSING, dry, is_missing, result};
 use crate::Output;
+use futures::StreamExt as _;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use weir_admin::change;
@@ -9,6 +10,9 @@ use weir_client::{Client, Cluster, Error};
 use weir_crds::{ValidatedSubscription, ValidatedTopic, manifest};
 use weir_proto::{levels, v1};
 use weir_stderr::outln;
+
+/// Subscriptions that are applied at one time. Each waits some 200 ms for its positions.
+const AT_ONCE: usize = 32;
 
 /// Arguments of `apply`.
 #[derive(clap::Args)]
@@ -216,9 +220,13 @@ pub(crate) async fn apply_files(
         }
         took("topic", &topic.name, done.map(|_| result))?;
     }
-    for subscription in &subscriptions {
+    let calls = subscriptions
+        .iter()
+        .map(|one| async move { (one, apply_subscription(client, one, dry_run).await) });
+    let mut outcomes = futures::stream::iter(Vec::from_iter(calls)).buffered(AT_ONCE);
+    while let Some((subscription, done)) = outcomes.next().await {
         let ValidatedSubscription { name, spec } = subscription;
-        let done = match apply_subscription(client, subscription, dry_run).await {
+        let done = match done {
             Err(Error::Refused { code: tonic::Code::NotFound, .. })
                 if planned.contains(&spec.topic) =>
             {

@@ -157,6 +157,11 @@ pub(crate) fn to(text: &str) -> Result<From, String> {
     past(text, SystemTime::now(), "a seek to it would skip all messages; use latest to skip them")
 }
 
+/// Parses the position before which records are deleted.
+pub(crate) fn before(text: &str) -> Result<From, String> {
+    past(text, SystemTime::now(), "use --all to delete all records")
+}
+
 /// Parses a position, and refuses times after `now`, the time of this machine's clock.
 fn past(text: &str, now: SystemTime, why: &str) -> Result<From, String> {
     let now_ms = now.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64);

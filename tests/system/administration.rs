@@ -183,6 +183,9 @@ fn records_are_deleted_only_after_confirmation_and_if_nobody_needs_them() {
     assert_eq!((start(), values(c, "subscription peek s")), (json!(0), "a b c d".to_owned()));
     weir(c, "topic trim t --before 3 --skip-backlogs --yes");
     assert_eq!((start(), values(c, "subscription peek s")), (json!(3), "d".to_owned()));
+    assert_eq!(values(c, "consume t --since 1h"), "d");
+    weir(c, "subscription seek s --to 2020-01-01T00:00:00Z");
+    fails(c, "topic trim t --before 2999-01-01T00:00:00Z", 2, "use --all");
 
     weir(c, "group reset g --topic t --to earliest");
     fails(c, "group delete g", 1, "confirm with --yes");

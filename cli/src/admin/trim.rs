@@ -32,7 +32,7 @@ pub(crate) struct Trim {
     #[arg(long)]
     all: bool,
     /// Delete the records before a time such as 2026-01-31T08:00:00Z, or before an offset.
-    #[arg(long, value_parser = args::to, allow_hyphen_values = true)]
+    #[arg(long, value_parser = args::before, allow_hyphen_values = true)]
     before: Option<From>,
     /// Trim only this partition, instead of all.
     #[arg(long, value_parser = args::partition, allow_hyphen_values = true)]

@@ -177,11 +177,13 @@ impl PartitionReader {
         Ok(batches)
     }
 
-    /// Offset of the first record appended at or after `time_ms`, or the high watermark.
+    /// Offset of the first kept record appended at or after `time_ms`, or the high watermark.
     pub fn offset_at(&self, time_ms: u64) -> Result<u64, StoreError> {
         let high_watermark = self.tail.high_watermark();
         let found = self.tail.offset_at(&*self.store, self.group, time_ms)?;
-        Ok(found.map_or(high_watermark, |offset| offset.min(high_watermark)))
+        // deleted records stay in the store until a checkpoint passes them
+        let start = self.tail.start_offset();
+        Ok(found.map_or(high_watermark, |offset| offset.max(start).min(high_watermark)))
     }
 }
 

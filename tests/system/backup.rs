@@ -419,12 +419,20 @@ async fn a_restore_survives_the_loss_of_its_leader() {
 async fn a_backup_that_fails_keeps_the_file_of_the_previous_one() {
     let (from, _) = source().await;
     let backup = file(&from, "full");
-    std::fs::write(&backup, "previous").unwrap();
+    std::fs::write(&backup, "precious").unwrap();
+    assert!(refusal(&from, &["backup", &backup], "").contains("is not a backup"));
+    std::fs::write(&backup, "").unwrap();
+    good(&from, &["backup", &backup], "");
+    let previous = std::fs::read(&backup).unwrap();
+    let increment = file(&from, "increment");
+    good(&from, &["backup", &increment, "--since", &backup], "");
+    let said = refusal(&from, &["backup", &backup, "--since", &increment], "");
+    assert!(said.contains("cannot replace the full backup"), "{said}");
     std::fs::create_dir(file(&from, "x")).unwrap();
     assert!(
         refusal(&from, &["backup", &backup, "--topic", "x.*"], "").contains("no topic matches")
     );
-    assert_eq!(std::fs::read(Path::new(&backup)).unwrap(), b"previous");
+    assert_eq!(std::fs::read(Path::new(&backup)).unwrap(), previous);
     let (code, _, said) =
         run(&from, &["backup", &backup, "--since", &file(&from, "./x/../full")], "");
     assert!(code == 2 && said.contains("cannot replace"), "{said}");

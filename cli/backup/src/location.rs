@@ -1,8 +1,8 @@
 //! Where a backup is: a file, an object in S3, or a standard stream.
 
-use crate::format::{Catalog, Reader, Sink};
+use crate::format::{Catalog, ReadError, Reader, Sink};
 use crate::s3::{Download, Upload};
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::os::fd::AsFd as _;
@@ -100,6 +100,26 @@ impl Location {
             anyhow::Ok(Reader::open(input)?)
         };
         open().with_context(|| self.unreadable())
+    }
+
+    /// Refuses to replace anything but a backup, and a full backup by an increment, which needs it.
+    pub(crate) async fn check_replaceable(&self, is_increment: bool) -> anyhow::Result<()> {
+        match self {
+            Self::File(path) if path.is_file() => {}
+            Self::S3 { .. } => {}
+            _ => return Ok(()),
+        }
+        let location = self.clone();
+        match on_thread(move |runtime| Ok(location.open(runtime)?.0.header)).await {
+            Ok(header) if is_increment && header.previous == 0 => {
+                bail!("an increment cannot replace the full backup {self}; name another")
+            }
+            Err(error) if matches!(error.downcast_ref(), Some(ReadError::NotABackup)) => {
+                bail!("{self} exists and is not a backup; delete it, or name another")
+            }
+            // it is missing or damaged, or the credentials only allow writing
+            _ => Ok(()),
+        }
     }
 
     pub(crate) async fn create(&self) -> anyhow::Result<Output> {

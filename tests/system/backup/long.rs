@@ -104,6 +104,12 @@ async fn backups_are_written_to_s3_and_restored_from_there() {
         with_s3(&from, "wrong", &["backup", "s3://backups/refused"]).unwrap_err().contains("403")
     );
 
+    assert!(
+        with_s3(&from, "secret", &["backup", full, "--since", next])
+            .unwrap_err()
+            .contains("cannot replace")
+    );
+
     let (to, copy) = empty(1);
     assert!(
         with_s3(&to, "secret", &["restore", "s3://backups/refused"])

@@ -35,6 +35,7 @@ pub async fn backup(
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<Summary> {
     let unwritten = || format!("cannot write the backup to {to}");
+    to.check_replaceable(options.since.is_some()).await?;
     let mut output = to.create().await.with_context(unwritten)?;
     let written = tokio::select! {
         written = write(client, &mut output, options, observer) => written,

@@ -262,6 +262,7 @@ async fn an_empty_topic_is_sealed_during_a_restore_that_can_be_aborted_or_repeat
         "{ack:?}"
     );
     drop(restore);
+    assert!(run(&to, &["cluster", "health"], "").1.contains("a restore has not finished"));
     assert_eq!(json(&to, &["restore", "--abort"])["aborted"], true);
     assert_eq!(topics(&copy).await, ["default/t"]);
 

@@ -23,6 +23,7 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
     let mut all: Vec<_> = brokers.filter_map(|b| of_broker(survey, b, has_stopped)).collect();
     all.extend(of_metadata(survey, metadata_group));
     all.extend(of_partitions(survey));
+    all.extend(of_restore(&survey.metadata));
     all.extend(of_versions(&survey.metadata));
     all.sort_by_key(|finding| finding.severity);
     all
@@ -151,6 +152,20 @@ fn of_partitions(survey: &Survey) -> Vec<Finding> {
     );
     check(Severity::Note, "Moving", &|p| !p.settled, "replicas are being moved", "wait");
     all
+}
+
+fn of_restore(metadata: &v1::GetMetadataResponse) -> Option<Finding> {
+    let is_staged = |topic: &v1::Topic| {
+        topic.internal && topic.name.split('/').nth(1).is_some_and(|n| n.starts_with("restore-"))
+    };
+    metadata.topics.iter().any(is_staged).then(|| Finding {
+        severity: Severity::Warning,
+        reason: "RestoreUnfinished",
+        subject: Subject::Cluster,
+        cause: "a restore has not finished, and its topics refuse publishes".to_owned(),
+        remedy: "wait for it; if `weir restore` was killed, run it again or with --abort"
+            .to_owned(),
+    })
 }
 
 fn of_versions(metadata: &v1::GetMetadataResponse) -> Option<Finding> {

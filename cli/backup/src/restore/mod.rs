@@ -135,6 +135,9 @@ impl Restore<'_> {
         let read = on_thread(move |runtime| parts::read(plan, runtime, sender));
         let (outcome, ()) = tokio::try_join!(read, self.send(parts, observer))?;
         self.catalog.retain(|topic| !outcome.deleted.contains(&topic.id));
+        if options.until_ms.is_some() && outcome.records == outcome.scheduled {
+            observer.note("no record of the backup was appended before --until".to_owned());
+        }
         self.write_groups(&outcome).await?;
         Ok(outcome)
     }
@@ -191,7 +194,7 @@ impl Restore<'_> {
             let staged =
                 staged.await.map_err(|error| match has_reason(&error, "TOO_FEW_BROKERS") {
                     true => anyhow::Error::from(error)
-                        .context(format!("cannot place {name}; see --replicas")),
+                        .context(format!("cannot place {name} without a smaller --replicas")),
                     false => anyhow::Error::from(error).context(format!("cannot restore {name}")),
                 })?;
             version = version.max(staged.version);

@@ -41,6 +41,8 @@ pub(super) struct Outcome {
     /// ids of the topics that were deleted during the last backup
     pub(super) deleted: BTreeSet<u64>,
     pub(super) records: u64,
+    /// those of the records that are scheduled messages
+    pub(super) scheduled: u64,
     pub(super) bytes: u64,
 }
 
@@ -104,7 +106,7 @@ pub(super) fn read(
     let copies: BTreeSet<_> = topics.iter().map(|topic| (topic.id, topic.first_backup)).collect();
     for location in earlier {
         let (catalog, mut input) = location.open(runtime)?;
-        check_chain(previous, &catalog.header)?;
+        check_chain(previous, &catalog.header).with_context(|| location.unreadable())?;
         previous = catalog.header.id;
         // A later backup has copied a topic anew if one in between has left it out.
         let continued = catalog.topics.iter().filter(|t| copies.contains(&(t.id, t.first_backup)));
@@ -112,7 +114,7 @@ pub(super) fn read(
             .read(&mut input, &continued.map(|topic| topic.id).collect(), false)
             .with_context(|| location.unreadable())?;
     }
-    check_chain(previous, &last_header)?;
+    check_chain(previous, &last_header).with_context(|| last_location.unreadable())?;
     let all = topics.iter().map(|topic| topic.id).collect();
     parts.read(&mut last, &all, true).with_context(|| last_location.unreadable())?;
     parts.flush()?;
@@ -187,6 +189,7 @@ impl Parts<'_> {
             batch: data,
         });
         self.outcome.records += u64::from(batch.records);
+        self.outcome.scheduled += if id.is_schedule { u64::from(batch.records) } else { 0 };
         self.outcome.bytes += u64::from(batch.bytes);
         Ok(())
     }

@@ -3,6 +3,7 @@
 mod apply;
 mod common;
 mod declare;
+mod differences;
 mod lint;
 mod pause;
 mod peek;

@@ -209,3 +209,16 @@ fn scheduled_messages_are_listed_by_their_time_until_they_are_cancelled() {
     assert_eq!(Value::from_iter(rows), expected);
     assert_eq!(json_of(c, "scheduled list t --max 1"), json!([listed[0]]));
 }
+
+#[test]
+fn apply_names_the_settings_that_it_changes() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create t --partitions 1 --retention 2h");
+    let manifest =
+        "{apiVersion: weir.dev/v1alpha1, kind: Topic, metadata: {name: t}, spec: {partitions: 2}}";
+    let (code, printed, notes) = run(c, &["apply", "-f", "-", "--dry-run"], manifest);
+    assert_eq!((code, printed.trim()), (0, "topic default/t changed (dry run)"));
+    for words in ["partitions: 1 -> 2", "retention-time: 2h -> default", "ends its order"] {
+        assert!(notes.contains(words), "{notes}");
+    }
+}

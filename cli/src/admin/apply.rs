@@ -1,13 +1,15 @@
 //! Applies files of manifests.
 
 use super::common::{DEAD_MISSING, dry, is_missing, result};
+use super::differences::{MORE_PARTITIONS, differences};
+use super::resource::Resource;
 use crate::Output;
 use futures::StreamExt as _;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use weir_admin::change;
 use weir_client::{Client, Cluster, Error};
-use weir_crds::{ValidatedSubscription, ValidatedTopic, manifest};
+use weir_crds::{Subscription, Topic, ValidatedSubscription, ValidatedTopic, manifest};
 use weir_proto::{levels, v1};
 use weir_stderr::outln;
 
@@ -24,7 +26,7 @@ The three commands are the same. A setting that a manifest omits returns to its 
 If a file or resource is invalid, the others are still applied, and the exit code is 1.")]
 pub(crate) struct Apply {
     /// Manifest files, folders with manifest files, or - for standard input.
-    #[arg(short, long, required = true)]
+    #[arg(short, long, required = true, num_args = 1..)]
     file: Vec<PathBuf>,
     /// Let the brokers check everything, and change nothing.
     #[arg(long)]
@@ -173,6 +175,32 @@ fn note_owner(kind: &str, name: &str, owner_uid: Option<&String>, result: &str, 
     }
 }
 
+fn note_topic_changes(stored: &v1::TopicSpec, new: &ValidatedTopic, output: Output) {
+    let name = &new.name;
+    let [before, after] = [stored, &new.spec].map(|spec| Resource::of_topic(name, spec));
+    for change in differences::<Topic>(&before, &after) {
+        output.note(format_args!("topic {name}: {change}"));
+    }
+    if new.spec.partitions > stored.partitions {
+        output.note(format_args!("topic {name}: {MORE_PARTITIONS}"));
+    }
+}
+
+fn note_subscription_changes(
+    stored: &v1::SubscriptionSpec,
+    new: &ValidatedSubscription,
+    output: Output,
+) {
+    let name = &new.name;
+    let [before, after] = [stored, &new.spec].map(|spec| Resource::of_subscription(name, spec));
+    for change in differences::<Subscription>(&before, &after) {
+        output.note(format_args!("subscription {name}: {change}"));
+    }
+    if stored.paused && !new.spec.paused {
+        output.note(format_args!("subscription {name}: the manifest ends its pause"));
+    }
+}
+
 pub(crate) async fn apply_files(
     client: &Client,
     args: Apply,
@@ -216,6 +244,9 @@ pub(crate) async fn apply_files(
         if let Ok(applied) = done {
             version = version.max(applied);
             note_owner("topic", &topic.name, stored.map(|t| &t.owner_uid), result, output);
+            if let Some(stored) = stored.and_then(|stored| stored.spec.as_ref()) {
+                note_topic_changes(stored, &topic, output);
+            }
             planned.extend((dry_run && stored.is_none()).then(|| topic.name.clone()));
         }
         took("topic", &topic.name, done.map(|_| result))?;
@@ -240,8 +271,8 @@ pub(crate) async fn apply_files(
         if done.is_ok() {
             note_start(stored, subscription, output);
             note_owner("subscription", name, found.map(|s| &s.owner_uid), result, output);
-            if stored.is_some_and(|stored| stored.paused) && !spec.paused {
-                output.note(format_args!("subscription {name}: the manifest ends its pause"));
+            if let Some(stored) = stored {
+                note_subscription_changes(stored, subscription, output);
             }
         }
         took("subscription", name, done.map(|()| result))?;

@@ -2,6 +2,7 @@
 
 use super::apply::{fit_replicas, note_dead_letters, note_start};
 use super::common::{dry, result};
+use super::differences::{MORE_PARTITIONS, differences};
 use super::resource::{self, Resource};
 use super::settings::{HasSettings, Settings, with_flag};
 use crate::{Output, args, usage};
@@ -43,18 +44,11 @@ impl Outcome<'_> {
         }
         let mut text = format!("{kind} {name} {result}{}", dry(is_dry_run));
         let mut changes = Vec::new();
-        let shown = |value: &Value| match value {
-            Value::Null => "default".to_owned(),
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
-        };
-        for flag in K::flags() {
-            let Some(before) = &before else { break };
-            let (old, new) = (before.get(&flag.field.path), after.get(&flag.field.path));
-            if old != new {
-                text += &format!("\n  {}: {} -> {}", flag.name, shown(old), shown(new));
-                changes.push(json!({"field": flag.field.path, "from": old, "to": new}));
-            }
+        for change in before.iter().flat_map(|before| differences::<K>(before, &after)) {
+            text += &format!("\n  {change}");
+            changes.push(
+                json!({"field": change.flag.field.path, "from": change.old, "to": change.new}),
+            );
         }
         let json =
             json!({"name": name, "result": result, "dryRun": is_dry_run, "changes": changes});
@@ -184,7 +178,7 @@ pub(super) async fn alter_topic(
     };
     let Changed { before, after } = change::topic(client, name, args.dry_run, edit).await?;
     if after.partitions > before.partitions {
-        output.note("with more partitions, a key may move to another one, which ends its order");
+        output.note(MORE_PARTITIONS);
     }
     let outcome = Outcome {
         kind: "topic",

@@ -242,6 +242,11 @@ async fn consume_subscription(
 ) -> anyhow::Result<()> {
     let spec = client.cluster().subscription(name).and_then(|s| s.spec.clone()).unwrap_or_default();
     check_not_pushed(name, &spec)?;
+    if spec.paused {
+        output.note(format_args!(
+            "subscription {name} is paused; `weir subscription resume` ends that"
+        ));
+    }
     let printer = args.printer(&spec.topic, output);
     let (passed_over, mut skipped) = mpsc::channel(SKIPPED_MAX);
     let options =

@@ -2,7 +2,6 @@
 
 use crate::consume::{self, Stop};
 use crate::{Output, args, publish, usage};
-use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
@@ -88,9 +87,13 @@ pub(crate) async fn request(client: &Client, args: Request, output: Output) -> a
         timestamp_ms: now_ms() as i64,
     };
     let reply = match Requester::open(client).request(&args.topic, request, args.timeout).await {
-        Err(error @ Error::Deadline { .. }) => Err(error).context(
-            "the request may still be processed; start a consumer that replies, or raise --timeout",
-        )?,
+        Err(Error::Deadline { after, last }) => {
+            let last = format!(
+                "{last}; the request may still be processed; start a consumer that replies, or \
+                 raise --timeout"
+            );
+            return Err(Error::Deadline { after, last }.into());
+        }
         reply => reply?,
     };
     if output == Output::Json {

@@ -63,7 +63,7 @@ impl Producer {
             Ok(found) => found.partitions.len() as u32,
             Err(error) if error.is_denied() => return Err(error),
             Err(error) => {
-                let message = format!("{error}; create it with `weir topic apply`");
+                let message = format!("{error}; create it with `weir topic create`");
                 return Err(Error::missing("NO_TOPIC", message));
             }
         };

@@ -6,10 +6,10 @@ use crate::weir::{Weir, brokers, subscription, topic};
 use anyhow::ensure;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::time::Instant;
-use weir_client::Record;
-use weir_client::producer::Producer;
 use weir_harness::foreign::run;
 use weir_harness::{http_get_blocking, metric};
+use weir_proto::v1;
+use weir_proto::v1::publisher_client::PublisherClient;
 
 /// Starts four brokers with the topics `t-0` to `t-4999`. Each has one partition, three replicas,
 /// and a subscription `s-N` with a backlog of one message.
@@ -22,11 +22,13 @@ pub(crate) fn start(load: &Load) -> anyhow::Result<Weir> {
     std::fs::write(&file, String::from_iter(subscriptions))?;
     run(weir.cluster.weir().args(["apply", "-f"]).arg(file.path()));
     block_on(async {
-        let client = &weir.client()?;
+        let publisher = &PublisherClient::new(weir.client()?.any_broker().await?);
         let publish = |n| async move {
-            let producer = Producer::open(client, &format!("t-{n}"), Default::default()).await?;
-            let record = Record { value: Some(vec![b'x'; 100].into()), ..Default::default() };
-            producer.send(record).await?.await?;
+            let messages =
+                vec![v1::Message { value: Some(vec![b'x'; 100].into()), ..Default::default() }];
+            let request =
+                v1::PublishRequest { topic: format!("t-{n}"), messages, ..Default::default() };
+            publisher.clone().publish(request).await?;
             anyhow::Ok(())
         };
         futures::stream::iter(0..count).map(publish).buffer_unordered(32).try_collect::<()>().await

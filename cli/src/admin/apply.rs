@@ -8,8 +8,11 @@ use futures::StreamExt as _;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use weir_admin::change;
+use weir_admin::versions::or_too_old;
+use weir_client::transport::Transport;
 use weir_client::{Client, Cluster, Error};
 use weir_crds::{Subscription, Topic, ValidatedSubscription, ValidatedTopic, manifest};
+use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::{levels, v1};
 use weir_stderr::outln;
 
@@ -42,47 +45,68 @@ pub(crate) fn subscription_request(of: &ValidatedSubscription) -> v1::ApplySubsc
     v1::ApplySubscriptionRequest { name, spec: Some(spec), ..Default::default() }
 }
 
-/// Applies a validated topic, and returns the version of the metadata that contains it.
-async fn apply_topic(
-    client: &Client,
-    topic: &ValidatedTopic,
+/// Sends all objects to one broker while that answers. Choosing a broker reads all metadata.
+struct Applier<'a> {
+    client: &'a Client,
+    admin: AdminClient<Transport>,
     is_dry_run: bool,
-) -> Result<u64, Error> {
-    if is_dry_run {
-        let (name, spec) = (topic.name.clone(), Some(topic.spec));
-        let check =
-            v1::ChangeTopicRequest { name, spec, validate_only: true, ..Default::default() };
-        return change::send_topic(client, check).await.map(|()| 0);
-    }
-    Ok(client.admin().await?.apply_topic(topic_request(topic)).await?.into_inner().version)
 }
 
-async fn apply_subscription(
-    client: &Client,
-    of: &ValidatedSubscription,
-    is_dry_run: bool,
-) -> Result<(), Error> {
-    // an older broker would ignore the field, and deliver
-    if of.spec.paused && client.cluster().metadata.feature_level < levels::PAUSE {
-        return Err(Error::Refused {
-            code: tonic::Code::FailedPrecondition,
-            reason: "FEATURE_NOT_ENABLED".to_owned(),
-            message: format!(
-                "paused needs feature level {}; upgrade all brokers and finalize the upgrade",
-                levels::PAUSE
-            ),
-        });
-    }
-    if is_dry_run {
-        let check = v1::ChangeSubscriptionRequest {
-            name: of.name.clone(),
-            spec: Some(of.spec.clone()),
-            validate_only: true,
-            ..Default::default()
+impl Applier<'_> {
+    /// Returns the version of the metadata that contains the change.
+    async fn send<Sent>(&self, call: impl Fn(AdminClient<Transport>) -> Sent) -> Result<u64, Error>
+    where
+        Sent: Future<Output = Result<tonic::Response<v1::ApplyResponse>, tonic::Status>>,
+    {
+        let sent = match call(self.admin.clone()).await {
+            Err(status) if status.code() == tonic::Code::Unavailable => {
+                call(self.client.admin().await?).await
+            }
+            sent => sent,
         };
-        return change::send_subscription(client, check).await;
+        Ok(sent.map_err(|status| or_too_old(status.into()))?.into_inner().version)
     }
-    Ok(client.admin().await?.apply_subscription(subscription_request(of)).await.map(drop)?)
+
+    async fn topic(&self, topic: &ValidatedTopic) -> Result<u64, Error> {
+        self.send(|mut admin| async move {
+            if !self.is_dry_run {
+                return admin.apply_topic(topic_request(topic)).await;
+            }
+            let (name, spec) = (topic.name.clone(), Some(topic.spec));
+            let check =
+                v1::ChangeTopicRequest { name, spec, validate_only: true, ..Default::default() };
+            admin.change_topic(check).await
+        })
+        .await
+    }
+
+    async fn subscription(&self, of: &ValidatedSubscription) -> Result<u64, Error> {
+        // an older broker would ignore the field, and deliver
+        if of.spec.paused && self.client.cluster().metadata.feature_level < levels::PAUSE {
+            return Err(Error::Refused {
+                code: tonic::Code::FailedPrecondition,
+                reason: "FEATURE_NOT_ENABLED".to_owned(),
+                message: format!(
+                    "paused needs feature level {}; upgrade all brokers and finalize the upgrade",
+                    levels::PAUSE
+                ),
+            });
+        }
+        self.send(|mut admin| async move {
+            if !self.is_dry_run {
+                return admin.apply_subscription(subscription_request(of)).await;
+            }
+            let (name, spec) = (of.name.clone(), Some(of.spec.clone()));
+            let check = v1::ChangeSubscriptionRequest {
+                name,
+                spec,
+                validate_only: true,
+                ..Default::default()
+            };
+            admin.change_subscription(check).await
+        })
+        .await
+    }
 }
 
 /// Returns the declarations of manifests, and the errors that were found in them.
@@ -233,12 +257,13 @@ pub(crate) async fn apply_files(
             Ok(())
         }
     };
+    let applier = &Applier { client, admin: client.admin().await?, is_dry_run: dry_run };
     let before = client.cluster();
     // the topics that a dry run would have created
     let mut planned = Vec::new();
     for mut topic in topics {
         fit_replicas(&before, &mut topic, output);
-        let done = apply_topic(client, &topic, dry_run).await;
+        let done = applier.topic(&topic).await;
         let stored = before.topic(&topic.name);
         let result = result(stored.and_then(|stored| stored.spec.as_ref()), &topic.spec);
         if let Ok(applied) = done {
@@ -251,9 +276,8 @@ pub(crate) async fn apply_files(
         }
         took("topic", &topic.name, done.map(|_| result))?;
     }
-    let calls = subscriptions
-        .iter()
-        .map(|one| async move { (one, apply_subscription(client, one, dry_run).await) });
+    let calls =
+        subscriptions.iter().map(|one| async move { (one, applier.subscription(one).await) });
     let mut outcomes = futures::stream::iter(Vec::from_iter(calls)).buffered(AT_ONCE);
     while let Some((subscription, done)) = outcomes.next().await {
         let ValidatedSubscription { name, spec } = subscription;
@@ -261,26 +285,27 @@ pub(crate) async fn apply_files(
             Err(Error::Refused { code: tonic::Code::NotFound, .. })
                 if planned.contains(&spec.topic) =>
             {
-                Ok(())
+                Ok(0)
             }
             done => done,
         };
         let found = before.subscription(name);
         let stored = found.and_then(|found| found.spec.as_ref());
         let result = result(stored, spec);
-        if done.is_ok() {
+        if let Ok(applied) = done {
+            version = version.max(applied);
             note_start(stored, subscription, output);
             note_owner("subscription", name, found.map(|s| &s.owner_uid), result, output);
             if let Some(stored) = stored {
                 note_subscription_changes(stored, subscription, output);
             }
         }
-        took("subscription", name, done.map(|()| result))?;
+        took("subscription", name, done.map(|_| result))?;
     }
     if output == Output::Json {
         outln!("{}", json!({"applied": applied, "wrong": wrong, "dryRun": dry_run}))?;
     }
-    weir_admin::change::spread(client, version).await;
+    change::spread(client, version).await;
     for ValidatedSubscription { name, spec } in &subscriptions {
         if !planned.contains(&spec.dead_letter_topic) {
             note_dead_letters(client, name, spec, output).await;

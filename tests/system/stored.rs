@@ -159,6 +159,11 @@ async fn the_data_of_0_1_0_opens_whole_and_is_finalized() {
 }
 
 #[tokio::test]
+async fn the_data_of_feature_level_7_opens_whole() {
+    opens_whole_and_is_finalized("level-7").await;
+}
+
+#[tokio::test]
 async fn the_data_of_c185fc4_opens_whole_and_is_finalized() {
     opens_whole_and_is_finalized("c185fc4").await;
 }

@@ -16,6 +16,7 @@ PACKED_BYTES_MAX = 2_000_000
 VOLATILE = {
     *("leader", "term", "inSync", "settled", "consumers"),
     *("oldestUnackedMs", "lagSeconds", "logBytes", "backlogBytes", "holdsBytes"),
+    *("inFlight", "skipped", "undecodable", "pushError", "pushErrorMs"),
 }
 
 

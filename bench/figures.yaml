@@ -1,3 +1,21 @@
+backup:
+  commit: c14e91da
+  machine: 2 cores, 24 GiB, a disk with 267 µs and 301 MB/s
+  command: make bench WHAT=backup ROUNDS=3 SCALE=0.5
+  table:
+  - measurement | Weir
+  - backup of 100 B, records/s | 3,191,532 (2,884,725 to 4,630,721)
+  - backup of 100 B, % of bench consume | 89.3 (87.4 to 134)
+  - backup of 100 B, peak memory, MiB | 63.4 (63.2 to 65.0)
+  - restore of 100 B, records/s | 529,896 (454,989 to 553,685)
+  - restore of 100 B, % of bench produce | 137 (90.0 to 147)
+  - restore of 100 B, peak memory, MiB | 66.5 (61.9 to 67.9)
+  - backup of 1 KiB, records/s | 423,666 (367,219 to 494,540)
+  - backup of 1 KiB, % of bench consume | 98.1 (91.6 to 141)
+  - backup of 1 KiB, peak memory, MiB | 62.1 (59.5 to 62.9)
+  - restore of 1 KiB, records/s | 49,697 (41,344 to 54,233)
+  - restore of 1 KiB, % of bench produce | 104 (94.6 to 124)
+  - restore of 1 KiB, peak memory, MiB | 61.7 (59.8 to 62.1)
 compaction:
   commit: 9f752fdd
   machine: 2 cores, beside compilers
@@ -7,6 +25,16 @@ compaction:
   - no compaction | 228 | 3.6 | 0 | 0 | 529
   - 1000 keys | 218 | 5.2 | 2.4 | 0.04 | 395
   - 100000 keys | 244 | 8.9 | 4.4 | 1.9 | 750
+console:
+  commit: c14e91da
+  machine: 2 cores, 24 GiB, a disk with 249 µs and 335 MB/s
+  command: make bench WHAT=console ROUNDS=3
+  table:
+  - measurement | result
+  - slowest overview, ms | 20.5
+  - slowest list, ms | 34.4
+  - slowest page of a topic or a subscription, ms | 142
+  - peak memory of the console, MiB | 162
 idle:
   commit: f8dd897e
   machine: 2 cores, 24 GiB, a disk with 186 µs and 857 MB/s
@@ -46,6 +74,14 @@ rocketmq-client:
   table:
   - measurement | Weir | RocketMQ
   - messages/s | 3,588 | 8,721
+topics:
+  commit: c14e91da
+  machine: 2 cores, 24 GiB, a disk with 326 µs and 263 MB/s
+  command: make bench WHAT=topics ROUNDS=3
+  table:
+  - measurement | result
+  - slowest scrape of a broker, ms | 336
+  - series of a broker | 28,938
 weir:
   commit: 86c5534e
   machine: 2 cores, 24 GiB, a disk with 289 µs and 327 MB/s

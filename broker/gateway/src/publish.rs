@@ -135,18 +135,22 @@ impl Publish {
         Err(Error::new(kind, text))
     }
 
-    /// Adds the trace of the call if all messages then still fit in one batch. A trace must not
-    /// make a call fail, nor multiply the memory that it takes.
+    /// Adds the trace of the call where it fits: to all messages of an atomic call or to none. A
+    /// trace must not make a message fail, nor multiply the memory of a call without a bound.
     fn share_trace(&mut self, batch_bytes_max: usize) {
         let mut added = Record::default();
         message::add_trace(&mut added, "", &self.trace);
-        let all = || self.messages.iter().flat_map(|message| [&message.record, &added]);
-        let bytes =
-            records::batch_bytes_max(&[]) + all().map(records::encoded_bytes_max).sum::<usize>();
-        let headers: u64 = all().map(|record| record.headers.len() as u64).sum();
-        if bytes <= batch_bytes_max && headers <= records::HEADERS_MAX {
-            for Outgoing { record, .. } in &mut self.messages {
-                message::add_trace(record, "", &self.trace);
+        let together = if self.is_atomic { self.messages.len() } else { 1 };
+        for batch in self.messages.chunks_mut(together) {
+            let all = || batch.iter().flat_map(|message| [&message.record, &added]);
+            let bytes: usize = all().map(records::encoded_bytes_max).sum();
+            let headers: u64 = all().map(|record| record.headers.len() as u64).sum();
+            if records::batch_bytes_max(&[]) + bytes <= batch_bytes_max
+                && headers <= records::HEADERS_MAX
+            {
+                for Outgoing { record, .. } in batch {
+                    message::add_trace(record, "", &self.trace);
+                }
             }
         }
     }

@@ -33,10 +33,17 @@ fn outgoing(message: wire::Message, timestamp_ms: i64, bytes_max: u32) -> Result
         headers: from_text_headers(attributes.into_iter().map(|pair| (pair.key, pair.value))),
         timestamp_ms,
     };
+    let fits = |record: &Record| {
+        weir_records::batch_bytes_max(std::slice::from_ref(record)) <= bytes_max as usize
+    };
     let of_client = trace(&record, TRACE_PREFIX);
-    add_trace(&mut record, "", &of_client);
+    if !of_client.is_empty() {
+        let mut traced = record.clone();
+        add_trace(&mut traced, "", &of_client);
+        record = if fits(&traced) { traced } else { record };
+    }
     // The gateway would store the other messages, but clients report all of them as refused.
-    if weir_records::batch_bytes_max(std::slice::from_ref(&record)) > bytes_max as usize {
+    if !fits(&record) {
         let text = format!("a message exceeds the topic's limit of {bytes_max} bytes; divide it");
         return refuse(ErrorKind::TooLarge, text);
     }

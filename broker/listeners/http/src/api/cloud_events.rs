@@ -62,9 +62,7 @@ pub(super) fn parse(headers: &HeaderMap, body: &Bytes) -> Result<Vec<Outgoing>, 
             let events = json::parts(body);
             json::check_count(events.len(), "events")?;
             let read = |event: &[u8]| complete(structured(body.slice_ref(event))?);
-            let mut messages = events.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
-            headers::share_trace(headers, &mut messages)?;
-            Ok(messages)
+            events.into_iter().map(read).collect()
         }
         Mode::Batch => Err(invalid("a batch of events must be a JSON array")),
     }

@@ -5,7 +5,7 @@ use super::problem::invalid;
 use axum::body::Bytes;
 use axum::http::HeaderMap;
 use weir_engine::error::Error;
-use weir_gateway::{Outgoing, message};
+use weir_gateway::message;
 use weir_records::Record;
 
 /// Headers of a request that become headers of its message under the same name.
@@ -66,13 +66,4 @@ pub(super) fn check_for_several(headers: &HeaderMap) -> Result<(), Error> {
         }
         None => Ok(()),
     }
-}
-
-/// Gives the trace of a request to those of its messages that have none.
-pub(super) fn share_trace(headers: &HeaderMap, messages: &mut [Outgoing]) -> Result<(), Error> {
-    let trace = message::trace(&record(headers)?, "");
-    for outgoing in messages {
-        message::add_trace(&mut outgoing.record, "", &trace);
-    }
-    Ok(())
 }

@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use weir_engine::error::Error;
+use weir_gateway::message::{TRACEPARENT, trace};
 use weir_gateway::{Outgoing, Publish, Published};
 use weir_records::Record;
 use weir_security::Action;
@@ -64,9 +65,7 @@ pub(super) fn list(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Outgoing>, Er
         outgoing.id = outgoing.id.or_else(|| Some(id_of(key?.as_bytes(), &at.to_be_bytes())));
         Ok(outgoing)
     };
-    let mut messages = (0..).zip(list).map(convert).collect::<Result<Vec<_>, Error>>()?;
-    headers::share_trace(headers, &mut messages)?;
-    Ok(messages)
+    (0..).zip(list).map(convert).collect()
 }
 
 impl HttpCall {
@@ -80,14 +79,19 @@ impl HttpCall {
 
     async fn store(
         &self,
+        headers: &HeaderMap,
         partition: Option<u32>,
         messages: Vec<Outgoing>,
     ) -> Result<Vec<Result<Stored, Error>>, Error> {
         if messages.is_empty() {
             return Ok(Vec::new());
         }
+        let trace = match headers.contains_key(TRACEPARENT) {
+            true => trace(&headers::record(headers)?, ""),
+            false => Vec::new(),
+        };
         let publish =
-            Publish { topic: self.name.clone(), partition, messages, ..Default::default() };
+            Publish { topic: self.name.clone(), partition, messages, trace, ..Default::default() };
         let stored = |Published { partition, offset, is_scheduled, .. }| Stored {
             partition,
             offset: offset.to_string(),
@@ -104,7 +108,9 @@ impl HttpCall {
         let bytes_max = self.body_bytes_max(may_be_list)?;
         let (body, memory) = self.read(body, bytes_max).await?;
         if !(may_be_list && body::is_list(&head.headers, &body)) {
-            let mut stored = self.store(options.partition, vec![raw(&head.headers, body)?]).await?;
+            let mut stored = self
+                .store(&head.headers, options.partition, vec![raw(&head.headers, body)?])
+                .await?;
             return Ok(json_response(StatusCode::OK, json::encode(&stored.remove(0)?).into()));
         }
         let body = body::json_text(&head.headers, body, bytes_max, &memory).await?;
@@ -113,7 +119,7 @@ impl HttpCall {
         if messages.is_empty() {
             return Err(invalid("the list has no messages; publish [] as a value with ?raw=true"));
         }
-        let stored = self.store(options.partition, messages).await?;
+        let stored = self.store(&head.headers, options.partition, messages).await?;
         Ok(self.report(StatusCode::OK, Outcomes::of(self.broker(), stored)).await)
     }
 
@@ -130,7 +136,9 @@ impl HttpCall {
             body = body::json_text(&head.headers, body, bytes_max, &memory).await?;
             memory.admit_json(&body, levels)?;
         }
-        let stored = self.store(partition, cloud_events::parse(&head.headers, &body)?).await?;
+        let stored = self
+            .store(&head.headers, partition, cloud_events::parse(&head.headers, &body)?)
+            .await?;
         Ok(self.report(StatusCode::ACCEPTED, Outcomes::of(self.broker(), stored)).await)
     }
 }

@@ -144,4 +144,10 @@ async fn a_call_that_would_be_too_large_with_its_trace_is_stored_without_it() {
     let mut request = tonic::Request::new(request);
     request.metadata_mut().append("traceparent", PARENT.parse().unwrap());
     Stubs(fixture.channel.clone()).publisher().publish(request).await.unwrap();
+
+    let list = json!([{"value": "x".repeat((1 << 20) - 300)}]).to_string();
+    let state = format!("a={}", "x".repeat(500));
+    let headers = [TRACE[0], ("tracestate", &*state), ("content-type", "application/json")];
+    let posted = fixture.web.send("POST /v1/topics/t/messages", &headers, Bytes::from(list)).await;
+    assert_eq!(posted.status(), 200, "{posted:?}");
 }

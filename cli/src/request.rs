@@ -135,7 +135,7 @@ async fn reply_to_topic(client: &Client, args: &Reply, output: Output) -> anyhow
     {
         match event {
             Event::Message(message) => {
-                left -= u64::from(answer(client, &message, args, output).await?)
+                left -= u64::from(answer(client, &message, args, output).await? == Answer::Sent)
             }
             Event::Gap(gap) => output.note(gap),
         }
@@ -155,19 +155,29 @@ async fn reply_to_subscription(
         && let Some(delivered) = subscriber.next().await
     {
         let delivered = delivered?;
-        left -= u64::from(answer(client, &delivered.message, args, output).await?);
-        delivered.ack();
+        let answer = answer(client, &delivered.message, args, output).await?;
+        left -= u64::from(answer == Answer::Sent);
+        if answer == Answer::Undelivered { delivered.nack(None) } else { delivered.ack() }
     }
     Ok(())
 }
 
-/// Prints a message and replies to it. Returns false if nobody waits for a reply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Answer {
+    Sent,
+    /// Nobody waits for a reply.
+    Unwanted,
+    /// The requester may still wait, but its broker is down or overloaded.
+    Undelivered,
+}
+
+/// Prints a message and replies to it.
 async fn answer(
     client: &Client,
     message: &Message,
     args: &Reply,
     output: Output,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<Answer> {
     consume::print(message, output, weir_proto::is_pattern(&args.topic))?;
     let reply = Record {
         key: None,
@@ -175,22 +185,16 @@ async fn answer(
         headers: args.header.clone(),
         timestamp_ms: now_ms() as i64,
     };
-    match requester::reply(client, &message.record, reply).await {
-        Ok(()) => Ok(true),
-        // the deadline passes if the broker of the requester is down
-        Err(
-            error @ (Error::Deadline { .. }
-            | Error::Refused {
-                code: tonic::Code::NotFound | tonic::Code::InvalidArgument,
-                ..
-            }),
-        ) => {
-            output.note(format_args!(
-                "no reply to {}/{}: {error}",
-                message.partition, message.offset
-            ));
-            Ok(false)
+    let Err(error) = requester::reply(client, &message.record, reply).await else {
+        return Ok(Answer::Sent);
+    };
+    let answer = match error {
+        Error::Refused { code: tonic::Code::NotFound | tonic::Code::InvalidArgument, .. } => {
+            Answer::Unwanted
         }
-        Err(error) => Err(error.into()),
-    }
+        Error::Deadline { .. } => Answer::Undelivered,
+        _ => return Err(error.into()),
+    };
+    output.note(format_args!("no reply to {}/{}: {error}", message.partition, message.offset));
+    Ok(answer)
 }

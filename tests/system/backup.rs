@@ -429,6 +429,11 @@ async fn a_backup_that_fails_keeps_the_file_of_the_previous_one() {
     good(&from, &["backup", &increment, "--since", &backup], "");
     let said = refusal(&from, &["backup", &backup, "--since", &increment], "");
     assert!(said.contains("cannot replace the full backup"), "{said}");
+    let last = file(&from, "last");
+    good(&from, &["backup", &last, "--since", &increment], "");
+    assert!(
+        refusal(&from, &["backup", &increment, "--since", &last], "").contains("which it needs")
+    );
     std::fs::create_dir(file(&from, "x")).unwrap();
     assert!(
         refusal(&from, &["backup", &backup, "--topic", "x.*"], "").contains("no topic matches")

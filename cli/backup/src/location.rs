@@ -1,6 +1,6 @@
 //! Where a backup is: a file, an object in S3, or a standard stream.
 
-use crate::format::{Catalog, ReadError, Reader, Sink};
+use crate::format::{Catalog, Header, ReadError, Reader, Sink};
 use crate::s3::{Download, Upload};
 use anyhow::{Context as _, bail};
 use std::fs::File;
@@ -102,23 +102,36 @@ impl Location {
         open().with_context(|| self.unreadable())
     }
 
-    /// Refuses to replace anything but a backup, and a full backup by an increment, which needs it.
-    pub(crate) async fn check_replaceable(&self, is_increment: bool) -> anyhow::Result<()> {
-        match self {
-            Self::File(path) if path.is_file() => {}
-            Self::S3 { .. } => {}
+    /// Refuses to replace anything but a backup. An increment that continues `since` replaces no
+    /// full backup and not the predecessor of `since`, because it may need them.
+    pub(crate) async fn check_replaceable(&self, since: Option<&Header>) -> anyhow::Result<()> {
+        let is_file = match self {
+            Self::File(path) if path.is_file() => true,
+            Self::S3 { .. } => false,
             _ => return Ok(()),
-        }
+        };
         let location = self.clone();
-        match on_thread(move |runtime| Ok(location.open(runtime)?.0.header)).await {
-            Ok(header) if is_increment && header.previous == 0 => {
-                bail!("an increment cannot replace the full backup {self}; name another")
-            }
-            Err(error) if matches!(error.downcast_ref(), Some(ReadError::NotABackup)) => {
+        let error =
+            match (on_thread(move |runtime| Ok(location.open(runtime)?.0.header)).await, since) {
+                (Ok(old), Some(_)) if old.previous == 0 => {
+                    bail!("an increment cannot replace the full backup {self}; name another")
+                }
+                (Ok(old), Some(since)) if old.id == since.previous => {
+                    bail!("an increment cannot replace {self}, which it needs; name another")
+                }
+                (Ok(_), _) => return Ok(()),
+                (Err(error), _) => error,
+            };
+        match error.downcast_ref() {
+            Some(ReadError::NotABackup) => {
                 bail!("{self} exists and is not a backup; delete it, or name another")
             }
-            // it is missing or damaged, or the credentials only allow writing
-            _ => Ok(()),
+            Some(ReadError::Cut(_) | ReadError::Damaged { .. }) => Ok(()),
+            // the object is missing, or the credentials only allow writing
+            None | Some(ReadError::Io { .. }) if !is_file => Ok(()),
+            _ => {
+                Err(error.context(format!("{self} is not replaced, because it cannot be checked")))
+            }
         }
     }
 

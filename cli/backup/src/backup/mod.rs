@@ -35,10 +35,9 @@ pub async fn backup(
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<Summary> {
     let unwritten = || format!("cannot write the backup to {to}");
-    to.check_replaceable(options.since.is_some()).await?;
     let mut output = to.create().await.with_context(unwritten)?;
     let written = tokio::select! {
-        written = write(client, &mut output, options, observer) => written,
+        written = write(client, to, &mut output, options, observer) => written,
         () = stop => Err(anyhow!("interrupted; the backup is incomplete")),
     };
     match written {
@@ -50,6 +49,7 @@ pub async fn backup(
 
 async fn write(
     client: &Client,
+    to: &Location,
     output: &mut Output,
     options: &BackupOptions,
     observer: SharedObserver,
@@ -58,6 +58,7 @@ async fn write(
         Some(location) => Some(inspect(location).await?),
         None => None,
     };
+    to.check_replaceable(previous.as_ref().map(|contents| &contents.catalog.header)).await?;
     let is_supported = positions::is_supported(client).await?;
     let cluster = client.connect(calls::WITHIN).await?;
     let mut catalog = catalog(&cluster.metadata, previous.as_ref())?;

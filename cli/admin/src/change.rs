@@ -38,7 +38,8 @@ pub async fn send_subscription(
     await_version(client, sent).await
 }
 
-async fn await_version(
+/// Returns the error of a change, or waits until it has [`spread`].
+pub async fn await_version(
     client: &Client,
     sent: Result<tonic::Response<v1::ApplyResponse>, tonic::Status>,
 ) -> Result<(), Error> {

@@ -12,6 +12,7 @@ use crate::confirm::Confirm;
 use crate::{Output, args, counted, group};
 use clap::Subcommand;
 use serde_json::json;
+use weir_admin::change::await_version;
 use weir_admin::modes::{adopted_group, mode_of};
 use weir_admin::survey::{SubscriptionSummary, Survey};
 use weir_admin::words;
@@ -176,7 +177,7 @@ pub(crate) async fn subscription(
                 confirm.require(removal::of_subscription(client, &name).await?, output)?;
             }
             let request = deletion(&name);
-            client.admin().await?.delete_subscription(request).await.map_err(Error::from)?;
+            await_version(client, client.admin().await?.delete_subscription(request).await).await?;
             let json = json!({"name": client.full_name(&name), "deleted": true});
             output.done(format_args!("subscription {name} deleted"), json)?;
         }
@@ -203,7 +204,7 @@ pub(crate) async fn subscription(
                 true => (admin.delete_snapshot(request).await, "deleted"),
                 false => (admin.take_snapshot(request).await, "taken"),
             };
-            answer.map_err(Error::from)?;
+            await_version(client, answer).await?;
             let full = client.full_name(&name);
             let json = json!({"subscription": full, "snapshot": snapshot, (done): true});
             output.done(format_args!("snapshot {snapshot} of {name} {done}"), json)?;

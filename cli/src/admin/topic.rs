@@ -15,6 +15,7 @@ use serde_json::json;
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::os::unix::ffi::OsStringExt as _;
+use weir_admin::change::await_version;
 use weir_client::consumer::{self, From};
 use weir_client::{Client, Error};
 use weir_crds::fields::FieldKind;
@@ -311,7 +312,8 @@ pub(crate) async fn topic(
             if confirm.asks() {
                 confirm.require(removal::of_topic(client, &name).await?, output)?;
             }
-            client.admin().await?.delete_topic(deletion(&name)).await.map_err(Error::from)?;
+            await_version(client, client.admin().await?.delete_topic(deletion(&name)).await)
+                .await?;
             output.done(
                 format_args!("topic {name} deleted"),
                 json!({"name": client.full_name(&name), "deleted": true}),

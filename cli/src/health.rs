@@ -19,8 +19,8 @@ const PRINTED_MAX: usize = 20;
 #[command(after_help = "Examples:
   weir cluster health
   weir cluster health --wait 5m
-The exit code is 0 if all brokers answer and all partitions have their leader and their replicas,
-and otherwise 1. Subscriptions that lag are listed, but do not change it.")]
+The exit code is 0 if all brokers answer, all partitions have their leader and their replicas, and no
+restore is unfinished; otherwise it is 1. Subscriptions that lag are listed, but do not change it.")]
 pub(crate) struct Health {
     /// Wait at most this long for the cluster to become healthy.
     #[arg(long, value_parser = args::lifetime)]

@@ -179,6 +179,15 @@ fn each_cause_of_a_lag_is_told_from_the_others() {
         (|_| (), slow, "ConsumersTooSlow"),
         (|_| (), Some((20.0, 0.0)), "NotAcknowledged"),
         (|_| (), Some((10.0, 20.0)), "CatchingUp"),
+        (|s| spec(s).set_mode(v1::SubscriptionMode::Group), Some((20.0, 0.0)), "Behind"),
+        (
+            |s| {
+                let other = &mut s.partitions.get_mut(&8).unwrap().subscriptions[0];
+                (other.backlog, other.acked_above, other.oldest_ms) = (1, 2, Some(NOW_MS));
+            },
+            slow,
+            "ConsumersTooSlow",
+        ),
         (|s| position(s).oldest_ms = Some(NOW_MS - 900), slow, ""),
         (|s| position(s).oldest_ms = Some(NOW_MS + 900), slow, ""),
         (|s| s.metadata.subscriptions[0].internal = true, slow, ""),

@@ -13,6 +13,8 @@ const LAGS_FROM_MS: u64 = 10_000;
 /// Share of a rate limit from which the limit decides the rate.
 const AT_LIMIT: f64 = 0.8;
 
+/// Time from which the rate of a group means something. Kafka's clients commit every 5 s.
+const GROUP_RATE_FROM_SECONDS: f64 = 8.0;
 /// Failed deliveries from which a message counts as the cause of a lag.
 const BLOCKS_FROM_FAILURES: u32 = 2;
 
@@ -27,6 +29,8 @@ struct Case<'a> {
 /// rates, slow consumers cannot be told from those that catch up.
 pub fn of_subscription(summary: &SubscriptionSummary<'_>, rates: Option<&Rates>) -> Vec<Finding> {
     let Some(spec) = &summary.subscription.spec else { return Vec::new() };
+    let is_group = spec.mode() == v1::SubscriptionMode::Group;
+    let rates = rates.filter(|rates| !is_group || rates.seconds >= GROUP_RATE_FROM_SECONDS);
     let rate = rates.and_then(|rates| rates.subscriptions.get(&summary.subscription.name));
     let case = Case { summary, spec, rate: rate.copied() };
     let stopped = case.denied().or_else(|| case.paused()).or_else(|| case.push_refused());
@@ -180,8 +184,10 @@ impl Case<'_> {
     /// were acknowledged.
     fn blocked(&self) -> Option<Finding> {
         let deadline_ms = self.spec.ack_deadline_ms.unwrap_or(ACK_DEADLINE.default);
-        let is_overdue = self.summary.oldest_age_ms.is_some_and(|ms| ms > deadline_ms);
+        let now_ms =
+            self.statuses().filter_map(|s| s.oldest_ms).min()? + self.summary.oldest_age_ms?;
         let blocks = |s: &v1::SubscriptionStatus| {
+            let is_overdue = s.oldest_ms.is_some_and(|ms| now_ms.saturating_sub(ms) > deadline_ms);
             s.oldest_failures >= BLOCKS_FROM_FAILURES || is_overdue && s.acked_above > s.backlog
         };
         let blocked = self.summary.positions.iter().filter(|(_, s)| s.backlog > 0 && blocks(s));

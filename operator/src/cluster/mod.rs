@@ -186,11 +186,12 @@ async fn execute_plan(
         plan.report_blocked(Reason::VolumeCannotGrow, refusal);
     }
     let results = call_brokers(context, cluster, names, plan).await?;
-    // if another call has succeeded, the next reconciliation reports what is in progress
-    if let Some(refusal) = results.refusal.filter(|_| results.made == 0) {
-        plan.report_blocked(Reason::DrainRefused, &refusal);
+    match results.refusal {
+        Some(refusal) if results.made == 0 => plan.report_blocked(Reason::DrainRefused, &refusal),
+        // another call has succeeded, and the next reconciliation reports what is in progress
+        Some(_) => {}
+        None => plan.report_calls(),
     }
-    plan.report_calls();
     if let Some(pod) = &plan.replace {
         volumes::replace(context, cluster, pod).await?;
     }

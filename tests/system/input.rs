@@ -33,7 +33,7 @@ fn apply_says_what_it_changed_and_what_has_no_effect() {
     for (spec, result, note) in [
         ("topic: a", "created", ""),
         ("topic: a, ackDeadline: 0.5 min", "unchanged", ""),
-        ("topic: a, messageTtl: 45days", "changed", ""),
+        ("topic: a, messageTtl: 45days", "changed", "message-ttl: default -> 45d"),
         ("topic: a, start: earliest", "changed", "weir subscription seek"),
         ("topic: a, start: earliest", "unchanged", ""),
         (

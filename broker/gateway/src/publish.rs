@@ -48,11 +48,13 @@ pub struct Outgoing {
     pub deliver_at_ms: Option<u64>,
     /// As [`Publish::message_id`], for this message alone. It costs a batch of its own.
     pub id: Option<String>,
+    /// The [`message::trace`] that it has under other names. It takes the place of that of the call.
+    pub trace: Vec<(&'static str, Bytes)>,
 }
 
 impl From<Record> for Outgoing {
     fn from(record: Record) -> Self {
-        Self { record, deliver_at_ms: None, id: None }
+        Self { record, deliver_at_ms: None, id: None, trace: Vec::new() }
     }
 }
 
@@ -78,7 +80,7 @@ impl Outgoing {
         let time = if time == "0" { Some(0) } else { message::instant_ms(time) };
         let time = time.ok_or_else(|| no_time(ErrorKind::InvalidDeliverAt, message::DELIVER_AT))?;
         record.headers.retain(|(name, _)| name != message::DELIVER_AT);
-        Ok(Self { record, deliver_at_ms: Some(time), id: None })
+        Ok(Self { record, deliver_at_ms: Some(time), ..Self::default() })
     }
 }
 
@@ -135,22 +137,24 @@ impl Publish {
         Err(Error::new(kind, text))
     }
 
-    /// Adds the trace of the call where it fits: to all messages of an atomic call or to none. A
-    /// trace must not make a message fail, nor multiply the memory of a call without a bound.
+    /// Adds traces where they fit: to all messages of an atomic call or to none. A trace must not
+    /// make a message fail, nor multiply the memory of a call without a bound.
     fn share_trace(&mut self, batch_bytes_max: usize) {
-        let mut added = Record::default();
-        message::add_trace(&mut added, "", &self.trace);
+        let add = |own: &[(&str, Bytes)], to: &mut Record| {
+            message::add_trace(to, "", if own.is_empty() { &self.trace } else { own });
+        };
         let together = if self.is_atomic { self.messages.len() } else { 1 };
         for batch in self.messages.chunks_mut(together) {
-            let all = || batch.iter().flat_map(|message| [&message.record, &added]);
-            let bytes: usize = all().map(records::encoded_bytes_max).sum();
-            let headers: u64 = all().map(|record| record.headers.len() as u64).sum();
-            if records::batch_bytes_max(&[]) + bytes <= batch_bytes_max
-                && headers <= records::HEADERS_MAX
-            {
-                for Outgoing { record, .. } in batch {
-                    message::add_trace(record, "", &self.trace);
-                }
+            let mut bytes = records::batch_bytes_max(&[]);
+            let mut headers = 0;
+            for Outgoing { record, trace, .. } in &*batch {
+                let mut added = Record::default();
+                add(trace, &mut added);
+                bytes += records::encoded_bytes_max(record) + records::encoded_bytes_max(&added);
+                headers += (record.headers.len() + added.headers.len()) as u64;
+            }
+            if bytes <= batch_bytes_max && headers <= records::HEADERS_MAX {
+                batch.iter_mut().for_each(|Outgoing { record, trace, .. }| add(trace, record));
             }
         }
     }
@@ -166,7 +170,8 @@ impl Publish {
         let of_key = |key: &[u8]| records::partition_of(key, to.partitions);
         let mut first = None;
         let mut partitions: Vec<Vec<Part>> = Vec::new();
-        for (index, Outgoing { record, deliver_at_ms, id }) in self.messages.into_iter().enumerate()
+        for (index, Outgoing { record, deliver_at_ms, id, .. }) in
+            self.messages.into_iter().enumerate()
         {
             // a repetition with an id must reach the same partition through any broker
             let own = record.key.as_deref().or(id.as_deref().map(str::as_bytes)).map(of_key);
@@ -251,7 +256,7 @@ impl Gateway {
         {
             record.set_header(message::MESSAGE_ID, id.clone());
         }
-        if !request.trace.is_empty() {
+        if !request.trace.is_empty() || request.messages.iter().any(|m| !m.trace.is_empty()) {
             request.share_trace(to.batch_bytes_max);
         }
         let caller = self.admit(session).await?;

@@ -124,8 +124,11 @@ async fn submit(
 
 fn publication(session: &Session, request: v1::PublishRequest) -> Result<Publish, Error> {
     let v1::PublishRequest { topic, partition, messages, producer, topic_id, message_id } = request;
-    let outgoing =
-        |m: v1::Message| Outgoing { deliver_at_ms: m.deliver_at_ms, record: record(m), id: None };
+    let outgoing = |m: v1::Message| Outgoing {
+        deliver_at_ms: m.deliver_at_ms,
+        record: record(m),
+        ..Default::default()
+    };
     if messages.is_empty() {
         return Err(Error::new(ErrorKind::Empty, "messages must not be empty"));
     }

@@ -27,27 +27,18 @@ fn outgoing(message: wire::Message, timestamp_ms: i64, bytes_max: u32) -> Result
     if data.is_empty() && attributes.is_empty() {
         return refuse(ErrorKind::Empty, "a message is empty; give it data or an attribute");
     }
-    let mut record = Record {
+    let record = Record {
         key: (!ordering_key.is_empty()).then(|| ordering_key.into()),
         value: Some(data),
         headers: from_text_headers(attributes.into_iter().map(|pair| (pair.key, pair.value))),
         timestamp_ms,
     };
-    let fits = |record: &Record| {
-        weir_records::batch_bytes_max(std::slice::from_ref(record)) <= bytes_max as usize
-    };
-    let of_client = trace(&record, TRACE_PREFIX);
-    if !of_client.is_empty() {
-        let mut traced = record.clone();
-        add_trace(&mut traced, "", &of_client);
-        record = if fits(&traced) { traced } else { record };
-    }
     // The gateway would store the other messages, but clients report all of them as refused.
-    if !fits(&record) {
+    if weir_records::batch_bytes_max(std::slice::from_ref(&record)) > bytes_max as usize {
         let text = format!("a message exceeds the topic's limit of {bytes_max} bytes; divide it");
         return refuse(ErrorKind::TooLarge, text);
     }
-    Ok(Outgoing::from_headers(record)?)
+    Ok(Outgoing { trace: trace(&record, TRACE_PREFIX), ..Outgoing::from_headers(record)? })
 }
 
 fn delivery(received: ReceivedMessage) -> wire::Delivery {

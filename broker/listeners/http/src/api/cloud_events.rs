@@ -13,7 +13,7 @@ use serde::de::IgnoredAny;
 use weir_engine::error::Error;
 use weir_gateway::Outgoing;
 use weir_gateway::message::{
-    CLOUD_EVENT_KAFKA_PREFIX, CLOUD_EVENT_PREFIX, CONTENT_ENCODING, CONTENT_TYPE, add_trace, trace,
+    CLOUD_EVENT_KAFKA_PREFIX, CLOUD_EVENT_PREFIX, CONTENT_ENCODING, CONTENT_TYPE, trace,
 };
 use weir_records::Record;
 
@@ -182,15 +182,14 @@ fn complete(mut record: Record) -> Result<Outgoing, Error> {
     {
         return Err(invalid("Weir-Key differs from the attribute partitionkey; remove one"));
     }
-    let of_event = trace(&record, CLOUD_EVENT_PREFIX);
-    add_trace(&mut record, "", &of_event);
+    let trace = trace(&record, CLOUD_EVENT_PREFIX);
     let for_kafka = record.headers.iter().filter_map(|(name, value)| {
         let name = name.strip_prefix(CLOUD_EVENT_PREFIX)?;
         Some((format!("{CLOUD_EVENT_KAFKA_PREFIX}{name}"), value.clone()))
     });
     let for_kafka: Vec<_> = for_kafka.collect();
     record.headers.extend(for_kafka);
-    Ok(Outgoing { id, ..Outgoing::from_headers(record)? })
+    Ok(Outgoing { id, trace, ..Outgoing::from_headers(record)? })
 }
 
 #[cfg(test)]

@@ -171,6 +171,20 @@ async fn times_in_headers_and_the_trace_of_an_event_take_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_trace_of_an_event_is_not_copied_if_that_would_exceed_the_limit() {
+    let (_broker, web) = start().await;
+    let mut large = event(0);
+    large["traceparent"] = "t".repeat(500).into();
+    // The event has its attributes twice, and so space for all but a third copy of its trace.
+    large["data"] = "d".repeat((1 << 20) - 1_700).into();
+    let (_, stored) = web.post("topics/t/events", &[STRUCTURED], large).await;
+    assert_eq!(stored["results"][0]["offset"], "0", "{stored}");
+    let message = web.pull("s", 1).await.remove(0);
+    assert_eq!(header(&message, "ce-traceparent").map(str::len), Some(500));
+    assert_eq!(header(&message, "traceparent"), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_polyfill_resumes_with_its_own_parameters_and_a_mistaken_one_is_refused() {
     let (_broker, web) = start().await;
     web.ok("topics/t/messages", json!([{"value": "one"}, {"value": "two"}])).await;

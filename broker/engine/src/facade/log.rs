@@ -23,6 +23,8 @@ pub use crate::read::search::Timed;
 pub struct OpenLog<'a> {
     /// Term of this leader, which is Kafka's leader epoch.
     pub term: u64,
+    /// Size of the largest batch that its topic accepts now, in bytes.
+    pub batch_bytes_max: usize,
     engine: &'a Engine,
     session: &'a Session,
     topic: String,
@@ -45,7 +47,16 @@ impl Broker {
             self.open(session, &at.topic, at.topic_id, at.partition).await?;
         let serving = partition.progress.borrow_and_update().serving;
         let term = serving.ok_or_else(|| engine.view.not_leader(found.group))?;
-        Ok(OpenLog { term, engine, session, topic: found.topic, generation, partition })
+        let batch_bytes_max = found.batch_bytes_max as usize;
+        Ok(OpenLog {
+            term,
+            batch_bytes_max,
+            engine,
+            session,
+            topic: found.topic,
+            generation,
+            partition,
+        })
     }
 
     /// Counts a request that reads logs, and waits until earlier reads are within the quotas.

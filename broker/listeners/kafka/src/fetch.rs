@@ -25,6 +25,8 @@ const PARTITION_BYTES: usize = 256;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Partitions that are opened at the same time. Each may wait briefly for a new leader.
 const OPENED_MAX: usize = 1_024;
+/// Partitions that one request reads at the same time. Each may take a thread.
+const PARALLEL_READS_MAX: usize = 8;
 /// Bytes of a batch before its magic: base offset, length and leader epoch.
 const HEAD_BYTES: usize = 16;
 
@@ -48,6 +50,12 @@ impl Examined<'_> {
     /// The log, if it has records for the client.
     fn unread(&self) -> Option<&OpenLog<'_>> {
         self.log.as_ref().ok().filter(|log| self.offset < log.stable_offset())
+    }
+
+    /// Reads its batches, for a response in which this many bytes are left.
+    async fn read(&self, left: usize) -> Result<Vec<LogBatch>, Code> {
+        let Some(log) = self.unread() else { return Ok(Vec::new()) };
+        log.read(self.offset, self.bytes_max.min(left)).await.map_err(|error| code(&error))
     }
 }
 
@@ -195,29 +203,42 @@ async fn read(
 }
 
 /// Reads whole batches within the limits. The first one may exceed them, so that the client makes
-/// progress (KIP-74). Returns their bytes. Partitions are read one at a time, because each read may
-/// exceed the reserved memory by a batch.
+/// progress (KIP-74). Returns their bytes. A read may exceed its limit by a batch, so partitions
+/// are read in parallel only while the largest batches of their topics fit.
 async fn read_within(partitions: &mut Partitions<'_>, bytes_max: usize) -> usize {
+    let mut unread = Vec::from_iter(partitions.values_mut().filter(|p| p.unread().is_some()));
+    let mut unread = &mut unread[..];
     let mut total = 0;
     let mut dropped = 0;
-    for partition in partitions.values_mut() {
-        let Some(log) = partition.unread() else { continue };
+    while !unread.is_empty() {
         let left = bytes_max.saturating_sub(total);
-        let limit = partition.bytes_max.min(left);
-        match log.read(partition.offset, limit).await {
-            Ok(batches) => {
-                let bytes: usize = batches.iter().map(|batch| batch.data.len()).sum();
-                if total == 0 || bytes <= limit {
-                    partition.batches = batches;
-                    total += bytes;
-                } else {
-                    dropped += bytes;
+        let mut needed = 0;
+        let fits = |partition: &&&mut Examined<'_>| {
+            let batch_bytes_max = partition.unread().map_or(0, |log| log.batch_bytes_max);
+            needed += partition.bytes_max.max(batch_bytes_max);
+            needed <= left
+        };
+        let count = unread.iter().take(PARALLEL_READS_MAX).take_while(fits).count().max(1);
+        let together;
+        (together, unread) = unread.split_at_mut(count);
+        let reads = join_all(together.iter().map(|partition| partition.read(left))).await;
+        for (partition, read) in together.iter_mut().zip(reads) {
+            let left = bytes_max.saturating_sub(total);
+            match read {
+                Ok(batches) => {
+                    let bytes: usize = batches.iter().map(|batch| batch.data.len()).sum();
+                    if total == 0 || bytes <= partition.bytes_max.min(left) {
+                        partition.batches = batches;
+                        total += bytes;
+                    } else {
+                        dropped += bytes;
+                    }
+                    if total > 0 && (bytes >= left || dropped >= bytes_max) {
+                        return total;
+                    }
                 }
-                if total > 0 && (bytes >= left || dropped >= bytes_max) {
-                    break;
-                }
+                Err(code) => partition.log = Err(FetchError::Error(code)),
             }
-            Err(error) => partition.log = Err(FetchError::Error(code(&error))),
         }
     }
     total

@@ -30,12 +30,14 @@ declare -A suites=(
   [engine]="-p weir-engine --lib"
   [gateway]="--workspace --test broker" # the features of the ordinary tests
   [client]="-p weir-client --lib"
+  [store]="--workspace --test payloads --test both"
 )
 # all_tests FILE: prints the tests of a file as SUITE/PATTERN, the cheapest first
 all_tests() {
   case $1 in
     broker/engine/*) echo 'engine/subscribe::|access::tests|latest::tests' ;;
     broker/gateway/*) echo gateway/gateway:: ;;
+    broker/store/*) echo store/. ;;
     clients/rust/*) echo client/follow:: ;;
     *) echo core/. scenarios/. compaction/. seeds/. ;;
   esac
@@ -226,6 +228,18 @@ mutate "reach: combined calls share a refusal" gateway/gateway:: $gateway/combin
 mutate "reach: a cancelled call is published later" gateway/gateway:: $gateway/combine.rs '!to.is_closed()' '!to.is_closed() || true'
 mutate "reach: a record without a key fails other calls" gateway/gateway:: $gateway/publish.rs 'to.check_keys(topic, records)?;' ''
 mutate "reach: a late route replaces a newer one" client/follow:: clients/rust/src/follow/links.rs 'if !is_late {' 'if !is_late || true {'
+
+store=broker/store/src
+mutate "store: a payload file is deleted before its rows are synced" store/files_are_deleted $store/rocks/collect.rs 'store.sync()?;' ''
+mutate "store: a payload file is deleted before its references are counted" store/more_references $store/rocks/collect.rs 'self.count(store)? || self.delete_unused(store)?' 'self.delete_unused(store)? || self.count(store)?'
+mutate "store: a sweep releases a record that the log uses" store/the_same_rounds $store/rocks/collect.rs 'Ok(Some(_)) | Err(StoreError::Damaged { .. }) => {}' 'Ok(Some(_)) | Err(StoreError::Damaged { .. }) => stale.push(*reference),'
+mutate "store: rounds go to a payload file that is deleted" store/the_same_rounds $store/rocks/collect.rs 'files.iter().for_each(|file| appender.seal(*file));' 'appender.seal(0);'
+mutate "store: only the write-ahead log has the places of moved payloads" store/an_accepted_loss $store/rocks/collect.rs 'store.flush_relocations()?;' ''
+mutate "store: lost references are not repaired" store/an_accepted_loss $store/rocks.rs 'self.repair_references()?;' ''
+mutate "store: a damaged store deletes payload files" store/are_kept_while $store/rocks/collect.rs 'store.damage().is_some() ||' ''
+mutate "store: the number of a missing payload file is used again" store/can_be_put_back $store/rocks.rs 'self.payloads.skip_to(next.unwrap_or(0))' 'self.payloads.skip_to(next.map_or(0, |_| 0))'
+mutate "store: the checksum of a payload is ignored" store/damage_affects $store/payloads/read.rs 'checksum(&data) != place.checksum' 'checksum(&data) != place.checksum && false'
+mutate "store: payload files are written before their feature level" store/only_the_large $store/rocks/rows.rs '&& uses_files &&' '&& (uses_files || true) &&'
 
 # A test that also fails without a mutation has proved nothing.
 for suite in "${!killers[@]}"; do

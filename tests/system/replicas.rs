@@ -15,14 +15,23 @@ use weir_client::{Client, Error, Record};
 use weir_harness::{Builder, Cluster, PATIENCE, eventually, requests};
 use weir_proto::v1;
 
+fn numbered(at: u64, bytes: usize) -> Record {
+    let mut value = format!("{at} ").into_bytes();
+    value.resize(bytes, b'.');
+    Record { value: Some(value.into()), ..Default::default() }
+}
+
 /// Publishes `count` values of `bytes` each, and waits for their acknowledgements.
 async fn publish(client: &Client, topic: &str, count: u64, bytes: usize) {
-    let record = |at| {
-        let mut value = format!("{at} ").into_bytes();
-        value.resize(bytes, b'.');
-        Record { value: Some(value.into()), ..Default::default() }
-    };
-    publish_all(client, topic, (0..count).map(record)).await.unwrap();
+    publish_all(client, topic, (0..count).map(|at| numbered(at, bytes))).await.unwrap();
+}
+
+/// Publishes values of 1 KiB in rounds so small that they are in the write-ahead log.
+async fn publish_singly(client: &Client, topic: &str, count: u64) {
+    let producer = Producer::open(client, topic, Options::default()).await.unwrap();
+    for at in 0..count {
+        producer.send(numbered(at, 1 << 10)).await.unwrap().await.unwrap();
+    }
 }
 
 /// Reads a topic of one partition. Returns the number of occurrences of each value, or the first
@@ -68,6 +77,11 @@ fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
         list.filter(|p| p.extension().is_some_and(|e| e == extension)).collect();
     list.sort();
     list
+}
+
+/// Returns the files with payloads: those of large rounds, and RocksDB's with those of small ones.
+fn payloads(folder: &Path) -> Vec<PathBuf> {
+    [files(folder, "payload"), files(folder, "blob")].concat()
 }
 
 /// Flips one bit in the middle of a file.
@@ -159,9 +173,8 @@ async fn a_replica_with_a_flipped_bit_in_an_old_record_is_rebuilt() {
     let preferred = client.cluster().topic("t").unwrap().partitions[0].replicas[0];
     let name = format!("weir-{}", preferred - 1);
     killed(&cluster, &name, |db| {
-        let blobs = files(db, "blob");
-        blobs.iter().for_each(|b| flip(b));
-        !blobs.is_empty()
+        payloads(db).iter().for_each(|file| flip(file));
+        !files(db, "payload").is_empty()
     })
     .await;
     preferred_replicas_lead(&client, Some("t")).await;
@@ -178,6 +191,24 @@ async fn a_replica_with_a_flipped_bit_in_an_old_record_is_rebuilt() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_whose_newest_payloads_were_cut_off_is_rebuilt() {
+    let (cluster, client) = start(3).await;
+    publish(&client, "t", 50, 32 << 10).await;
+    synced_by_all(&client).await;
+    killed(&cluster, "weir-1", |db| files(db, "payload").last().inspect(|f| halve(f)).is_some())
+        .await;
+    eventually("the damage is reported", async || {
+        let metrics = cluster.get(1, "/metrics").await.unwrap_or_default();
+        let damaged = |line: &str| line.starts_with("weir_damaged_replicas_total{");
+        metrics.lines().any(|line| damaged(line) && !line.ends_with(" 0"))
+    })
+    .await;
+    in_sync(&client, "t", 3).await;
+    cluster.kill("weir-0");
+    readable(&client, "t", 50).await;
+}
+
 /// Waits until a broker with another id has replaced the second one, with all its replicas.
 async fn replaced(client: &Client) {
     metadata_shows(client, "a new broker under the old name", |known| {
@@ -190,7 +221,7 @@ async fn replaced(client: &Client) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_store_is_replaced_and_rebuilt_from_the_other_brokers() {
     let (cluster, client) = start(3).await;
-    publish(&client, "t", 200, 1 << 10).await;
+    publish_singly(&client, "t", 200).await;
     synced_by_all(&client).await;
     killed(&cluster, "weir-1", |db| {
         // in the middle of synced data, so it is not a torn tail
@@ -262,7 +293,7 @@ async fn a_missing_manifest_leads_to_one_rebuild() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_truncated_write_ahead_log_leads_to_one_rebuild() {
     let (cluster, client) = start(3).await;
-    publish(&client, "t", 200, 1 << 10).await;
+    publish_singly(&client, "t", 200).await;
     synced_by_all(&client).await;
     killed(&cluster, "weir-1", |db| {
         let logs = files(db, "log");
@@ -283,7 +314,7 @@ fn verify(database: &Path) -> serde_json::Value {
     serde_json::to_value(report).unwrap()
 }
 
-/// Returns a single killed broker whose records are in blob files.
+/// Returns a single killed broker whose records are in payload files.
 async fn alone_with_files() -> Builder {
     let (cluster, client) = start(1).await;
     publish(&client, "t", 700, 32 << 10).await;
@@ -300,7 +331,7 @@ async fn a_single_broker_serves_what_it_can_read_and_all_once_files_are_restored
     let (db, away) = (down.data.path().join("db"), down.data.path().join("away"));
     std::fs::create_dir(&away).unwrap();
     let moved = |from: &Path, to: &Path| {
-        for file in files(from, "blob") {
+        for file in payloads(from) {
             std::fs::rename(&file, to.join(file.file_name().unwrap())).unwrap();
         }
     };
@@ -332,7 +363,7 @@ async fn a_single_broker_with_a_damaged_state_names_the_remedy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_broker_without_its_log_does_not_start_until_the_loss_is_accepted() {
     let (cluster, client) = start(1).await;
-    publish(&client, "t", 100, 500).await;
+    publish_singly(&client, "t", 100).await;
     let down = cluster.kill_all();
     let log = files(&down.data.path().join("db"), "log").pop().unwrap();
     halve(&log);

@@ -134,15 +134,21 @@ fn has_recorded(value: &Value, recorded: &Value) -> bool {
     }
 }
 
-async fn opens_whole_and_is_finalized(name: &str) {
+async fn opens_whole_and_is_finalized(name: &str, format_before: &str) {
     let recording = Recording::named(name);
     let cluster = recording.open();
     let shell = Shell::of(&cluster);
     recording.is_served(&shell).await;
     let level = LEVEL_MAX.number();
+    let format = |cluster: &Cluster| {
+        let read = |name| std::fs::read_to_string(cluster.data.path().join(name).join("format"));
+        ["weir-0", "weir-1", "weir-2"].map(|name| read(name).unwrap())
+    };
+    assert_eq!(format(&cluster), [format_before; 3], "the earlier version can still read it");
     let finalized = json!({"run": "weir cluster finalize-upgrade -o json",
         "prints": [{"featureLevel": level}]});
     eventually("the upgrade is finalized", async || shell.check(&finalized)).await;
+    eventually("the format is raised", async || format(&cluster) == ["2\n"; 3]).await;
 
     let cluster = cluster.kill_all().start();
     recording.is_served(&shell).await;
@@ -155,17 +161,17 @@ async fn opens_whole_and_is_finalized(name: &str) {
 
 #[tokio::test]
 async fn the_data_of_0_1_0_opens_whole_and_is_finalized() {
-    opens_whole_and_is_finalized("0.1.0").await;
+    opens_whole_and_is_finalized("0.1.0", "1\n").await;
 }
 
 #[tokio::test]
 async fn the_data_of_feature_level_7_opens_whole() {
-    opens_whole_and_is_finalized("level-7").await;
+    opens_whole_and_is_finalized("level-7", "1\n").await;
 }
 
 #[tokio::test]
 async fn the_data_of_c185fc4_opens_whole_and_is_finalized() {
-    opens_whole_and_is_finalized("c185fc4").await;
+    opens_whole_and_is_finalized("c185fc4", "1\n").await;
 }
 
 /// A broker that was killed applies the log from an earlier checkpoint.

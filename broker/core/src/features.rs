@@ -49,8 +49,12 @@ pub const LEVEL_ADOPTION: FeatureLevel = FeatureLevel(6);
 /// Subscriptions can be paused, and a change of one can expect its spec.
 pub const LEVEL_PAUSE: FeatureLevel = FeatureLevel(7);
 
+/// Brokers write payload files, which is data format 2. No replicated record has this level; it
+/// ends the time in which a broker may return to a version that cannot read them.
+pub const LEVEL_PAYLOAD_FILES: FeatureLevel = FeatureLevel(8);
+
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = FeatureLevel(7);
+pub const LEVEL_MAX: FeatureLevel = FeatureLevel(8);
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

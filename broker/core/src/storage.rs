@@ -247,6 +247,11 @@ pub trait Store: Send + Sync + 'static {
     fn checkpoint(&self, group: RaftGroupId, index: u64) -> Result<Option<Checkpoint>, StoreError>;
     /// Applies a round atomically. It can be read immediately, and is durable after [`Self::sync`].
     fn write(&self, ops: &[WriteOp]) -> Result<(), StoreError>;
+    /// Does the same as [`Self::write`], for a caller that waits for the next sync anyway. The store
+    /// may sync a part of the round first, if that is faster in the end.
+    fn write_for_sync(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
+        self.write(ops)
+    }
     /// Does the same as [`Self::write`], unless that would have to wait for background work. Then
     /// it writes nothing and returns false.
     fn try_write(&self, ops: &[WriteOp]) -> Result<bool, StoreError> {

@@ -15,25 +15,30 @@ const CHECK_EVERY: Duration = Duration::from_secs(60);
 /// Interval between two checks while the disk is low.
 const CHECK_EVERY_LOW: Duration = Duration::from_secs(5);
 /// Garbage that is tolerated on a large disk, in bytes; on a small one it is 1/16 of the disk.
-const GARBAGE_BYTES: u64 = 1 << 30;
+const GARBAGE_BYTES: u64 = 128 << 20;
 /// Time after which a collection that has failed is repeated.
 const RETRY_AFTER: Duration = Duration::from_hours(1);
 
 /// Checks periodically whether blobs should be collected, until the core stops.
 pub async fn collect(driver: Driver, store: Weak<RocksStore>, data: PathBuf) {
     let mut last = Outcome::default();
-    while let Ok(kept) = driver.inspect(Node::kept_bytes).await {
+    let mut was_due = false;
+    while let Ok(all_kept) = driver.inspect(Node::kept_bytes).await {
         let Some(store) = store.upgrade() else { return };
         let (free, whole) = space::of(&data).unwrap_or_default();
         let held = store.blob_bytes();
+        // The live bytes of payload files follow a deletion with a delay, so this may be too low.
+        let in_database = |kept: u64| kept.saturating_sub(store.payload_bytes().live);
+        let kept = in_database(all_kept);
         // compaction fails at a damaged file, and later writes fail with it
         let whole_store = store.damage().is_none();
-        let is_due = is_mostly_garbage(held, kept, whole) && last.allows(held, Instant::now());
-        if whole_store && is_due && has_space(free, kept, whole) {
+        let is_due = has_much_garbage(held, kept, whole) && last.allows(held, Instant::now());
+        let is_certain = std::mem::replace(&mut was_due, is_due) || kept == all_kept;
+        if whole_store && is_due && is_certain && has_space(free, all_kept.min(held), whole) {
             collect_blobs(&store).await;
             let Ok(kept_now) = driver.inspect(Node::kept_bytes).await else { return };
             let left = store.blob_bytes();
-            let kept = kept.max(kept_now);
+            let kept = kept.max(in_database(kept_now));
             last = Outcome::new(left, kept, whole, Instant::now());
             if last.retry_at.is_some() {
                 let text =
@@ -61,7 +66,7 @@ struct Outcome {
 
 impl Outcome {
     fn new(left: u64, kept: u64, whole: u64, now: Instant) -> Self {
-        Self { left, retry_at: is_mostly_garbage(left, kept, whole).then(|| now + RETRY_AFTER) }
+        Self { left, retry_at: has_much_garbage(left, kept, whole).then(|| now + RETRY_AFTER) }
     }
 
     /// Returns true if the blob files have grown by half, or if a failure is long enough ago.
@@ -70,9 +75,9 @@ impl Outcome {
     }
 }
 
-/// Returns true if more of the bytes that are `held` is garbage than is kept.
-fn is_mostly_garbage(held: u64, kept: u64, whole: u64) -> bool {
-    held > 2 * kept + GARBAGE_BYTES.min(whole / 16)
+/// Returns true if the garbage in the bytes that are `held` exceeds half of what is kept.
+fn has_much_garbage(held: u64, kept: u64, whole: u64) -> bool {
+    held > kept + kept / 2 + GARBAGE_BYTES.min(whole / 16)
 }
 
 /// Returns true if the kept payloads can be written once more. If little is kept, a full disk has
@@ -109,11 +114,11 @@ mod tests {
     }
 
     #[test]
-    fn blobs_are_collected_if_half_is_garbage_and_the_disk_has_space() {
+    fn blobs_are_collected_if_a_third_is_garbage_and_the_disk_has_space() {
         let gib = 1 << 30;
-        assert!(!is_mostly_garbage(20 * gib, 10 * gib, 100 * gib));
-        assert!(is_mostly_garbage(22 * gib, 10 * gib, 100 * gib));
-        assert!(is_mostly_garbage(gib / 4, gib / 16, gib), "a small disk");
+        assert!(!has_much_garbage(15 * gib, 10 * gib, 100 * gib));
+        assert!(has_much_garbage(16 * gib, 10 * gib, 100 * gib));
+        assert!(has_much_garbage(gib / 4, gib / 16, gib), "a small disk");
         let mib = 1 << 20;
         assert!(has_space(8 * mib, 1_000, 512 * mib), "a full disk with almost nothing to keep");
         assert!(

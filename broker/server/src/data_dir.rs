@@ -28,7 +28,9 @@ pub const EXIT_RESTART: i32 = 75;
 
 /// Format of the files in a data folder. A folder of a newer format is refused; it grows with each
 /// change that an older version cannot read.
-pub const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 2;
+/// Format of a new folder, until the feature level of its cluster allows payload files.
+const FIRST_FORMAT: u32 = 1;
 
 /// Interval of asking whether other brokers can replace a store that was found damaged at run time.
 const ASK_EVERY: Duration = Duration::from_secs(5);
@@ -181,6 +183,14 @@ fn write_synced(path: &Path, text: &str) -> std::io::Result<()> {
     std::fs::File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
 }
 
+/// Makes earlier versions refuse a folder, before it gets files that they cannot read.
+pub(crate) fn raise_format(data: &Path) -> std::io::Result<()> {
+    if matches!(format(data), Ok(Some(FORMAT))) {
+        return Ok(());
+    }
+    write_synced(&data.join(FORMAT_FILE), &FORMAT.to_string())
+}
+
 /// Stores the id of the cluster that this broker belongs to.
 pub fn record_cluster_id(data: &Path, cluster_id: &str) -> std::io::Result<()> {
     if self::cluster_id(data) == cluster_id {
@@ -238,7 +248,7 @@ pub async fn open(
 ) -> anyhow::Result<Opened> {
     match format(data) {
         Ok(Some(_)) => {}
-        Ok(None) => write_synced(&data.join(FORMAT_FILE), &FORMAT.to_string())
+        Ok(None) => write_synced(&data.join(FORMAT_FILE), &FIRST_FORMAT.to_string())
             .with_context(|| format!("cannot write to {}", data.display()))?,
         Err(error @ FormatError::Newer { .. }) => exit::too_old(error),
         Err(error) => return Err(error.into()),
@@ -335,7 +345,7 @@ pub async fn watch(store: Weak<RocksStore>, metrics: Arc<Metrics>, can_replace: 
         let statistics = store.statistics();
         metrics.store.pending_compaction_bytes.set(statistics.pending_compaction_bytes as i64);
         metrics.store.live_bytes.set(statistics.live_bytes as i64);
-        metrics.store.blob_bytes.set(store.blob_bytes() as i64);
+        metrics.store.blob_bytes.set((store.blob_bytes() + store.payload_bytes().held) as i64);
         metrics.store.set_stalled(statistics.stalled.unwrap_or_default());
         if let Some(what) = store.damage() {
             if !reported {

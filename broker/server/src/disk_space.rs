@@ -74,8 +74,8 @@ impl DiskReserve {
         let there = std::fs::metadata(&self.file).is_ok_and(|file| file.len() == self.bytes);
         let usable = (free + if there { self.bytes } else { 0 }).saturating_sub(unflushed);
         self.disk = next_state(self.disk, usable, self.bytes, there);
-        // a batch is written twice, to the log and when it is flushed; half of the reserve is for
-        // small writes
+        // a small batch is written twice, to the log and when it is flushed; half of the reserve is
+        // for small writes
         self.batch_bytes_max = usable.saturating_sub(self.bytes / 2) / 2;
         if self.disk != DiskSpace::Available {
             let _ = std::fs::remove_file(&self.file);

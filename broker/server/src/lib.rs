@@ -13,6 +13,7 @@ mod issuer_keys;
 mod listen;
 mod logging;
 pub mod memory;
+mod payload_files;
 mod reload;
 mod settings;
 pub mod verify;
@@ -313,7 +314,7 @@ fn spawn_tasks(engine: &Engine, api: weir_engine::Broker, shares: files::Shares)
 /// Monitors the disk and the store.
 fn spawn_monitors(
     data: &Path,
-    Engine { driver, metrics, .. }: &Engine,
+    engine @ Engine { driver, metrics, .. }: &Engine,
     store: &Weak<RocksStore>,
     reserve: DiskReserve,
     can_replace: CanReplace,
@@ -323,6 +324,10 @@ fn spawn_monitors(
     let store = || store.clone();
     let garbage = blob_gc::collect(driver(), store(), data.to_owned());
     exit::spawn("blob garbage collection", garbage);
+    let format = payload_files::enable(engine.clone(), store(), data.to_owned());
+    exit::spawn("the upgrade of the data format", format);
+    let collector = payload_files::collect(engine.clone(), store(), data.to_owned());
+    exit::spawn("the collector of payload files", collector);
     exit::spawn("the disk-space monitor", reserve.watch(driver(), store(), metrics()));
     exit::spawn("the store monitor", data_dir::watch(store(), metrics(), can_replace));
     let audited = metrics();

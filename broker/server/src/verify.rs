@@ -25,7 +25,7 @@ use weir_core::machine::metadata::command::Command;
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::storage::{Store as _, StoreError, StoredGroup};
 use weir_peer::formation::Identity;
-use weir_store::keys::incarnations;
+use weir_store::keys::{incarnations, payloads};
 use weir_store::rocks::RocksStore;
 use weir_store::{blobs, synced, torn};
 
@@ -104,15 +104,17 @@ pub fn verify(data: &Path) -> anyhow::Result<Report> {
     }
     report.files.extend(torn::damaged_log(&path).map(|file| file.display().to_string()));
     match blobs::flaws(&path) {
-        Ok(flaws) => report
-            .files
-            .extend(flaws.iter().map(|f| format!("{} at byte {}", f.file.display(), f.at))),
+        Ok(flaws) => report.add_flaws(&flaws),
         Err(error) => report.add(error, Remedy::Restart),
     }
     match RocksStore::open_for_reading(&path) {
         Ok(store) => {
             if let Some(error) = synced::read(&path).and_then(|mark| store.lost_since(mark)) {
                 report.fail(&error);
+            }
+            match store.payload_flaws() {
+                Ok(flaws) => report.add_flaws(&flaws),
+                Err(error) => report.fail(&error),
             }
             read(&store, &mut report);
         }
@@ -186,7 +188,7 @@ fn read_own(store: &RocksStore, cluster_id: &str, broker: Option<BrokerId>, repo
             identity = Identity::decode(&*value).unwrap_or_default();
         } else if let Some((broker, _)) = incarnations::decode(&key, &value) {
             known.insert(broker);
-        } else {
+        } else if !payloads::is_row(&key, &value) {
             report.add(format_args!("the value '{}' is damaged", key.escape_ascii()), Remedy::Mark);
         }
     }

@@ -14,17 +14,17 @@ const HEADER_BYTES: u64 = 30;
 const FOOTER_BYTES: u64 = 32;
 const RECORD_BYTES: u64 = 32;
 
-/// A record of a blob file whose checksum differs. If its lengths are damaged, the rest of the file
-/// is not checked.
+/// A damaged record of a blob file or a payload file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {
-    /// Path of the blob file.
+    /// Path of the file.
     pub file: PathBuf,
     /// Position at which the damaged record begins, in bytes.
     pub at: u64,
 }
 
-/// Returns the damaged records of all blob files in a folder.
+/// Returns the damaged records of all blob files in a folder. If the lengths of one are damaged,
+/// the rest of its file is not checked.
 pub fn flaws(folder: &Path) -> Result<Vec<Flaw>> {
     let mut files: Vec<PathBuf> =
         std::fs::read_dir(folder)?.filter_map(|f| f.ok().map(|f| f.path())).collect();

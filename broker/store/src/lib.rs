@@ -10,6 +10,8 @@ pub mod mem;
 #[cfg(feature = "rocksdb")]
 pub mod open_files;
 #[cfg(feature = "rocksdb")]
+mod payloads;
+#[cfg(feature = "rocksdb")]
 pub mod processor;
 #[cfg(feature = "rocksdb")]
 mod removal;

@@ -1,8 +1,8 @@
 //! Limits of the files that a store opens.
 
-/// Largest number of tables and blob files that are open at one time, if the limit of open files
-/// allows it.
-const TABLES_OPEN_MAX: usize = 512;
+/// Largest number of tables, blob files and payload files that are open at one time, if the limit
+/// of open files allows it.
+const DATA_OPEN_MAX: usize = 512;
 /// Number of other open files: logs, the manifest, and files that flushes and compactions use.
 const FILES_BESIDE: usize = 64;
 /// Returns how many files of each large kind a store keeps open until they are deleted
@@ -11,16 +11,22 @@ pub(crate) fn held_max(limit: usize) -> usize {
     if limit < 4_096 { 16 } else { 64 }
 }
 
+/// Returns the largest number of payload files that stay open for readers, in a process that may
+/// open `limit` files. As many deleted ones are open until they are freed.
+pub(crate) fn payloads_open_max(limit: usize) -> usize {
+    (limit / 4).min(DATA_OPEN_MAX) / 8
+}
+
 /// Returns the largest number of tables and blob files that are open at one time, in a process that
 /// may open `limit` files.
 pub(crate) fn tables_open_max(limit: usize) -> usize {
-    (limit / 4).min(TABLES_OPEN_MAX)
+    (limit / 4).min(DATA_OPEN_MAX) - 2 * payloads_open_max(limit)
 }
 
 /// Returns the largest number of files that a store opens, in a process that may open `limit`
 /// files.
 pub fn files_max(limit: usize) -> usize {
-    tables_open_max(limit) + 3 * held_max(limit) + FILES_BESIDE
+    tables_open_max(limit) + 2 * payloads_open_max(limit) + 3 * held_max(limit) + FILES_BESIDE
 }
 
 /// Returns the number of files that this process may open.

@@ -5,13 +5,14 @@
 //! truncated step by step. The kernel frees files that are not open at once, for example after a
 //! kill.
 
-use crate::open_files::{files_limit, held_max};
+use crate::open_files::{files_limit, held_max, payloads_open_max};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
@@ -42,6 +43,7 @@ type Name = (usize, u64);
 pub(crate) struct Removal {
     written: Arc<AtomicU64>,
     ended: Arc<AtomicBool>,
+    deleted: SyncSender<File>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -51,6 +53,8 @@ impl Removal {
         let written = Arc::new(AtomicU64::new(LOOK_BYTES));
         let ended = Arc::new(AtomicBool::new(false));
         let mut files = Files { folder: folder.to_owned(), ..Files::default() };
+        let deleted_max = payloads_open_max(files_limit()) / 2;
+        let (deleted, to_free) = sync_channel(deleted_max);
         let counted = written.clone();
         let over = ended.clone();
         let thread = std::thread::Builder::new().name("weir-removal".into()).spawn(move || {
@@ -60,6 +64,7 @@ impl Removal {
                     counted.store(0, Ordering::Relaxed);
                     files.hold();
                 }
+                files.take(&to_free, deleted_max);
                 files.find_removed();
                 let next = Instant::now() + LOOK_EVERY;
                 if files.removed.is_empty() {
@@ -68,7 +73,13 @@ impl Removal {
                 while Instant::now() < next && files.cut() && !over.load(Ordering::Relaxed) {}
             }
         })?;
-        Ok(Self { written, ended, thread: Some(thread) })
+        Ok(Self { written, ended, deleted, thread: Some(thread) })
+    }
+
+    /// Frees a file that its owner has deleted. If many others wait, it is freed at once.
+    pub(crate) fn free(&self, file: File) {
+        let _ = self.deleted.try_send(file);
+        self.thread.iter().for_each(|thread| thread.thread().unpark());
     }
 
     /// Counts bytes that were written to the database.
@@ -90,6 +101,11 @@ impl Drop for Removal {
             let _ = thread.join();
         }
     }
+}
+
+/// A file with a further name, such as that in a copy of hard links, must not be truncated.
+fn has_no_name(file: &File) -> bool {
+    file.metadata().is_ok_and(|m| m.nlink() == 0)
 }
 
 #[derive(Default)]
@@ -138,10 +154,18 @@ impl Files {
         }
     }
 
+    /// Takes files that their owner has deleted, until `count_max` files wait to be freed.
+    fn take(&mut self, deleted: &Receiver<File>, count_max: usize) {
+        let more = deleted.try_iter().take(count_max.saturating_sub(self.removed.len()));
+        for file in more.filter(has_no_name) {
+            self.removed.extend(file.metadata().map(|m| (file, m.len())));
+        }
+    }
+
     /// Finds open files that were deleted.
     fn find_removed(&mut self) {
-        let nowhere = |file: &File| file.metadata().is_ok_and(|m| m.nlink() == 0);
-        let unlinked = self.held.iter().filter(|(_, file)| nowhere(file)).map(|(name, _)| *name);
+        let unlinked = self.held.iter().filter(|(_, file)| has_no_name(file));
+        let unlinked = unlinked.map(|(name, _)| *name);
         let removed: Vec<Name> = unlinked.filter(|name| !self.path(*name).exists()).collect();
         for file in removed.iter().filter_map(|name| self.held.remove(name)) {
             self.removed.extend(file.metadata().map(|m| (file, m.len())));
@@ -213,5 +237,20 @@ mod tests {
                 "{name}"
             );
         }
+    }
+
+    #[test]
+    fn a_file_that_its_owner_has_deleted_is_truncated_only_if_it_has_no_other_name() {
+        let (deleted, to_free) = sync_channel(3);
+        let named = tempfile::NamedTempFile::new().unwrap();
+        let unnamed = || tempfile::tempfile().unwrap();
+        for file in [named.reopen().unwrap(), unnamed(), unnamed()] {
+            deleted.send(file).unwrap();
+        }
+        let mut files = Files::default();
+        files.take(&to_free, 2);
+        assert_eq!(files.removed.len(), 1);
+        files.take(&to_free, 2);
+        assert_eq!(files.removed.len(), 2);
     }
 }

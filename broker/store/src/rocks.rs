@@ -1,8 +1,10 @@
 //! The store over RocksDB. A broker has one database with four column families, and writes each
 //! round as one WriteBatch.
 //!
-//! When a memtable is flushed, large values of the log are written to blob files, so that
-//! compaction moves keys and not payloads. A sync of the write-ahead log waits for other disk
+//! The large batches of a large round are written once, into payload files, and their rows hold
+//! their places (`rows.rs`, `collect.rs`). All other data passes through the write-ahead log. When a
+//! memtable is flushed, its large values are written to blob files, so that compaction moves keys
+//! and not payloads. A sync of the write-ahead log waits for other disk
 //! operations, which are therefore kept small: memtables are small, their files are written past
 //! the page cache, and deleted files are freed in steps ([`crate::removal`]). A blob file is
 //! deleted once retention has removed all its values. Garbage between retained values is collected
@@ -14,33 +16,39 @@
 //! reads may still succeed, but every compaction would fail. Damage of a payload affects only its
 //! entry.
 
+mod collect;
 mod ends;
+mod entries;
 mod load;
 mod options;
+mod references;
 mod rows;
 mod statistics;
 mod times;
 
+pub use crate::payloads::usage::PayloadBytes;
+pub use collect::Collector;
 pub use statistics::Statistics;
 
 use crate::direct;
 use crate::keys::offsets::OffsetRow;
-use crate::keys::{self, incarnations, log, offsets, state};
+use crate::keys::{self, incarnations, offsets, state};
+use crate::payloads::{self, Appender, Payloads};
 use crate::removal::Removal;
 use crate::space::{Sizes, StoreMemory};
 use crate::synced::{self, Ends, Synced};
 use crate::torn;
-use bytes::Bytes;
 use options::{LOG, META, OFFSETS, STATE, database_options, families};
 use parking_lot::Mutex;
 use rocksdb::{
     BottommostLevelCompaction, Cache, ColumnFamily, CompactOptions, DB, DBRecoveryMode, Direction,
     ErrorKind, IteratorMode, LogLevel, ReadOptions, WriteOptions,
 };
+use rows::{Patience, Sweeps};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use weir_core::entry::entry_bytes;
+use std::sync::atomic::{AtomicBool, Ordering};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::incarnation::Incarnation;
@@ -48,9 +56,6 @@ use weir_core::storage::{BatchTime, Checkpoint, Store, StoreError, StoredGroup, 
 
 /// Name of the file that notes damage in a database's folder.
 const DAMAGED: &str = "DAMAGED";
-
-/// Size of an entry that takes longer to read than to find, in bytes.
-const LARGE_BYTES_MIN: u64 = 16 << 10;
 
 /// A store in a RocksDB database.
 pub struct RocksStore {
@@ -63,6 +68,16 @@ pub struct RocksStore {
     /// The write-ahead logs before the database was opened.
     logs: torn::Found,
     damage: OnceLock<String>,
+    payloads: Payloads,
+    writes_payload_files: AtomicBool,
+    /// Locked from the write of a round's payloads until that of its rows.
+    appender: Mutex<Appender>,
+    /// Locked while rows of the log are written, after `appender`.
+    sweeps: Mutex<Sweeps>,
+    /// Number of the first payload file that is created after opening.
+    first_new_file: u64,
+    /// Whether entries were moved or rewritten since the collector has last flushed the log.
+    has_relocated: AtomicBool,
 }
 
 /// A key and its value.
@@ -83,12 +98,16 @@ fn io(error: rocksdb::Error) -> StoreError {
     }
 }
 
+fn file_error(path: &Path, error: &std::io::Error) -> StoreError {
+    StoreError::Io(format!("{}: {error}", path.display()))
+}
+
 /// Returns true if `path` contains a database or the remains of one. If the file `CURRENT` is
 /// missing, RocksDB would create a new database and delete the files of the old one.
 fn is_there(path: &Path) -> std::io::Result<bool> {
     let is_data = |name: &str| {
         name == "CURRENT"
-            || [".sst", ".blob", ".log"]
+            || [".sst", ".blob", ".log", payloads::SUFFIX]
                 .iter()
                 .any(|e| name.ends_with(e) && !name.starts_with("LOG"))
     };
@@ -115,7 +134,7 @@ impl RocksStore {
         accepted: Option<u64>,
         memory: StoreMemory,
     ) -> Result<Self, StoreError> {
-        let failed = |e: std::io::Error| StoreError::Io(format!("{}: {e}", path.display()));
+        let failed = |error| file_error(path, &error);
         std::fs::create_dir_all(path).map_err(failed)?;
         let is_there = is_there(path).map_err(failed)?;
         let mark = synced::read(path).filter(|_| is_there);
@@ -132,6 +151,7 @@ impl RocksStore {
         let mut options = database_options(direct::works(path), sizes);
         options.create_if_missing(!is_there);
         if accepts {
+            references::request_repair(path).map_err(failed)?;
             options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
             options.set_track_and_verify_wals_in_manifest(false);
         }
@@ -139,8 +159,12 @@ impl RocksStore {
         let db = DB::open_cf_descriptors(&options, path, families(damage.is_some(), sizes, &cache))
             .map_err(io)?;
         let removal = Removal::of(path).map_err(|e| StoreError::Io(format!("a thread: {e}")))?;
-        let mut store = Self::of(db, path, logs, damage);
+        let mut store = Self::of(db, path, logs, damage)?;
         store.removal = Some(removal);
+        match store.continue_payload_files() {
+            Err(_) if store.damage().is_some() => {} // it neither writes nor deletes these files
+            continued => continued?,
+        }
         if accepts {
             store.forget_lost()?;
         }
@@ -161,20 +185,61 @@ impl RocksStore {
         let families = families(true, sizes, &cache);
         let db = DB::open_cf_descriptors_read_only(&options, path, families, false).map_err(io)?;
         let logs = torn::find(path).unwrap_or_default();
-        Ok(Self::of(db, path, logs, Self::noted_damage(path)))
+        Self::of(db, path, logs, Self::noted_damage(path))
     }
 
-    fn of(db: DB, path: &Path, logs: torn::Found, damage: Option<String>) -> Self {
-        let damage = damage.map_or_else(OnceLock::new, OnceLock::from);
-        Self {
+    fn of(
+        db: DB,
+        path: &Path,
+        logs: torn::Found,
+        damage: Option<String>,
+    ) -> Result<Self, StoreError> {
+        let payloads = Payloads::open(path, Sizes::at(path).payload_file);
+        Ok(Self {
             db,
             path: path.to_owned(),
             removal: None,
             synced: None,
             ends: Mutex::default(),
             logs,
-            damage,
-        }
+            damage: damage.map_or_else(OnceLock::new, OnceLock::from),
+            payloads: payloads.map_err(|error| file_error(path, &error))?,
+            writes_payload_files: AtomicBool::new(false),
+            appender: Mutex::default(),
+            sweeps: Mutex::default(),
+            first_new_file: 0,
+            has_relocated: AtomicBool::new(false),
+        })
+    }
+
+    /// Reads the number of the next payload file, and repairs references if that is due.
+    fn continue_payload_files(&mut self) -> Result<(), StoreError> {
+        let decode = |value: Vec<u8>| {
+            keys::payloads::decode_next_file(&value).ok_or_else(|| self.malformed_row())
+        };
+        let next = self.own(keys::payloads::NEXT_FILE)?.map(decode).transpose()?;
+        self.payloads.skip_to(next.unwrap_or(0));
+        self.repair_references()?;
+        self.first_new_file = self.payloads.next_file();
+        Ok(())
+    }
+
+    fn malformed_row(&self) -> StoreError {
+        let what = "a row about payload files has another checksum";
+        self.note_damage(what);
+        StoreError::Corrupt(what.to_owned())
+    }
+
+    /// Writes large payloads to payload files from now on. Only versions with data format 2 can
+    /// read them.
+    pub fn use_payload_files(&self) {
+        self.writes_payload_files.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the size of the payload files. The live bytes are too low until a [`Collector`] has
+    /// counted them.
+    pub fn payload_bytes(&self) -> PayloadBytes {
+        self.payloads.usage.lock().total()
     }
 
     /// Returns the damage that RocksDB found in its own files, now or before this start. Compaction
@@ -405,46 +470,7 @@ impl Store for RocksStore {
         high: u64,
         bytes_max: u64,
     ) -> Result<Vec<Entry>, StoreError> {
-        let mut options = ReadOptions::default();
-        options.fill_cache(false);
-        options.set_iterate_upper_bound(log::key(group.0, high).to_vec());
-        let mut iterator = self.db.raw_iterator_cf_opt(self.family(LOG), options);
-        iterator.seek(log::key(group.0, low));
-        let mut out: Vec<Entry> = Vec::new();
-        let mut bytes = 0;
-        while let Some((key, value)) = iterator.item() {
-            let index = low + out.len() as u64;
-            if key != log::key(group.0, index) {
-                let what = "the entry is missing, but a later one exists".to_owned();
-                return Err(StoreError::Damaged { group, index, what });
-            }
-            let entry = log::decode(key, Bytes::copy_from_slice(value));
-            let entry = entry.map_err(|what| StoreError::Damaged {
-                group,
-                index,
-                what: what.to_owned(),
-            })?;
-            let size = entry_bytes(&entry);
-            bytes += size;
-            if !out.is_empty() && bytes > bytes_max {
-                break;
-            }
-            out.push(entry);
-            // The iterator would read the whole next payload, which is probably too large as well.
-            if bytes >= bytes_max || size >= LARGE_BYTES_MIN && bytes + size > bytes_max {
-                break;
-            }
-            iterator.next();
-        }
-        iterator.status().map_err(|e| self.failed_at(group, low + out.len() as u64, e))?;
-        if out.is_empty() {
-            return Err(StoreError::Damaged {
-                group,
-                index: low,
-                what: "the entry is missing".to_owned(),
-            });
-        }
-        Ok(out)
+        self.read_entries(group, low..high, bytes_max)
     }
 
     fn locate_offset(&self, group: RaftGroupId, offset: u64) -> Result<Option<u64>, StoreError> {
@@ -503,21 +529,15 @@ impl Store for RocksStore {
     }
 
     fn write(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
-        self.write_by(ops, &WriteOptions::default()).map_err(|e| self.failed(e))?;
-        self.delete_files(ops)
+        self.write_round(ops, Patience::Write).map(drop)
+    }
+
+    fn write_for_sync(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
+        self.write_round(ops, Patience::Sync).map(drop)
     }
 
     fn try_write(&self, ops: &[WriteOp]) -> Result<bool, StoreError> {
-        if ops.iter().any(|op| Self::removed_entries(op).is_some()) {
-            return Ok(false); // deleting files waits for the disk
-        }
-        let mut options = WriteOptions::default();
-        options.set_no_slowdown(true);
-        match self.write_by(ops, &options) {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == ErrorKind::Incomplete => Ok(false),
-            Err(error) => Err(self.failed(error)),
-        }
+        self.write_round(ops, Patience::None)
     }
 
     fn sync(&self) -> Result<(), StoreError> {

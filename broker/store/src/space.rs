@@ -23,6 +23,23 @@ pub fn reserve_of(disk_bytes: u64) -> u64 {
     (disk_bytes / 16).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX)
 }
 
+/// The free space and the reserve of a disk, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Disk {
+    /// Space that is free now.
+    pub free: u64,
+    /// See [`reserve_of`].
+    pub reserve: u64,
+}
+
+impl Disk {
+    /// Measures the disk that contains a folder. One that cannot be measured counts as large.
+    pub fn at(folder: &Path) -> Self {
+        let (free, whole) = of(folder).unwrap_or((u64::MAX, u64::MAX));
+        Self { free, reserve: reserve_of(whole) }
+    }
+}
+
 /// Memory that a store may use, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreMemory {
@@ -47,6 +64,8 @@ pub(crate) struct Sizes {
     pub(crate) memtables: u64,
     /// Limit for the write-ahead logs.
     pub(crate) log: u64,
+    /// Size at which a payload file is complete. Its live records must fit into the reserve.
+    pub(crate) payload_file: u64,
     /// Limits on a small disk; `None` for the defaults of RocksDB.
     pub(crate) small: Option<Small>,
 }
@@ -70,7 +89,13 @@ impl Sizes {
         let small = Small { level: reserve / 4, table: reserve / 16, compaction: reserve / 4 };
         let small = (reserve < RESERVE_BYTES_MAX).then_some(small);
         let log = if small.is_some() { reserve / 2 } else { reserve };
-        Self { memtable: reserve / 16, memtables: reserve / 4 * 3, log, small }
+        Self {
+            memtable: reserve / 16,
+            memtables: reserve / 4 * 3,
+            log,
+            payload_file: reserve / 4,
+            small,
+        }
     }
 
     /// Returns these sizes with memtables of at most `bytes` together.
@@ -98,7 +123,13 @@ mod tests {
         let mib = 1 << 20;
         assert_eq!(
             Sizes::of(1 << 40),
-            Sizes { memtable: 16 * mib, memtables: 192 * mib, log: 256 * mib, small: None }
+            Sizes {
+                memtable: 16 * mib,
+                memtables: 192 * mib,
+                log: 256 * mib,
+                payload_file: 64 * mib,
+                small: None
+            }
         );
         let Sizes { memtable, memtables, .. } = Sizes::of(1 << 40).within(48 * mib);
         assert_eq!([memtable, memtables], [8 * mib, 48 * mib], "little memory lowers them");

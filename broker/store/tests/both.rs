@@ -10,7 +10,8 @@ use weir_core::eraftpb::Entry;
 use weir_core::ids::{RaftGroupId, ReplicaId};
 use weir_core::storage::{Checkpoint, HardState, Store, StoreError, WriteOp};
 use weir_store::mem::MemStore;
-use weir_store::rocks::RocksStore;
+use weir_store::rocks::{Collector, RocksStore};
+use weir_store::space::Disk;
 
 /// Number of Raft groups.
 const GROUPS: u64 = 3;
@@ -26,6 +27,8 @@ enum Step {
         entries: Vec<(u32, usize)>,
         replaced: u64,
     },
+    /// Gives some entries data of another size.
+    Rewrite(Vec<(usize, usize)>),
     Hard {
         term: u64,
         vote: u64,
@@ -52,16 +55,21 @@ enum Act {
     Sync,
     Reopen,
     Compact,
+    /// Some steps of the collector.
+    Collect(usize),
+    UsePayloadFiles,
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let size = prop_oneof![6 => 0usize..300, 1 => 1_000usize..6_000];
+    let size = prop_oneof![6 => 0usize..300, 1 => 1_000usize..6_000, 2 => 20_000usize..40_000];
+    let rewritten = prop::collection::vec((any::<usize>(), size.clone()), 0..4);
     let entries = prop::collection::vec((prop_oneof![1 => Just(0u32), 6 => 1u32..20], size), 1..6);
     prop_oneof![
         3 => any::<bool>().prop_map(|with_checkpoint| Step::Create { with_checkpoint }),
         12 => (entries, prop_oneof![3 => Just(0u64), 1 => 1u64..8])
             .prop_map(|(entries, replaced)| Step::Append { entries, replaced }),
         2 => (any::<u64>(), any::<u64>(), any::<u64>()).prop_map(|(term, vote, commit)| Step::Hard { term, vote, commit }),
+        3 => rewritten.prop_map(Step::Rewrite),
         4 => Just(Step::Checkpoint),
         1 => any::<usize>().prop_map(|which| Step::Thin { which }),
         2 => any::<usize>().prop_map(|which| Step::Truncate { which }),
@@ -73,10 +81,15 @@ fn step() -> impl Strategy<Value = Step> {
 
 fn acts() -> impl Strategy<Value = Vec<Act>> {
     let round = prop::collection::vec((0..GROUPS, step()), 1..6).prop_map(Act::Round);
-    prop::collection::vec(
-        prop_oneof![12 => round, 3 => Just(Act::Sync), 2 => Just(Act::Reopen), 1 => Just(Act::Compact)],
-        1..40,
-    )
+    let act = prop_oneof![
+        12 => round,
+        3 => Just(Act::Sync),
+        2 => Just(Act::Reopen),
+        1 => Just(Act::Compact),
+        4 => (1usize..12).prop_map(Act::Collect),
+        3 => Just(Act::UsePayloadFiles),
+    ];
+    prop::collection::vec(act, 1..40)
 }
 
 /// State of a group that the core knows when it writes. It prevents operations that the core would
@@ -88,6 +101,8 @@ struct Known {
     /// Next offset and append time after each index.
     after: BTreeMap<u64, (u64, u64)>,
     checkpoints: BTreeSet<u64>,
+    /// The entries that were appended last at each index.
+    entries: BTreeMap<u64, Entry>,
 }
 
 impl Known {
@@ -127,6 +142,15 @@ impl Known {
             }
             _ if self.checkpoints.is_empty() => None, // the replica waits for its first checkpoint
             Step::Append { entries, replaced } => Some(self.append(id, entries, *replaced)),
+            Step::Rewrite(sizes) => {
+                let held = Vec::from_iter(self.after.keys().skip(1).map(|at| &self.entries[at]));
+                let rewritten = |(which, bytes): &(usize, usize)| {
+                    let old: &Entry = held.get(which % held.len().max(1))?;
+                    Some(Entry { data: vec![*which as u8; *bytes].into(), ..old.clone() })
+                };
+                let entries = sizes.iter().filter_map(rewritten).collect();
+                Some(WriteOp::Rewrite { group: id, entries })
+            }
             Step::Checkpoint => {
                 let (index, after) = (self.last(), self.after[&self.last()]);
                 Some(WriteOp::PutCheckpoint {
@@ -169,7 +193,9 @@ impl Known {
             let context = if *count == 0 { bytes::Bytes::new() } else { context.encode() };
             Entry { index, term: index / 7, context, data, ..Default::default() }
         });
-        WriteOp::Append { group, entries: made.collect(), replace_from }
+        let entries: Vec<Entry> = made.collect();
+        self.entries.extend(entries.iter().map(|entry| (entry.index, entry.clone())));
+        WriteOp::Append { group, entries, replace_from }
     }
 
     fn checkpoint_at(&mut self, index: u64, after: (u64, u64)) -> Checkpoint {
@@ -251,28 +277,51 @@ fn picture_of(
     Ok(seen)
 }
 
+/// A disk on which the least garbage is collected.
+const WITHOUT_RESERVE: Disk = Disk { free: u64::MAX, reserve: 0 };
+
 fn compare(acts: Vec<Act>) {
     let folder = tempfile::tempdir().unwrap();
     let mem = MemStore::default();
     let mut rocks = RocksStore::open(folder.path()).unwrap();
+    let mut collector = Collector::default();
     let mut known = BTreeMap::new();
     for act in acts {
         match act {
             Act::Round(steps) => {
                 let ops = round(&mut known, &steps);
                 mem.write(&ops).unwrap();
-                rocks.write(&ops).unwrap();
+                rocks.write_for_sync(&ops).unwrap();
+            }
+            Act::UsePayloadFiles => rocks.use_payload_files(),
+            Act::Collect(steps) => {
+                for _ in 0..steps {
+                    collector.step(&rocks, WITHOUT_RESERVE).unwrap();
+                }
             }
             Act::Sync => rocks.sync().unwrap(),
             Act::Compact => rocks.compact().unwrap(),
             Act::Reopen => {
                 drop(rocks);
                 rocks = RocksStore::open(folder.path()).unwrap();
+                collector = Collector::default();
                 assert_eq!(picture(&rocks), picture(&mem));
             }
         }
     }
     assert_eq!(picture(&rocks), picture(&mem));
+    while collector.step(&rocks, WITHOUT_RESERVE).unwrap() {}
+    assert_eq!((picture(&rocks), rocks.payload_flaws()), (picture(&mem), Ok(Vec::new())));
+    let bytes = rocks.payload_bytes();
+    assert!(bytes.held <= bytes.live * 3 / 2, "{bytes:?}");
+
+    let destroy = |group| WriteOp::Destroy { group: RaftGroupId(group), replica: ReplicaId(1) };
+    rocks.write(&Vec::from_iter((0..GROUPS).map(destroy))).unwrap();
+    while collector.step(&rocks, WITHOUT_RESERVE).unwrap() {}
+    let mut left = files(folder.path());
+    left.retain(|file| file.extension().is_some_and(|e| e == "payload"));
+    assert_eq!((left, rocks.payload_bytes()), Default::default(), "nothing leaks");
+    assert!(rocks.own_rows().count() <= 1, "only the number of the next file remains");
 }
 
 proptest! {
@@ -386,9 +435,10 @@ fn history(path: &Path, seed: u64) -> Vec<Vec<Picture>> {
     let store = RocksStore::open(path).unwrap();
     let mut known = BTreeMap::new();
     let mut states = vec![picture(&mem).unwrap()];
+    store.use_payload_files();
     for number in 0..24u64 {
         let group = number % GROUPS;
-        let size = ((seed + number) * 197 % 2_900) as usize;
+        let size = if number % 4 == 3 { 40_000 } else { ((seed + number) * 197 % 2_900) as usize };
         let mut steps = vec![(
             group,
             Step::Append { entries: vec![(3, size), (0, 0), (1, 40)], replaced: number % 2 },
@@ -405,7 +455,7 @@ fn history(path: &Path, seed: u64) -> Vec<Vec<Picture>> {
         steps.push((group, Step::Hard { term: number, vote: 1, commit: number }));
         let ops = round(&mut known, &steps);
         mem.write(&ops).unwrap();
-        store.write(&ops).unwrap();
+        store.write_for_sync(&ops).unwrap();
         store.sync().unwrap();
         states.push(picture(&mem).unwrap());
         if number == 6 || number == 12 {
@@ -491,8 +541,8 @@ fn a_flipped_bit_or_a_truncated_file_is_never_read_as_intact_data() {
         std::fs::remove_dir_all(&damaged).unwrap();
     }
     counts.iter().for_each(|(what, count)| println!("{count} × {what:?}"));
-    let reported = counts.iter().filter(|((kind, how, outcome), _)| {
-        kind == ".log" && *how == "flipped" && *outcome == Outcome::Reported
-    });
-    assert!(reported.count() > 0, "no damage was reported: {counts:?}");
+    for kind in [".log", ".payload"] {
+        let reported = (kind.to_owned(), "flipped", Outcome::Reported);
+        assert!(counts.contains_key(&reported), "no damage of {kind} was reported: {counts:?}");
+    }
 }

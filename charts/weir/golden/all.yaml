@@ -923,7 +923,7 @@ data:
           "uid": "${datasource}"
          },
          "expr": "weir_store_blob_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}",
-         "legendFormat": "{{pod}} blob files"
+         "legendFormat": "{{pod}} blob and payload files"
         }
        ]
       },

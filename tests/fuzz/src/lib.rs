@@ -203,9 +203,9 @@ pub fn entry(data: &[u8]) {
     }
     let crc = crc32c::crc32c_append(crc32c::crc32c(&key), &value[4..]);
     value[..4].copy_from_slice(&crc.to_be_bytes());
-    let Ok(entry) = log::decode(&key, value.clone().into()) else { return };
+    let Ok((entry, place)) = log::decode(&key, value.clone().into()) else { return };
     let mut again = Vec::new();
-    log::encode(&key, &entry, &mut again);
+    log::encode(&key, &entry, place, &mut again);
     assert_eq!(again, value, "the encoding of an entry is stable");
     let context = EntryContext::of(&entry);
     let mut partition =

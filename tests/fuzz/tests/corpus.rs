@@ -180,7 +180,7 @@ fn entries() -> Vec<Entry> {
 
 fn entry(entry: &Entry) -> Vec<u8> {
     let mut out = entry.index.to_be_bytes().to_vec();
-    log::encode(&log::key(1, entry.index), entry, &mut out);
+    log::encode(&log::key(1, entry.index), entry, None, &mut out);
     out
 }
 

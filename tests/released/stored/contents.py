@@ -194,9 +194,9 @@ class Contents:
         self.wait_for_count(codecs, 15)
         self.reads.append(f'kcat -b "$KAFKA" -C -t {codecs} -e -q -J | jq -c "del(.broker)"')
 
-        # large enough for blob files
+        # large enough for a blob file, and for a payload file
         large = self.topic(self.named("large"), described=False, message_bytes_max=2 << 20)
-        for size in [10_000, 1_500_000]:
+        for size in [5_000, 1_500_000]:
             self.publish(large, [v1.Message(value=b"0123456789" * (size // 10))])
         self.reads.append(f"weir consume --topic {large} --until-end -o raw | sha256sum | jq -R .")
 

@@ -9,10 +9,12 @@ table! {
     pub struct StoreMetrics {
         /// Bytes that RocksDB estimates it has yet to compact
         pub pending_compaction_bytes: IntGauge = "weir_store_pending_compaction_bytes",
-        /// RocksDB's estimate of the live data in its files, including blob files
+        /// Estimate of the live data in the store, including blob files and payload files
         pub live_bytes: IntGauge = "weir_store_live_bytes",
-        /// Size of the blob files, which hold payloads, including their garbage
+        /// Size of the blob files and the payload files, including their garbage
         pub blob_bytes: IntGauge = "weir_store_blob_bytes",
+        /// Bytes of payloads that were written again to free the space between them
+        pub moved_bytes: IntCounter = "weir_store_moved_bytes_total",
         /// Time for which RocksDB has delayed or stopped writes
         stall_seconds: Counter = "weir_store_stall_seconds_total",
         /// Bytes of batches read for consumers: from memory, or from the store (disk), which the

@@ -736,7 +736,8 @@ fn write(
         ops.extend(next.ops);
     }
     let started = Instant::now();
-    if let Err(error) = store.write(&ops) {
+    let written = if sync { store.write_for_sync(&ops) } else { store.write(&ops) };
+    if let Err(error) = written {
         fail_stop(&format!("a write failed: {error}"));
     }
     if sync && ack_on_write {

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use std::path::PathBuf;
 use weir_core::storage::StoreError;
+use weir_store::blobs::Flaw;
 
 /// Findings of one partition, or of the store as a whole, that are listed; all are counted.
 const LISTED_MAX: usize = 16;
@@ -99,6 +100,10 @@ impl Report {
     pub(super) fn add(&mut self, what: impl ToString, helps: Remedy) {
         list(&mut self.store, what);
         self.remedy = self.remedy.max(helps);
+    }
+
+    pub(super) fn add_flaws(&mut self, flaws: &[Flaw]) {
+        self.files.extend(flaws.iter().map(|f| format!("{} at byte {}", f.file.display(), f.at)));
     }
 
     pub(super) fn fail(&mut self, error: &StoreError) {

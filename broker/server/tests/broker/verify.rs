@@ -50,7 +50,9 @@ async fn the_folder_of_a_stopped_broker_is_not_changed_and_damage_is_reported_by
     let mut publisher = v1::publisher_client::PublisherClient::new(channel);
     for partition in [0, 1] {
         for _ in 0..20 {
-            let message = v1::Message { value: Some(vec![7; 5_000].into()), ..Default::default() };
+            // the batches of one partition go to a blob file, and the others to a payload file
+            let value = vec![7; if partition == 0 { 5_000 } else { 50_000 }];
+            let message = v1::Message { value: Some(value.into()), ..Default::default() };
             let request = v1::PublishRequest {
                 topic: "orders".into(),
                 partition: Some(partition),
@@ -106,19 +108,23 @@ async fn the_folder_of_a_stopped_broker_is_not_changed_and_damage_is_reported_by
         "{text}"
     );
 
-    let blob = before.keys().find(|f| f.extension().is_some_and(|e| e == "blob")).unwrap().clone();
-    let mut bytes = before[&blob].clone();
-    bytes[10_000] ^= 4;
-    std::fs::write(&blob, &bytes).unwrap();
-    let output = verify(&data, &["-o", "json"]);
-    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert!(!output.status.success(), "{report:#}");
-    assert_eq!(report["remedy"], "restore");
-    let named = report["files"][0].as_str().unwrap();
-    assert!(named.contains(blob.file_name().unwrap().to_str().unwrap()), "{named}");
-    let damaged = report["partitions"].as_array().unwrap().iter().filter(|p| p["unreadable"] == 1);
-    assert_eq!(damaged.count(), 1, "{report:#}");
-    std::fs::write(&blob, &before[&blob]).unwrap();
+    for kind in ["blob", "payload"] {
+        let file =
+            before.keys().find(|f| f.extension().is_some_and(|e| e == kind)).unwrap().clone();
+        let mut bytes = before[&file].clone();
+        bytes[10_000] ^= 4;
+        std::fs::write(&file, &bytes).unwrap();
+        let output = verify(&data, &["-o", "json"]);
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert!(!output.status.success(), "{report:#}");
+        assert_eq!(report["remedy"], "restore");
+        let named = report["files"][0].as_str().unwrap();
+        assert!(named.contains(file.file_name().unwrap().to_str().unwrap()), "{named}");
+        let damaged =
+            report["partitions"].as_array().unwrap().iter().filter(|p| p["unreadable"] == 1);
+        assert_eq!(damaged.count(), 1, "{report:#}");
+        std::fs::write(&file, &before[&file]).unwrap();
+    }
 
     let mut after = BTreeMap::new();
     contents(&data, &mut after);

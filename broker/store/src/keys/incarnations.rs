@@ -1,5 +1,5 @@
 //! Column family `meta`: the identity of the broker, and the newest known incarnation of each
-//! broker, including this one.
+//! broker, including this one. [`super::payloads`] has its other rows.
 //!
 //! | key | value |
 //! |---|---|

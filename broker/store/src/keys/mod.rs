@@ -4,6 +4,7 @@
 pub mod incarnations;
 pub mod log;
 pub mod offsets;
+pub mod payloads;
 pub mod state;
 
 /// The first eight bytes of every key: the group.
@@ -20,4 +21,8 @@ pub(crate) fn key16(group: u64, second: u64) -> [u8; 16] {
 
 pub(crate) fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_be_bytes(bytes.get(at..at + 8)?.try_into().ok()?))
+}
+
+pub(crate) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
+    Some(u32::from_be_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
 }

@@ -16,6 +16,9 @@ const BLOB_BYTES_MIN: u64 = 1 << 10;
 const DELAYED_BYTES_PER_SECOND: u64 = 128 << 20;
 /// Flushed data is written to the disk in pieces of this size.
 const PIECE_BYTES: u64 = 256 << 10;
+/// Range deletions after which a memtable is flushed. Those of retention overlap, so the first read
+/// after one takes time with the square of their number. Rows without payloads fill it too slowly.
+const RANGE_DELETIONS_MAX: u32 = 1_000;
 
 pub(super) fn database_options(direct: bool, sizes: Sizes) -> Options {
     // This limits the flushed data that is on its way through the page cache. The crate has no
@@ -61,7 +64,9 @@ fn log_options(sizes: Sizes, cache: &Cache) -> Options {
 }
 
 fn family_options(sizes: Sizes, cache: &Cache) -> Options {
-    let mut options = Options::default();
+    let known = format!("memtable_max_range_deletions={RANGE_DELETIONS_MAX}");
+    let mut options =
+        Options::default().get_options_from_string(known).expect("RocksDB knows this option");
     options.set_write_buffer_size(sizes.memtable as usize);
     if let Some(Small { level, table, compaction }) = sizes.small {
         options.set_max_bytes_for_level_base(level);

@@ -1,23 +1,100 @@
-//! The rows that each operation writes or deletes.
+//! The writing of a round: its large payloads, and the rows that each operation writes or deletes.
+//! A row may reach the disk as soon as it is written, so its payload is synced before.
 
-use super::{LOG, META, OFFSETS, RocksStore, STATE};
+use super::{LOG, META, OFFSETS, RocksStore, STATE, file_error};
+use crate::keys::payloads::{Reference, Sweep};
 use crate::keys::state::ReplicaCondition;
 use crate::keys::{incarnations, log, offsets, state};
-use rocksdb::{WriteBatch, WriteOptions};
-use std::collections::BTreeMap;
+use crate::payloads::{Payload, checksum};
+use rocksdb::{ErrorKind, WriteBatch, WriteOptions};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::Ordering;
 use weir_core::batch::max_timestamp_ms;
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{RaftGroupId, ReplicaId};
 use weir_core::storage::{Checkpoint, Store as _, StoreError, WriteOp};
 
+/// Smallest batch in a payload file, in bytes. For a smaller one, the further rows save little.
+const PAYLOAD_BYTES_MIN: usize = 1 << 10;
+/// Such batches of a round that are worth a second sync, in bytes. With a higher limit, a steady
+/// load of some MB/s stays in the memtables, whose flushes delay syncs far longer.
+const SYNCED_ROUND_BYTES_MIN: usize = 8 << 10;
+/// The same for a round that needs no sync. Larger ones are slower if they are written twice.
+const UNSYNCED_ROUND_BYTES_MIN: usize = 2 << 20;
+
 /// Approximate size of an entry in a write without its data: keys, the row of its offset, and the
 /// fixed fields of the log.
 const ENTRY_BYTES_MORE: usize = 160;
 
+/// What the writer of a round waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Patience {
+    /// Nothing; the round is refused instead.
+    None,
+    /// The write.
+    Write,
+    /// The write, and a sync after it.
+    Sync,
+}
+
+/// The index up to which the log of each group was truncated since opening. A sweep begins there,
+/// because it would otherwise pass all deleted references of the group again.
+#[derive(Default)]
+pub(super) struct Sweeps(HashMap<RaftGroupId, u64>);
+
+impl Sweeps {
+    /// Returns the entries that an operation removes or replaces.
+    fn of(&mut self, op: &WriteOp) -> Option<Sweep> {
+        let (group, first, last) = match op {
+            WriteOp::Truncate { group, index, .. } => {
+                (group, self.0.insert(*group, *index).unwrap_or(0), *index)
+            }
+            WriteOp::Create { group, .. }
+            | WriteOp::Install { group, .. }
+            | WriteOp::Destroy { group, .. } => {
+                self.0.remove(group);
+                (group, 0, u64::MAX)
+            }
+            WriteOp::Append { group, replace_from, .. } => (group, (*replace_from)?.0, u64::MAX),
+            WriteOp::Rewrite { group, entries } => {
+                let indexes = || entries.iter().map(|entry| entry.index);
+                (group, indexes().min()?, indexes().max()?)
+            }
+            WriteOp::SetHardState { .. }
+            | WriteOp::PutCheckpoint { .. }
+            | WriteOp::DropCheckpoint { .. }
+            | WriteOp::Quarantine { .. }
+            | WriteOp::Incarnation { .. } => return None,
+        };
+        (first <= last).then_some(Sweep { group: group.0, first, last })
+    }
+}
+
+/// Returns the entries that a round writes, in order.
+fn entries_of(ops: &[WriteOp]) -> impl Iterator<Item = (RaftGroupId, &Entry)> + Clone {
+    let written = ops.iter().filter_map(|op| match op {
+        WriteOp::Append { group, entries, .. } | WriteOp::Rewrite { group, entries } => {
+            Some((*group, entries))
+        }
+        _ => None,
+    });
+    written.flat_map(|(group, entries)| entries.iter().map(move |entry| (group, entry)))
+}
+
+/// Returns true for an entry whose data may be in a payload file. Metadata never is, so that a
+/// broker starts without such a file.
+fn is_large(entry: &Entry) -> bool {
+    entry.data.len() >= PAYLOAD_BYTES_MIN
+        && EntryContext::of(entry).is_some_and(|c| c.kind == EntryKind::Batch)
+}
+
+/// The records of a round's large entries in their order, or none.
+type Records<'a> = std::slice::Iter<'a, Reference>;
+
 impl RocksStore {
     /// The group whose oldest entries an operation removes, and the index of the last of them.
-    pub(super) fn removed_entries(op: &WriteOp) -> Option<(RaftGroupId, u64)> {
+    fn removed_entries(op: &WriteOp) -> Option<(RaftGroupId, u64)> {
         match op {
             WriteOp::Truncate { group, index, .. } => Some((*group, *index)),
             WriteOp::Install { group, checkpoint } => Some((*group, checkpoint.index)),
@@ -26,36 +103,85 @@ impl RocksStore {
         }
     }
 
-    pub(super) fn write_by(
+    /// Writes a round. Returns false if it is refused for lack of patience.
+    pub(super) fn write_round(
         &self,
         ops: &[WriteOp],
-        options: &WriteOptions,
-    ) -> Result<(), rocksdb::Error> {
-        let data = |op: &WriteOp| match op {
-            WriteOp::Append { entries, .. } | WriteOp::Rewrite { entries, .. } => {
-                entries.iter().map(|e| e.data.len() + ENTRY_BYTES_MORE).sum()
-            }
-            _ => ENTRY_BYTES_MORE,
+        patience: Patience,
+    ) -> Result<bool, StoreError> {
+        if patience == Patience::None {
+            // deleting files waits for the disk
+            let deletes = ops.iter().any(|op| Self::removed_entries(op).is_some());
+            return if deletes { Ok(false) } else { self.write_rows(ops, &[], patience) };
+        }
+        let large = entries_of(ops).filter(|(_, entry)| is_large(entry));
+        let bytes: usize = large.clone().map(|(_, entry)| entry.data.len()).sum();
+        let bytes_min = match patience {
+            Patience::Sync => SYNCED_ROUND_BYTES_MIN,
+            _ => UNSYNCED_ROUND_BYTES_MIN,
         };
+        let uses_files = self.writes_payload_files.load(Ordering::Relaxed);
+        if bytes >= bytes_min && uses_files && self.damage().is_none() {
+            let payloads = Vec::from_iter(large.map(|(group, entry)| Payload {
+                group: group.0,
+                index: entry.index,
+                data: &entry.data,
+                checksum: checksum(&entry.data),
+            }));
+            let mut appender = self.appender.lock();
+            let records = appender.append(&self.payloads, &payloads);
+            self.write_rows(ops, &records.map_err(|e| file_error(&self.path, &e))?, patience)?;
+        } else {
+            self.write_rows(ops, &[], patience)?;
+        }
+        self.delete_files(ops).map(|()| true)
+    }
+
+    fn write_rows(
+        &self,
+        ops: &[WriteOp],
+        records: &[Reference],
+        patience: Patience,
+    ) -> Result<bool, StoreError> {
+        let inline = |(_, entry): (_, &Entry)| {
+            if !records.is_empty() && is_large(entry) { 0 } else { entry.data.len() }
+        };
+        let of_entries = entries_of(ops).map(|entry| inline(entry) + ENTRY_BYTES_MORE);
         // reserves the size at once, because each growth would copy the batch
-        let bytes = ops.iter().map(data).sum();
+        let bytes = of_entries.sum::<usize>() + (ops.len() + records.len()) * ENTRY_BYTES_MORE;
         let mut batch = WriteBatch::with_capacity_bytes(bytes);
         let mut buffer = Vec::new();
-        ops.iter().for_each(|op| self.add_op(&mut batch, op, &mut buffer));
+        let mut unplaced = records.iter();
+        ops.iter().for_each(|op| self.add_op(&mut batch, op, &mut unplaced, &mut buffer));
+        let sweeps = match patience {
+            Patience::None => self.sweeps.try_lock(),
+            _ => Some(self.sweeps.lock()),
+        };
+        let Some(mut sweeps) = sweeps else { return Ok(false) };
+        self.put_references(&mut batch, records);
+        if self.payloads.next_file() > 1 {
+            self.put_sweeps(&mut batch, ops.iter().filter_map(|op| sweeps.of(op)));
+            if ops.iter().any(|op| matches!(op, WriteOp::Rewrite { .. })) {
+                self.has_relocated.store(true, Ordering::SeqCst);
+            }
+        }
+        let mut options = WriteOptions::default();
+        options.set_no_slowdown(patience == Patience::None);
         self.ends().writing += 1;
-        if let Err(error) = self.db.write_opt(batch, options) {
+        if let Err(error) = self.db.write_opt(batch, &options) {
             self.ends().writing -= 1;
-            return Err(error);
+            let is_refused = patience == Patience::None && error.kind() == ErrorKind::Incomplete;
+            return if is_refused { Ok(false) } else { Err(self.failed(error)) };
         }
         self.removal.iter().for_each(|removal| removal.wrote(bytes as u64));
         self.count_ends(ops);
-        Ok(())
+        Ok(true)
     }
 
     /// Deletes the files that contain only entries which `ops` have removed. RocksDB records that
     /// durably at once, so the removal is synced first. Otherwise a power loss could restore the
     /// old start of a log without its entries.
-    pub(super) fn delete_files(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
+    fn delete_files(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
         let mut removed = BTreeMap::new();
         for op in ops {
             removed.extend(Self::removed_entries(op));
@@ -75,7 +201,13 @@ impl RocksStore {
         Ok(())
     }
 
-    fn add_op(&self, batch: &mut WriteBatch, op: &WriteOp, buffer: &mut Vec<u8>) {
+    fn add_op(
+        &self,
+        batch: &mut WriteBatch,
+        op: &WriteOp,
+        records: &mut Records<'_>,
+        buffer: &mut Vec<u8>,
+    ) {
         match op {
             WriteOp::Create { group, replica, checkpoint } => {
                 self.wipe(batch, *group);
@@ -90,10 +222,10 @@ impl RocksStore {
                     let from = offsets::key(group.0, *offset);
                     self.delete_range(batch, OFFSETS, from, offsets::key(group.0, u64::MAX));
                 }
-                entries.iter().for_each(|e| self.put_entry(batch, *group, e, buffer));
+                entries.iter().for_each(|e| self.put_entry(batch, *group, e, records, buffer));
             }
             WriteOp::Rewrite { group, entries } => {
-                entries.iter().for_each(|e| self.put_entry(batch, *group, e, buffer));
+                entries.iter().for_each(|e| self.put_entry(batch, *group, e, records, buffer));
             }
             WriteOp::SetHardState { group, hard } => {
                 let key = state::key(group.0, state::HARD);
@@ -151,11 +283,13 @@ impl RocksStore {
         batch: &mut WriteBatch,
         group: RaftGroupId,
         entry: &Entry,
+        records: &mut Records<'_>,
         buffer: &mut Vec<u8>,
     ) {
         let key = log::key(group.0, entry.index);
         buffer.clear();
-        log::encode(&key, entry, buffer);
+        let record = if records.len() > 0 && is_large(entry) { records.next() } else { None };
+        log::encode(&key, entry, record.map(|record| record.place), buffer);
         batch.put_cf(self.family(LOG), key, &*buffer);
         if let Some(context) = EntryContext::of(entry).filter(|c| c.kind == EntryKind::Batch) {
             let key = offsets::key(group.0, context.end_offset() - 1);

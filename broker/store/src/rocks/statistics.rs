@@ -9,7 +9,7 @@ use std::time::Duration;
 pub struct Statistics {
     /// Estimated bytes that compactions have yet to rewrite.
     pub pending_compaction_bytes: u64,
-    /// Estimated bytes of live data in tables and blob files.
+    /// Estimated bytes of live data in tables, blob files and payload files.
     pub live_bytes: u64,
     /// Time for which writes were delayed or stopped since the database was opened.
     pub stalled: Option<Duration>,
@@ -25,7 +25,7 @@ impl RocksStore {
         let report = self.db.property_value("rocksdb.dbstats").ok().flatten();
         Statistics {
             pending_compaction_bytes: sum("rocksdb.estimate-pending-compaction-bytes"),
-            live_bytes: sum("rocksdb.estimate-live-data-size"),
+            live_bytes: sum("rocksdb.estimate-live-data-size") + self.payload_bytes().live,
             stalled: report.as_deref().and_then(stalled),
         }
     }

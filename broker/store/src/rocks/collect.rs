@@ -1,0 +1,297 @@
+//! Frees the space of payload files, in small steps beside the writer of rounds.
+//!
+//! Each record has a reference, which is written together with the row of its entry. A round that
+//! removes or replaces entries only notes their indexes as a sweep, so it takes no longer for a
+//! large log. The collector deletes the references that the log no longer uses, and then the files
+//! without a reference. If too much garbage remains, it moves the live records out of the emptiest
+//! files. They go to files of their own, since they are likely to outlive new ones again.
+
+use super::references::{STEP_ROWS, after, resumption};
+use super::{LOG, META, RocksStore, file_error};
+use crate::keys::log;
+use crate::keys::payloads::{END, REFERENCES, Reference, SWEEPS, Sweep};
+use crate::payloads::usage::Move;
+use crate::payloads::{Appender, Payload};
+use crate::space::Disk;
+use bytes::Bytes;
+use rocksdb::WriteBatch;
+use std::sync::atomic::Ordering;
+use weir_core::ids::RaftGroupId;
+use weir_core::storage::{Store as _, StoreError};
+
+/// Files that one step deletes.
+const STEP_FILES: usize = 8;
+
+/// The progress of freeing space. A store has one collector from its opening until it is closed.
+pub struct Collector {
+    /// Key from which references are not counted yet; `None` once all are.
+    uncounted: Option<Vec<u8>>,
+    /// Key from which sweeps are not done.
+    sweeps_from: Vec<u8>,
+    /// Key of the reference at which the first of them continues.
+    sweep_resumes: Option<Vec<u8>>,
+    /// The file that is being emptied, and the position of its next record.
+    moving: Option<(Move, u64)>,
+    appender: Appender,
+    moved_bytes: u64,
+}
+
+impl Default for Collector {
+    fn default() -> Self {
+        Self {
+            uncounted: Some(REFERENCES.to_vec()),
+            sweeps_from: SWEEPS.to_vec(),
+            sweep_resumes: None,
+            moving: None,
+            appender: Appender::default(),
+            moved_bytes: 0,
+        }
+    }
+}
+
+/// The records of a file that one step has read.
+#[derive(Default)]
+struct Scanned {
+    /// Those that the log uses, with their payloads.
+    live: Vec<(Reference, Bytes)>,
+    /// Position of the next record; `None` at the end of the file, or at a damaged header.
+    next: Option<u64>,
+    /// A damaged record stays where it is, so that its file can be restored from a copy.
+    damage: Option<StoreError>,
+}
+
+impl Collector {
+    /// Does a bounded amount of work. Returns false if there was none. It can be called again after
+    /// an error. A damaged store is left as it is, because its references may be incomplete.
+    pub fn step(&mut self, store: &RocksStore, disk: Disk) -> Result<bool, StoreError> {
+        if store.damage().is_some() || store.payloads.next_file() == 1 {
+            return Ok(false);
+        }
+        if self.count(store)? || self.delete_unused(store)? {
+            return Ok(true);
+        }
+        // While sweeps are pending, the live records of a file may be about to become garbage.
+        let has_swept = self.sweep(store)?;
+        if self.moving.is_none() && !has_swept {
+            self.moving = self.choose(store, disk).map(|chosen| (chosen, 0));
+        }
+        Ok(self.move_records(store)? || has_swept)
+    }
+
+    /// Returns the bytes that were moved since the last call.
+    pub fn take_moved_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.moved_bytes)
+    }
+
+    /// Counts the live bytes of the files that existed at opening. Writers count those of others.
+    fn count(&mut self, store: &RocksStore) -> Result<bool, StoreError> {
+        let Some(from) = &self.uncounted else { return Ok(false) };
+        let references = store.references(from..SWEEPS)?;
+        let mut usage = store.payloads.usage.lock();
+        let places = references.iter().map(|reference| reference.place);
+        for place in places.filter(|place| place.file < store.first_new_file) {
+            usage.add_live(place.file, place.record_bytes());
+        }
+        self.uncounted = resumption(&references);
+        Ok(true)
+    }
+
+    /// Deletes stale references of the first sweep.
+    fn sweep(&mut self, store: &RocksStore) -> Result<bool, StoreError> {
+        let Some((key, value)) = store.own_range(&self.sweeps_from..END).next().transpose()? else {
+            return Ok(false);
+        };
+        let sweep = Sweep::decode(&key, &value).ok_or_else(|| store.malformed_row())?;
+        let first = Reference::first_key(sweep.group, sweep.first);
+        let from = self.sweep_resumes.as_ref().unwrap_or(&first);
+        let references = store.references(from..&sweep.end_key())?;
+        let mut stale = Vec::new();
+        for reference in &references {
+            match store.row_with(RaftGroupId(reference.group), reference.index, reference.place) {
+                Ok(None) => stale.push(*reference),
+                // A damaged row may still need its payload.
+                Ok(Some(_)) | Err(StoreError::Damaged { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let resumes = resumption(&references);
+        let mut batch = WriteBatch::default();
+        if resumes.is_none() {
+            batch.delete_cf(store.family(META), &key);
+        }
+        if stale.len() == STEP_ROWS {
+            store.release_adjacent(&stale)?;
+        } else {
+            store.release(batch, &stale)?;
+        }
+        if resumes.is_none() {
+            self.sweeps_from = after(&key);
+        }
+        self.sweep_resumes = resumes;
+        Ok(true)
+    }
+
+    /// Deletes files without a reference. A power loss must not restore a row without its file, so
+    /// the rows are synced first.
+    fn delete_unused(&mut self, store: &RocksStore) -> Result<bool, StoreError> {
+        let unused = || Vec::from_iter(store.payloads.usage.lock().unused().take(STEP_FILES));
+        if unused().is_empty() {
+            return Ok(false);
+        }
+        let files = {
+            // The writer of rounds may have been about to use one of them.
+            let mut appender = store.appender.lock();
+            let files = unused();
+            files.iter().for_each(|file| appender.seal(*file));
+            files
+        };
+        store.sync()?;
+        store.flush_relocations()?;
+        for file in files {
+            self.appender.seal(file);
+            self.moving.take_if(|(chosen, _)| chosen.file == file);
+            let deleted = store.payloads.delete(file);
+            let deleted = deleted.map_err(|e| file_error(&store.payloads.path(file), &e))?;
+            store.removal.iter().zip(deleted).for_each(|(removal, file)| removal.free(file));
+        }
+        Ok(true)
+    }
+
+    /// Moves some live records of the file that is being emptied.
+    fn move_records(&mut self, store: &RocksStore) -> Result<bool, StoreError> {
+        // After a failed write, a file is chosen again.
+        let Some((chosen, position)) = self.moving.take() else { return Ok(false) };
+        // A file that cannot be read must not keep the others from being chosen.
+        let pass = || store.payloads.usage.lock().pass(chosen.file);
+        let Scanned { live, next, damage } =
+            store.scan(chosen, position).inspect_err(|_| pass())?;
+        if !live.is_empty() {
+            store.move_payloads(&mut self.appender, &live)?;
+            self.moved_bytes += live.iter().map(|(old, _)| old.place.record_bytes()).sum::<u64>();
+        }
+        match next {
+            Some(position) => self.moving = Some((chosen, position)),
+            None => pass(),
+        }
+        damage.map_or(Ok(true), Err)
+    }
+
+    fn choose(&mut self, store: &RocksStore, disk: Disk) -> Option<Move> {
+        let chosen = store.payloads.usage.lock().next_move(disk)?;
+        store.appender.lock().seal(chosen.file);
+        self.appender.seal(chosen.file);
+        Some(chosen)
+    }
+}
+
+impl RocksStore {
+    /// Writes a batch together with the deletion of references.
+    fn release(&self, mut batch: WriteBatch, stale: &[Reference]) -> Result<(), StoreError> {
+        stale.iter().for_each(|reference| batch.delete_cf(self.family(META), reference.key()));
+        if !batch.is_empty() {
+            self.db.write(batch).map_err(|e| self.failed(e))?;
+        }
+        self.count_released(stale);
+        Ok(())
+    }
+
+    /// Deletes adjacent references with one row, so that a full disk has space to sweep a large log.
+    fn release_adjacent(&self, stale: &[Reference]) -> Result<(), StoreError> {
+        let [first, .., last] = stale else { return self.release(WriteBatch::default(), stale) };
+        let from = first.key();
+        let to = after(&last.key());
+        let _rounds_wait = self.sweeps.lock();
+        if self.references(&from..&to)? != stale {
+            return self.release(WriteBatch::default(), stale); // a round has added one between them
+        }
+        self.db.delete_range_cf(self.family(META), from, to).map_err(|e| self.failed(e))?;
+        self.count_released(stale);
+        Ok(())
+    }
+
+    fn count_released(&self, stale: &[Reference]) {
+        let mut usage = self.payloads.usage.lock();
+        stale.iter().for_each(|old| usage.release(old.place.file, old.place.record_bytes()));
+    }
+
+    /// Writes the new places of old entries to a table. If only the write-ahead log had them, its
+    /// loss would also cost these entries.
+    fn flush_relocations(&self) -> Result<(), StoreError> {
+        let no_round_is_written = self.sweeps.lock();
+        let is_due = self.has_relocated.swap(false, Ordering::SeqCst);
+        drop(no_round_is_written);
+        if !is_due {
+            return Ok(());
+        }
+        let flushed = self.db.flush_cf(self.family(LOG)).map_err(|e| self.failed(e));
+        flushed.inspect_err(|_| self.has_relocated.store(true, Ordering::SeqCst))
+    }
+
+    fn scan(&self, Move { file, step_bytes }: Move, from: u64) -> Result<Scanned, StoreError> {
+        let mut scanned = Scanned::default();
+        let mut position = from;
+        let mut bytes = 0;
+        for _ in 0..STEP_ROWS {
+            let header = self.payloads.reader.header(file, position);
+            let header = header.map_err(|e| file_error(&self.payloads.path(file), &e))?;
+            let Some(record) = header else { return Ok(scanned) };
+            position += record.place.record_bytes();
+            match self.live_payload(record) {
+                Ok(None) => {}
+                Ok(Some(data)) => {
+                    bytes += record.place.record_bytes();
+                    scanned.live.push((record, data));
+                }
+                Err(error @ StoreError::Damaged { .. }) => scanned.damage = Some(error),
+                Err(error) => return Err(error),
+            }
+            if bytes >= step_bytes || scanned.damage.is_some() {
+                break;
+            }
+        }
+        Ok(Scanned { next: Some(position), ..scanned })
+    }
+
+    /// Reads the payload of a record, unless the log no longer uses it.
+    fn live_payload(&self, record: Reference) -> Result<Option<Bytes>, StoreError> {
+        let Reference { group, index, place } = record;
+        let row = self.row_with(RaftGroupId(group), index, place)?;
+        row.map(|_| self.read_payload(RaftGroupId(group), index, place)).transpose()
+    }
+
+    /// Writes payloads again, and changes the rows that still have their old places.
+    fn move_payloads(
+        &self,
+        appender: &mut Appender,
+        live: &[(Reference, Bytes)],
+    ) -> Result<(), StoreError> {
+        let payloads = Vec::from_iter(live.iter().map(|(old, data)| Payload {
+            group: old.group,
+            index: old.index,
+            data,
+            checksum: old.place.checksum,
+        }));
+        let copies = appender.append(&self.payloads, &payloads);
+        let copies = copies.map_err(|error| file_error(&self.path, &error))?;
+        let _rounds_wait = self.sweeps.lock();
+        let mut batch = WriteBatch::default();
+        let mut moved = Vec::new();
+        let mut used = Vec::new();
+        for (&(old, _), copy) in live.iter().zip(copies) {
+            // If this read fails, the record stays where it is.
+            if let Ok(Some(entry)) = self.row_with(RaftGroupId(old.group), old.index, old.place) {
+                let key = log::key(old.group, old.index);
+                let mut value = Vec::new();
+                log::encode(&key, &entry, Some(copy.place), &mut value);
+                batch.put_cf(self.family(LOG), key, value);
+                moved.push(old);
+                used.push(copy);
+            } else {
+                self.payloads.usage.lock().release(copy.place.file, copy.place.record_bytes());
+            }
+        }
+        self.put_references(&mut batch, &used);
+        self.has_relocated.store(true, Ordering::SeqCst);
+        self.release(batch, &moved)
+    }
+}

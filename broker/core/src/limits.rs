@@ -112,7 +112,7 @@ impl Default for Limits {
             checkpoint_entries: 10_000,
             truncation_state_bytes_max: 56 << 20,
             checkpoints_max: 64,
-            tail_bytes_max: 96 << 20,
+            tail_bytes_max: 32 << 20,
             rounds_max: 32,
             term_jump_max: 1 << 20,
             catch_up_bytes_per_second: 96 << 20,

@@ -17,8 +17,6 @@ use crate::replica::membership::{Step, next_step};
 use crate::replica::retention;
 use std::collections::BTreeSet;
 
-/// Ticks between two checks of memory.
-const MEMORY_TICKS: u64 = 2;
 /// Ticks between two checks of membership, leadership and plan.
 const MEMBERSHIP_TICKS: u64 = 4;
 /// Ticks between two checks of replicas that are behind, and of logs without readers.
@@ -46,9 +44,7 @@ impl Node {
             self.guard.write_overdue(tick, &mut self.ops);
         }
         self.run_coordinators();
-        if is_due(MEMORY_TICKS, tick) {
-            self.quiescence.trim_memory(&mut self.groups);
-        }
+        self.quiescence.trim_memory(&mut self.groups);
         if is_due(MEMBERSHIP_TICKS, tick) {
             self.compare_with_others();
             self.maintain_leaders();

@@ -141,13 +141,13 @@ pools! {
     /// Keys in the indexes of latest values; 30 bytes each. Further keys are searched in the log.
     indexed_keys: 4, 60, InOrder, 30;
     /// Recent entries of all logs.
-    tails: 16, 96, External;
+    tails: 16, 32, External;
     /// The store's memtables. They use at most 192 MiB of it.
     memtables: 32, 192, External;
     /// The store's cache of blocks.
     block_cache: 6, 64, External;
-    /// The program, its connections, and the state of its partitions.
-    process: 64, 67, External;
+    /// The program, its connections, the state of its partitions, and what its allocator keeps.
+    process: 64, 131, External;
 }
 
 /// The memory of a broker. Clones share it.

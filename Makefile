@@ -216,12 +216,14 @@ away: build ## stop a broker for AWAY seconds (90) under full load; it must catc
 compaction: build ## compact a topic under load, and check its keys on every replica after faults
 	$(LONG_TEST) compaction::
 
-# NATS needs Go, too.
-bench: PACKAGES += $(if $(filter systems share kafka-tools rocketmq-client,$(WHAT)),default-jdk-headless maven)
+# NATS needs Go, too, in a newer version than Debian has.
+bench: PACKAGES += $(if $(filter all systems share kafka-tools rocketmq-client,$(WHAT)),default-jdk-headless maven)
 bench: PACKAGES += $(if $(filter systems share,$(WHAT)),rabbitmq-server)
-bench: build ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); without WHAT, list them all
+bench: build ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
+	$(if $(filter all nats,$(WHAT)),@command -v go > /dev/null || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; })
 	cargo build --release --locked --workspace --bin weir-measure
 	$(TARGET_DIR)/release/weir-measure $(or $(WHAT),--help)
+	$(if $(filter all,$(WHAT)),WEIR_BLESS=1 $(TEST) --bin weir-measure reference_is_current)
 
 docs: ## build the documentation as a book: target/book/index.html
 	@./.ci/tool mdbook 0.5.4 $(TOOLS)

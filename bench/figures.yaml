@@ -35,6 +35,11 @@ console:
   - slowest list, ms | 34.4
   - slowest page of a topic or a subscription, ms | 142
   - peak memory of the console, MiB | 162
+disk:
+  commit: ''
+  machine: ''
+  command: ''
+  table: []
 idle:
   commit: f8dd897e
   machine: 2 cores, 24 GiB, a disk with 186 µs and 857 MB/s
@@ -57,6 +62,14 @@ kafka-tools:
   - raw produce 1 KiB, records/s | 62,872 | 65,602 | 0.89 (0.85 to 2.10)
   - raw consume 100 B, records/s | 4,601,427 | 4,390,105 | 1.05 (0.74 to 1.21)
   - raw consume 1 KiB, records/s | 591,487 | 408,644 | 1.27 (0.77 to 1.45)
+  - produce 100 B, brokers' µs for a record
+  - produce 1 KiB, brokers' µs for a record
+  - consume 100 B, brokers' µs for a record
+  - consume 1 KiB, brokers' µs for a record
+  - raw produce 100 B, brokers' µs for a record
+  - raw produce 1 KiB, brokers' µs for a record
+  - raw consume 100 B, brokers' µs for a record
+  - raw consume 1 KiB, brokers' µs for a record
   - pause after a leader's kill, median ms | 130 | 8,459 |
   - pause after a leader's kill, worst ms | 176 | 8,459 |
 kills:
@@ -67,6 +80,11 @@ kills:
   - measurement | result
   - longest pause after a kill, median | 226 ms
   - longest pause after a kill, worst | 408 ms
+nats:
+  commit: ''
+  machine: ''
+  command: ''
+  table: []
 rocketmq-client:
   commit: 19fe2be7
   machine: 2 cores
@@ -74,6 +92,11 @@ rocketmq-client:
   table:
   - measurement | Weir | RocketMQ
   - messages/s | 3,588 | 8,721
+scale:
+  commit: ''
+  machine: ''
+  command: ''
+  table: []
 topics:
   commit: c14e91da
   machine: 2 cores, 24 GiB, a disk with 326 µs and 263 MB/s

@@ -1,14 +1,91 @@
 //! The cost of records for varied loads, of many partitions, and of a restart.
 
-use crate::load::Load;
+use crate::load::{Load, flush_disk};
 use crate::table::{Figures, Table, in_turns, once, written};
 use crate::weir::{Weir, brokers, cpu_seconds, largest, number, rate, topic};
 use serde_json::Value;
 use std::time::{Duration, Instant};
-use weir_harness::Process;
+use weir_harness::{Builder, Process};
 
 /// Bytes of data with which the start of a broker is measured.
 const KEPT_BYTES: u64 = 10 << 30;
+/// Time after a load in which servers do the writes that they have deferred.
+pub(crate) const SETTLING: Duration = Duration::from_secs(2);
+/// A load has this many times the records of its warm-up.
+pub(crate) const WARM_UP_DIVISOR: u64 = 10;
+pub(crate) const SERVERS_US: &str = "servers' µs for a record";
+
+/// The rate of a load, and what all servers together spend on one of its records.
+pub(crate) struct Cost {
+    /// Records per second.
+    pub(crate) rate: f64,
+    pub(crate) cpu_us: f64,
+    /// Bytes that are written to the disk.
+    pub(crate) disk_bytes: f64,
+}
+
+impl Cost {
+    /// Measures some work, which returns its rate.
+    pub(crate) fn of(
+        servers: &[Process],
+        records: u64,
+        work: impl FnOnce() -> anyhow::Result<f64>,
+    ) -> anyhow::Result<Self> {
+        let counters = || {
+            let bytes: u64 = servers.iter().map(|server| server.io("write_bytes")).sum();
+            anyhow::Ok([cpu_seconds(servers.to_vec()), bytes as f64])
+        };
+        let (rate, [cpu, bytes]) = growth(counters, work)?;
+        Ok(Self { rate, cpu_us: cpu * 1e6 / records as f64, disk_bytes: bytes / records as f64 })
+    }
+
+    /// [`Self::of`], with the deferred writes of this work and without those of earlier work.
+    pub(crate) fn of_writing(
+        servers: &[Process],
+        records: u64,
+        work: impl FnOnce() -> anyhow::Result<f64>,
+    ) -> anyhow::Result<Self> {
+        std::thread::sleep(SETTLING);
+        Self::of(servers, records, || work().inspect(|_| std::thread::sleep(SETTLING)))
+    }
+}
+
+/// Returns the result of some work, and how much each counter has grown meanwhile.
+fn growth<T, const N: usize>(
+    counters: impl Fn() -> anyhow::Result<[f64; N]>,
+    work: impl FnOnce() -> anyhow::Result<T>,
+) -> anyhow::Result<(T, [f64; N])> {
+    let before = counters()?;
+    let done = work()?;
+    let after = counters()?;
+    Ok((done, std::array::from_fn(|at| after[at] - before[at])))
+}
+
+/// Records that are published at full speed to an empty topic.
+#[derive(Clone, Copy)]
+pub(crate) struct Publishing {
+    pub(crate) partitions: u32,
+    pub(crate) replicas: u32,
+    /// Size of a value.
+    pub(crate) bytes: usize,
+    pub(crate) records: u64,
+}
+
+impl Publishing {
+    pub(crate) const TOPIC: &str = "load";
+
+    /// Starts brokers, warms them up with another topic, and publishes.
+    pub(crate) fn on_new(self, brokers: Builder) -> anyhow::Result<(Weir, Cost)> {
+        let Self { partitions, replicas, bytes, records } = self;
+        flush_disk();
+        let topics = ["warm-up", Self::TOPIC].map(|name| topic(name, partitions, replicas, ""));
+        let weir = Weir::start(brokers, &topics.concat())?;
+        weir.produce("warm-up", bytes, records.div_ceil(WARM_UP_DIVISOR), "")?;
+        let publish = || rate(weir.produce(Self::TOPIC, bytes, records, "")?);
+        let cost = Cost::of_writing(&weir.processes(), records, publish)?;
+        Ok((weir, cost))
+    }
+}
 
 /// Varies one quantity at a time on one broker, from 6 partitions, one producer and 100 bytes.
 ///
@@ -61,10 +138,7 @@ fn row(
         let syncs = weir.metric("weir_sync_seconds_count")?;
         anyhow::Ok([cpu_seconds(weir.processes()), io("wchar"), io("syscw"), syncs])
     };
-    let before = counters()?;
-    let done = work()?;
-    let after = counters()?;
-    let [cpu, bytes, writes, syncs] = std::array::from_fn(|at| after[at] - before[at]);
+    let (done, [cpu, bytes, writes, syncs]) = growth(counters, work)?;
     let cells = [
         number(&done, "/records_per_second")?,
         (cpu + number(&done, "/cpu_seconds")?) * 1e6 / records as f64,

@@ -1,16 +1,15 @@
 //! Kafka's tools with Weir and with Kafka, in turns. The tools can need more processor time than
 //! the brokers, so the raw client of [`wire`] does the same work.
 
-use crate::load::{Load, block_on};
+use crate::load::{Load, block_on, flush_disk};
 use crate::peers::kafka::{BATCH_BYTES, Tools};
 use crate::table::{Figures, Table, in_turns, written};
 use crate::weir::{Weir, brokers, cpu_seconds};
 use crate::wire;
 use anyhow::Context as _;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use weir_harness::Process;
-use weir_harness::foreign::{Kafka, run};
+use weir_harness::foreign::Kafka;
 use weir_harness::stats::median;
 
 /// Time for which the raw client produces.
@@ -83,6 +82,6 @@ fn turn(
     // The data and the writes of this turn must not slow the next.
     topics.iter().try_for_each(|topic| block_on(wire::delete_topic(&tools.servers, topic)))?;
     std::thread::sleep(CLEANUP);
-    run(Command::new("sync").arg("-f").arg(std::env::temp_dir()));
+    flush_disk();
     Ok(out)
 }

@@ -1,8 +1,11 @@
 //! The amount of work in a measurement, and the threads that generate it.
 
+use std::path::PathBuf;
+use std::process::Command;
 use tokio::runtime::Builder;
+use weir_harness::foreign::run;
 
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub(crate) struct Load {
     /// Turns of each system or variant
     #[arg(long, env = "ROUNDS", default_value_t = 5)]
@@ -13,6 +16,9 @@ pub(crate) struct Load {
     /// Only these systems or hot paths
     #[arg(long, env = "ONLY", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
+    /// Folder with the programs of another build, with which `disk` compares; nothing is recorded
+    #[arg(long, env = "BEFORE")]
+    pub(crate) before: Option<PathBuf>,
 }
 
 impl Load {
@@ -29,6 +35,11 @@ impl Load {
     pub(crate) fn sizes(&self) -> [(&'static str, usize, u64); 2] {
         [("100 B", 100, self.scaled(5_000_000)), ("1 KiB", 1_024, self.scaled(1_000_000))]
     }
+}
+
+/// Waits until the disk has done the writes and deletions so far, which would slow the next load.
+pub(crate) fn flush_disk() {
+    run(Command::new("sync").arg("-f").arg(std::env::temp_dir()));
 }
 
 /// Runs a generator on this thread alone, which leaves the other processors to the brokers.

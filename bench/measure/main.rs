@@ -4,6 +4,7 @@
 mod backup;
 mod console;
 mod costs;
+mod disk;
 mod kafka_tools;
 mod listener;
 mod load;
@@ -11,6 +12,7 @@ mod native;
 mod peers;
 mod reach;
 mod record;
+mod scale;
 mod security;
 mod table;
 mod topics;
@@ -20,7 +22,7 @@ mod wire;
 
 use anyhow::ensure;
 use clap::{Parser, ValueEnum};
-use load::Load;
+use load::{Load, flush_disk};
 use std::process::{Command, Stdio};
 use table::Table;
 
@@ -34,14 +36,22 @@ struct Args {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Measurement {
+    /// Every measurement that bench/figures.yaml publishes
+    All,
     /// Throughput, latency and memory with Weir's own client
     Weir,
+    /// Throughput, written bytes and latency, beside a plain file; BEFORE adds another build
+    Disk,
+    /// Cost of a record with ten times the data, ten times the partitions, and three replicas
+    Scale,
     /// Pauses while 100 brokers are killed under full load
     Kills,
     /// Weir and Kafka, with Kafka's tools
     KafkaTools,
     /// Weir and RocketMQ, with RocketMQ's gRPC client
     RocketmqClient,
+    /// Weir, and NATS without and with syncs, each with its own client
+    Nats,
     /// Weir, Kafka, NATS, RabbitMQ, RocketMQ and ActiveMQ, each with its own client; ONLY selects
     Systems,
     /// 100 consumers of a shared subscription, and of a quorum queue of RabbitMQ
@@ -89,39 +99,66 @@ enum Measurement {
 fn main() -> anyhow::Result<()> {
     let Args { what, load } = Args::parse();
     weir_broker::files::raise();
+    let can_compare = matches!(what, Measurement::Disk);
+    ensure!(can_compare || load.before.is_none(), "only `disk` compares builds; omit BEFORE");
+    measure(what, &load)
+}
+
+/// Prints the table of a measurement, and records it.
+fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
     let table = match what {
-        Measurement::Weir => table::in_turns(load.rounds, &["Weir"], |_| native::figures(&load)),
+        Measurement::All => return measure_published(load),
+        Measurement::Weir => table::in_turns(load.rounds, &["Weir"], |_| native::figures(load)),
+        Measurement::Disk => disk::compare(load),
+        Measurement::Scale => scale::measure(load),
         Measurement::Kills => of_test("brokers_are_killed_one_after_the_other", "result"),
-        Measurement::KafkaTools => kafka_tools::compare(&load),
-        Measurement::RocketmqClient => peers::rocket::compare_singles(&load),
-        Measurement::Systems => peers::compare(&load),
-        Measurement::Share => peers::rabbit::compare_consumers(&load),
-        Measurement::Costs => costs::of_records(&load),
-        Measurement::Partitions => costs::of_busy_partitions(&load),
+        Measurement::KafkaTools => kafka_tools::compare(load),
+        Measurement::RocketmqClient => peers::rocket::compare_singles(load),
+        Measurement::Nats => peers::nats::compare(load),
+        Measurement::Systems => peers::compare(load),
+        Measurement::Share => peers::rabbit::compare_consumers(load),
+        Measurement::Costs => costs::of_records(load),
+        Measurement::Partitions => costs::of_busy_partitions(load),
         Measurement::Idle => costs::of_idle_partitions(),
-        Measurement::Topics => topics::scrape(&load),
-        Measurement::Console => console::pages(&load),
-        Measurement::Backup => table::in_turns(load.rounds, &["Weir"], |_| backup::figures(&load)),
+        Measurement::Topics => topics::scrape(load),
+        Measurement::Console => console::pages(load),
+        Measurement::Backup => table::in_turns(load.rounds, &["Weir"], |_| backup::figures(load)),
         Measurement::Restart => costs::of_restart(),
         Measurement::Compaction => of_test(
             "only_the_last_value_of_each_key_remains",
             "peak memory, MiB | processor time, s | read | written | folder, MiB",
         ),
-        Measurement::Security => security::compare(&load),
+        Measurement::Security => security::compare(load),
         Measurement::Reconnect => security::reconnect(),
         Measurement::Policies => security::policies(),
-        Measurement::KafkaPort => listener::compare_ports(&load),
+        Measurement::KafkaPort => listener::compare_ports(load),
         Measurement::KafkaSession => listener::idle_session(),
         Measurement::KafkaGroups => listener::many_groups(),
-        Measurement::Hop => reach::hop::compare(&load),
-        Measurement::Consumers => reach::consumers::measure(&load),
-        Measurement::EventStreams => reach::event_streams::compare(&load),
-        Measurement::Subscriptions => reach::subscriptions::compare(&load),
-        Measurement::Paths => return criterion(&load),
+        Measurement::Hop => reach::hop::compare(load),
+        Measurement::Consumers => reach::consumers::measure(load),
+        Measurement::EventStreams => reach::event_streams::compare(load),
+        Measurement::Subscriptions => reach::subscriptions::compare(load),
+        Measurement::Paths => return criterion(load),
     }?;
     println!("{}", table::markdown(&table));
+    if load.before.is_some() {
+        return Ok(());
+    }
     let name = what.to_possible_value().expect("none is hidden");
-    record::update(name.get_name(), &load, &table)
+    record::update(name.get_name(), load, &table)
+}
+
+fn measure_published(load: &Load) -> anyhow::Result<()> {
+    let unscaled = Load { scale: 1.0, ..load.clone() };
+    for name in record::published()? {
+        println!("{name}:");
+        let what = Measurement::from_str(&name, false).map_err(anyhow::Error::msg)?;
+        // The page states the number of their topics, which SCALE would change.
+        let is_fixed = matches!(what, Measurement::Topics | Measurement::Console);
+        flush_disk();
+        measure(what, if is_fixed { &unscaled } else { load })?;
+    }
+    Ok(())
 }
 
 /// Runs a system test that checks its load, and returns the rows that it prints after `figure: `.

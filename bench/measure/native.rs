@@ -4,11 +4,13 @@ use crate::load::Load;
 use crate::table::Figures;
 use crate::weir::{Weir, brokers, largest, number, rate, topic};
 use anyhow::Context as _;
+use serde_json::Value;
 use std::time::Duration;
 use weir_harness::Process;
 use weir_harness::stats::median;
 
 const IN_MEMORY: &str = ", durability: quorumMemory";
+pub(crate) const PACED: &str = "paced";
 // Figures that other systems have, too.
 pub(crate) const ACKNOWLEDGED: &str = "three brokers acknowledge one record, p50 µs";
 pub(crate) const DELIVERED: &str = "one broker delivers one record without a sync, p50 µs";
@@ -31,7 +33,7 @@ fn three_brokers(load: &Load, out: &mut Figures) -> anyhow::Result<()> {
         load.sizes().map(|(_, bytes, _)| topic(&format!("load-{bytes}"), 6, 3, "")).concat()
             + &topic("latency", 1, 3, "")
             + &topic("memory", 1, 3, IN_MEMORY)
-            + &topic("paced", 6, 3, ", retention: {bytes: 32Mi}");
+            + &paced_topic();
     let weir = Weir::start(brokers(3), &topics)?;
     for (size, bytes, records) in load.sizes() {
         let topic = format!("load-{bytes}");
@@ -43,18 +45,28 @@ fn three_brokers(load: &Load, out: &mut Figures) -> anyhow::Result<()> {
     out.put("the same without a sync, p50 µs", weir.latency("memory", load.singles(), "acked")?);
     out.put(PEAK_MEMORY, largest(weir.processes(), Process::peak_mib));
     // while retention deletes and memtables are flushed
-    let mut paced = |name: &str| {
-        let seconds = (30.0 * load.scale).ceil() as u64;
-        let done = weir.produce("paced", 1_024, 10_000 * seconds, "--rate 10000")?;
+    let mut measure = |name: &str| {
+        let done = paced(&weir, load)?;
         out.put(format!("{name}, p99 µs"), number(&done, "/latency_us/p99")?);
         out.put(format!("{name}, p99.9 µs"), number(&done, "/latency_us/p999")?);
         anyhow::Ok(())
     };
-    paced("10,000 records of 1 KiB a second")?;
+    measure("10,000 records of 1 KiB a second")?;
     weir.lose_disk("weir-2")?;
-    paced("the same while a lost disk is rebuilt")?;
+    measure("the same while a lost disk is rebuilt")?;
     out.put(FAILOVER, weir.failover("latency", weir.until_whole()?, 3)?);
     Ok(())
+}
+
+/// Manifest of the topic of [`paced`].
+pub(crate) fn paced_topic() -> String {
+    topic(PACED, 6, 3, ", retention: {bytes: 32Mi}")
+}
+
+/// Publishes 10,000 records of 1 KiB a second, and returns what `weir bench` prints.
+pub(crate) fn paced(weir: &Weir, load: &Load) -> anyhow::Result<Value> {
+    let seconds = (30.0 * load.scale).ceil() as u64;
+    weir.produce(PACED, 1_024, 10_000 * seconds, "--rate 10000")
 }
 
 fn one_broker(load: &Load, out: &mut Figures) -> anyhow::Result<()> {

@@ -1,14 +1,14 @@
 //! The published figures in `bench/figures.yaml`, and the tables that `make generate` writes from
 //! them. The file decides what is published: a run replaces only measurements and rows that it has.
+//! The bare name of a row asks for that row, and an empty table for all rows.
 
+use crate::disk::{megabytes_per_second, synced_appends};
 use crate::load::Load;
 use crate::table::Table;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::process::Command;
-use std::time::Instant;
 use weir_harness::foreign::run;
 use weir_harness::stats::median;
 
@@ -27,6 +27,11 @@ fn read() -> anyhow::Result<BTreeMap<String, Recorded>> {
     Ok(serde_yaml_ng::from_str(&std::fs::read_to_string(FILE)?)?)
 }
 
+/// Returns the names of the published measurements.
+pub(crate) fn published() -> anyhow::Result<Vec<String>> {
+    Ok(read()?.into_keys().collect())
+}
+
 /// Returns the row of a table that has the name of another row.
 fn same_row<'a>(table: &'a [String], other: &str) -> anyhow::Result<&'a String> {
     let name = other.split(" | ").next();
@@ -34,13 +39,19 @@ fn same_row<'a>(table: &'a [String], other: &str) -> anyhow::Result<&'a String> 
     found.with_context(|| format!("no row is measured for '{other}'; rename it in {FILE}"))
 }
 
+/// Returns the rows of a run that replace the published ones.
+fn selected(measured: &[String], published: &[String]) -> anyhow::Result<Table> {
+    if published.is_empty() {
+        return Ok(measured.to_vec());
+    }
+    published.iter().map(|row| same_row(measured, row).cloned()).collect()
+}
+
 /// Records a run, if its measurement is published.
 pub(crate) fn update(name: &str, load: &Load, table: &Table) -> anyhow::Result<()> {
     let mut all = read()?;
     let Some(recorded) = all.get_mut(name) else { return Ok(()) };
-    for row in &mut recorded.table {
-        *row = same_row(table, row)?.clone();
-    }
+    recorded.table = selected(table, &recorded.table)?;
     recorded.commit = commit();
     recorded.machine = machine()?;
     recorded.command = format!("make bench WHAT={name}");
@@ -66,26 +77,16 @@ fn machine() -> anyhow::Result<String> {
     let cores = std::thread::available_parallelism()?;
     let getconf = |name| run(Command::new("getconf").arg(name)).trim().parse::<f64>();
     let gib = getconf("_PHYS_PAGES")? * getconf("PAGESIZE")? / f64::from(1 << 30);
-    let mut file = tempfile::tempfile()?;
-    let mut seconds_of_synced_writes = |bytes: usize| {
-        let block = vec![b'x'; bytes];
-        let write = |_| {
-            let begun = Instant::now();
-            file.write_all(&block)?;
-            file.sync_data().map(|()| begun.elapsed().as_secs_f64())
-        };
-        (0..500).map(write).collect::<std::io::Result<Vec<f64>>>()
-    };
-    let us = median(seconds_of_synced_writes(4 << 10)?).context("a sync")? * 1e6;
-    let large = seconds_of_synced_writes(384 << 10)?;
-    let mb = (large.len() * (384 << 10)) as f64 / 1e6 / large.iter().sum::<f64>();
+    let us = median(synced_appends(4 << 10, 500)?).context("a sync")? * 1e6;
+    let mb = megabytes_per_second(384 << 10, 500)?;
     Ok(format!("{cores} cores, {gib:.0} GiB, a disk with {us:.0} µs and {mb:.0} MB/s"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::markdown;
+    use crate::scale::{DISK_BYTES, PUBLISH_US, REPLICATED};
+    use crate::table::{markdown, written};
 
     /// The rows that the README repeats, with their measurements.
     const HEADLINES: [(&str, &str); 6] = [
@@ -97,12 +98,57 @@ mod tests {
         ("kills", "longest pause after a kill, worst"),
     ];
 
+    /// Multiplies the cost of a replicated record in the table `scale` by some rates.
+    fn estimate(scale: &[String]) -> Table {
+        let row = same_row(scale, REPLICATED).unwrap();
+        let cell = |column: &str| {
+            let mut cells = scale[0].split(" | ").zip(row.split(" | "));
+            let (_, text) = cells.find(|(head, _)| *head == column).unwrap();
+            text.replace(',', "").parse::<f64>().unwrap()
+        };
+        let head = "records of 1 KiB a second | cores of all brokers | MB/s of all disks";
+        let mut table = vec![head.to_owned()];
+        for rate in [1e5, 1e6] {
+            let cells = [rate, rate * cell(PUBLISH_US) / 1e6, rate * cell(DISK_BYTES) / 1e6];
+            table.push(cells.map(written).join(" | "));
+        }
+        table
+    }
+
+    #[test]
+    fn the_estimate_multiplies_the_cost_of_a_replicated_record() {
+        let scale = [
+            format!("load | {DISK_BYTES} | {PUBLISH_US}"),
+            "other | 1.00 | 1.00".to_owned(),
+            format!("{REPLICATED} | 3,000 | 20.0"),
+        ];
+        assert_eq!(estimate(&scale)[1..], ["100,000 | 2.00 | 300", "1,000,000 | 20.0 | 3,000"]);
+    }
+
+    #[test]
+    fn a_bare_name_selects_its_row_and_an_empty_table_all_rows() {
+        let measured = ["a | 1", "a b | 2", "c | 3"].map(String::from);
+        let published = ["c | 0", "a b"].map(String::from);
+        assert_eq!(selected(&measured, &published).unwrap(), ["c | 3", "a b | 2"]);
+        assert_eq!(selected(&measured, &[]).unwrap(), measured);
+        assert!(selected(&measured, &["d".to_owned()]).is_err());
+    }
+
     #[test]
     fn the_performance_reference_is_current() {
-        let all = read().unwrap();
+        let mut all = read().unwrap();
+        // The pages show only what has been measured.
+        for recorded in all.values_mut() {
+            recorded.table.retain(|row| row.contains(" | "));
+        }
+        all.retain(|_, recorded| !recorded.table.is_empty());
         for (name, Recorded { commit, machine, command, table }) in &all {
             let text = format!("{}\n`{command}` at commit {commit}; {machine}.", markdown(table));
             weir_reference::check("../performance.md", name, &text);
+        }
+        if let Some(scale) = all.get("scale") {
+            let text = markdown(&estimate(&scale.table));
+            weir_reference::check("../operations/sizing.md", "estimate", &text);
         }
         let row = |(name, row): (&str, &str)| same_row(&all[name].table, row).unwrap().clone();
         let table = [&["measurement | result".to_owned()][..], &HEADLINES.map(row)].concat();

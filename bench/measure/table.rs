@@ -16,7 +16,7 @@ impl Figures {
         self.0.push((name, value));
     }
 
-    fn get(&self, name: &str) -> Option<f64> {
+    pub(crate) fn get(&self, name: &str) -> Option<f64> {
         self.0.iter().find(|(own, _)| own == name).map(|(_, value)| *value)
     }
 }
@@ -27,12 +27,22 @@ pub(crate) fn once<const N: usize>(values: [(&str, f64); N]) -> Table {
     ["measurement | result".to_owned()].into_iter().chain(rows).collect()
 }
 
-/// Gives each contender one turn in each round. `turn` gets its place in `contenders`.
+/// Returns the [`summary`] of [`take_turns`].
 pub(crate) fn in_turns(
     rounds: usize,
     contenders: &[&str],
-    mut turn: impl FnMut(usize) -> anyhow::Result<Figures>,
+    turn: impl FnMut(usize) -> anyhow::Result<Figures>,
 ) -> anyhow::Result<Table> {
+    Ok(summary(contenders, &take_turns(rounds, contenders, turn)?))
+}
+
+/// Gives each contender one turn in each round, and returns the turns of each contender. `turn`
+/// gets its place in `contenders`.
+pub(crate) fn take_turns(
+    rounds: usize,
+    contenders: &[&str],
+    mut turn: impl FnMut(usize) -> anyhow::Result<Figures>,
+) -> anyhow::Result<Vec<Vec<Figures>>> {
     anyhow::ensure!(rounds > 0, "ROUNDS must be at least 1");
     let mut turns = vec![Vec::new(); contenders.len()];
     for round in 1..=rounds {
@@ -42,7 +52,7 @@ pub(crate) fn in_turns(
             turns[at].push(turn(at)?);
         }
     }
-    Ok(summary(contenders, &turns))
+    Ok(turns)
 }
 
 /// Has a column of medians for each contender. Two contenders also get the median of their ratios
@@ -59,8 +69,7 @@ pub(crate) fn summary(contenders: &[&str], turns: &[Vec<Figures>]) -> Table {
         let cells = if let [first, second] = turns {
             let ratios =
                 first.iter().zip(second).filter_map(|(a, b)| Some(a.get(name)? / b.get(name)?));
-            let middle = |of: &[Figures]| median(values(of)).map(written).unwrap_or_default();
-            vec![middle(first), middle(second), spread(&Vec::from_iter(ratios))]
+            vec![middle(first, name), middle(second, name), spread(&Vec::from_iter(ratios))]
         } else {
             turns.iter().map(|of| spread(&values(of))).collect()
         };
@@ -69,6 +78,11 @@ pub(crate) fn summary(contenders: &[&str], turns: &[Vec<Figures>]) -> Table {
     let ratios = if turns.len() == 2 { " | median of ratios" } else { "" };
     let head = format!("measurement | {}{ratios}", contenders.join(" | "));
     [head].into_iter().chain(names.into_iter().map(row)).collect()
+}
+
+/// Formats the median of a figure in some turns.
+pub(crate) fn middle(turns: &[Figures], name: &str) -> String {
+    median(turns.iter().filter_map(|turn| turn.get(name))).map(written).unwrap_or_default()
 }
 
 /// Formats the median with the smallest and the largest value.

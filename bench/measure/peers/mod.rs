@@ -1,9 +1,9 @@
 //! Other systems, each with its own client and its default durability. Their figures show what a
-//! user of each system gets. They do not compare brokers alone, so none is published.
+//! user of each system gets. They do not compare brokers alone, so [`compare`] is not published.
 
 mod active;
 pub(crate) mod kafka;
-mod nats;
+pub(crate) mod nats;
 mod output;
 pub(crate) mod rabbit;
 pub(crate) mod rocket;
@@ -13,10 +13,11 @@ use crate::table::{Figures, Table, in_turns};
 
 type Turn = fn(&Load) -> anyhow::Result<Figures>;
 
-const SYSTEMS: [(&str, Turn); 6] = [
+const SYSTEMS: [(&str, Turn); 7] = [
     ("Weir", crate::native::figures),
     ("Kafka", kafka::figures),
     ("NATS", nats::figures),
+    ("NATS-synced", nats::synced_figures),
     ("RabbitMQ", rabbit::figures),
     ("RocketMQ", rocket::figures),
     ("ActiveMQ", active::figures),

@@ -1,58 +1,149 @@
-//! NATS JetStream: three servers with a stream in files, which they sync every two minutes.
+//! NATS JetStream: three servers with a stream in files. By default they sync it every two minutes.
 //! `nats bench` publishes asynchronously, and awaits 500 acknowledgements at a time.
 
-use super::output::number_before;
-use crate::load::Load;
-use crate::native::PEAK_MEMORY;
-use crate::table::Figures;
-use crate::weir::largest;
+use super::output::{number_after, number_before};
+use crate::costs::{Cost, Publishing, SERVERS_US, WARM_UP_DIVISOR};
+use crate::load::{Load, flush_disk};
+use crate::native::{ACKNOWLEDGED, PEAK_MEMORY};
+use crate::table::{Figures, Table, summary, take_turns};
+use crate::weir::{brokers, largest};
+use anyhow::Context as _;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::Command;
 use weir_harness::foreign::{Servers, cache, run};
 use weir_harness::{Process, free_address};
 
 const SERVER: &str = "github.com/nats-io/nats-server/v2@v2.15.2";
 const CLIENT: &str = "github.com/nats-io/natscli/nats@v0.5.1";
+// Further settings of JetStream.
+const DEFAULT: &str = "";
+const SYNCED: &str = ", sync_interval: always";
 
 pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
-    let bin = cache("nats-2.15.2");
-    for (module, name) in [(SERVER, "nats-server"), (CLIENT, "nats")] {
-        if !bin.join(name).exists() {
-            run(Command::new("go").args(["install", module]).env("GOBIN", &bin).env("GOFLAGS", ""));
+    Nats::start(DEFAULT).figures(load)
+}
+
+pub(crate) fn synced_figures(load: &Load) -> anyhow::Result<Figures> {
+    Nats::start(SYNCED).figures(load)
+}
+
+/// Each system has its own client, because none serves both. A stream has one leader, so Weir's
+/// topic has one partition.
+pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
+    let names = ["Weir", "NATS", "NATS with `sync_interval: always`"];
+    let records = load.scaled(200_000);
+    let mut turns = take_turns(load.rounds, &names, |at| match at {
+        0 => turn_of_weir(records, load.singles()),
+        1 => Nats::start(DEFAULT).turn(records, load.singles()),
+        _ => Nats::start(SYNCED).turn(records, load.singles()),
+    })?;
+    let latency = |turn: &Figures| turn.get(ACKNOWLEDGED).context("no latency");
+    let (weir, others) = turns.split_first_mut().context("no turns")?;
+    for nats in others {
+        for (ours, theirs) in weir.iter().zip(nats) {
+            let ratio = latency(ours)? / latency(theirs)?;
+            theirs.put("Weir's time for one record, times that of NATS", ratio);
         }
     }
-    let servers = Servers::default();
-    let [clients, peers] = [(); 2].map(|()| [(); 3].map(|()| free_address()));
-    let routes = peers.map(|peer| format!("nats://{peer}")).join(",");
-    for (at, (client, peer)) in clients.into_iter().zip(peers).enumerate() {
-        let name = format!("nats-{at}");
-        let text = format!(
-            "listen: {client}\nserver_name: {name}\n\
-             jetstream {{store_dir: {:?}, max_file: 100GB}}\n\
-             cluster {{name: bench, listen: {peer}, routes: [{routes}]}}\n",
-            servers.path(&name)
-        );
-        let config = servers.file(&format!("{name}.conf"), &text);
-        servers.start(&name, Command::new(bin.join("nats-server")).arg("-c").arg(config));
+    Ok(summary(&names, &turns))
+}
+
+fn turn_of_weir(records: u64, singles: u64) -> anyhow::Result<Figures> {
+    let publishing = Publishing { partitions: 1, replicas: 3, bytes: 1_024, records };
+    let (weir, cost) = publishing.on_new(brokers(3))?;
+    weir.latency(Publishing::TOPIC, singles.div_ceil(WARM_UP_DIVISOR), "acked")?;
+    let latency_us = weir.latency(Publishing::TOPIC, singles, "acked")?;
+    Ok(compared(latency_us, &cost, weir.processes()))
+}
+
+fn compared(latency_us: f64, cost: &Cost, servers: Vec<Process>) -> Figures {
+    let mut out = Figures::default();
+    out.put(ACKNOWLEDGED, latency_us);
+    out.put("publish 1 KiB to three brokers, records/s", cost.rate);
+    out.put(SERVERS_US, cost.cpu_us);
+    out.put(PEAK_MEMORY, largest(servers, Process::peak_mib));
+    out
+}
+
+/// Three running servers.
+struct Nats {
+    servers: Servers,
+    /// Folder of the programs.
+    bin: PathBuf,
+    /// Address at which the client connects.
+    address: SocketAddr,
+}
+
+impl Nats {
+    fn start(settings: &str) -> Self {
+        let bin = cache("nats-2.15.2");
+        for (module, name) in [(SERVER, "nats-server"), (CLIENT, "nats")] {
+            if !bin.join(name).exists() {
+                let mut go = Command::new("go");
+                run(go.args(["install", module]).env("GOBIN", &bin).env("GOFLAGS", ""));
+            }
+        }
+        flush_disk();
+        let servers = Servers::default();
+        let [clients, peers] = [(); 2].map(|()| [(); 3].map(|()| free_address()));
+        let routes = peers.map(|peer| format!("nats://{peer}")).join(",");
+        for (at, (client, peer)) in clients.into_iter().zip(peers).enumerate() {
+            let name = format!("nats-{at}");
+            let text = format!(
+                "listen: {client}\nserver_name: {name}\n\
+                 jetstream {{store_dir: {:?}, max_file: 100GB{settings}}}\n\
+                 cluster {{name: bench, listen: {peer}, routes: [{routes}]}}\n",
+                servers.path(&name)
+            );
+            let config = servers.file(&format!("{name}.conf"), &text);
+            servers.start(&name, Command::new(bin.join("nats-server")).arg("-c").arg(config));
+        }
+        for (at, client) in clients.into_iter().enumerate() {
+            servers.until_open(&format!("nats-{at}"), client);
+        }
+        std::thread::sleep(std::time::Duration::from_secs(3)); // by then the metadata has a leader
+        Self { servers, bin, address: clients[0] }
     }
-    for (at, client) in clients.into_iter().enumerate() {
-        servers.until_open(&format!("nats-{at}"), client);
+
+    fn figures(&self, load: &Load) -> anyhow::Result<Figures> {
+        let mut out = Figures::default();
+        for (size, bytes, records) in load.sizes() {
+            let rate = self.publish(&format!("three{bytes}"), bytes, records / 5)?;
+            out.put(format!("publish {size} to three brokers, records/s"), rate);
+        }
+        out.put(ACKNOWLEDGED, self.latency("latency", load.singles())?);
+        out.put(PEAK_MEMORY, largest(self.servers.processes(), Process::peak_mib));
+        Ok(out)
     }
-    std::thread::sleep(std::time::Duration::from_secs(3)); // by then the metadata has a leader
-    let publish = |how: &str, stream: &str, bytes: usize, records: u64| {
+
+    /// Does the same as [`turn_of_weir`].
+    fn turn(&self, records: u64, singles: u64) -> anyhow::Result<Figures> {
+        self.publish("warmload", 1_024, records.div_ceil(WARM_UP_DIVISOR))?;
+        let publish = || self.publish("load", 1_024, records);
+        let cost = Cost::of_writing(&self.servers.processes(), records, publish)?;
+        self.latency("warmlatency", singles.div_ceil(WARM_UP_DIVISOR))?;
+        let latency_us = self.latency("latency", singles)?;
+        Ok(compared(latency_us, &cost, self.servers.processes()))
+    }
+
+    /// Records per second.
+    fn publish(&self, stream: &str, bytes: usize, records: u64) -> anyhow::Result<f64> {
+        number_before(&self.bench("async --batch 500", stream, bytes, records), " msgs/sec")
+    }
+
+    /// Median latency of a single record in flight, µs.
+    fn latency(&self, stream: &str, records: u64) -> anyhow::Result<f64> {
+        number_after(&self.bench("sync", stream, 100, records), "P50: ")
+    }
+
+    /// Publishes to a new stream, and returns what `nats bench` prints.
+    fn bench(&self, how: &str, stream: &str, bytes: usize, records: u64) -> String {
         let arguments = format!(
             "--server nats://{} bench js pub {how} --stream {stream} --size {bytes} --msgs \
              {records} --no-progress --replicas 3 --storage file --create --purge {stream}.subject",
-            clients[0]
+            self.address
         );
-        number_before(&run(Command::new(bin.join("nats")).args(arguments.split(' '))), " msgs/sec")
-    };
-    let mut out = Figures::default();
-    for (size, bytes, records) in load.sizes() {
-        let rate = publish("async --batch 500", &format!("three{bytes}"), bytes, records / 5)?;
-        out.put(format!("publish {size} to three brokers, records/s"), rate);
+        run(Command::new(self.bin.join("nats")).args(arguments.split(' ')))
     }
-    let rate = publish("sync", "latency", 100, load.singles())?;
-    out.put("three brokers acknowledge one record, mean µs", 1e6 / rate);
-    out.put(PEAK_MEMORY, largest(servers.processes(), Process::peak_mib));
-    Ok(out)
 }

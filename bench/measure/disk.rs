@@ -1,0 +1,95 @@
+//! Brokers beside a plain file on the same disk. The speed of a disk varies from minute to minute,
+//! so each ratio divides figures of one turn.
+
+use crate::costs::{self, Publishing, SETTLING};
+use crate::load::{Load, flush_disk};
+use crate::native;
+use crate::table::{Figures, Table, in_turns};
+use crate::weir::{Weir, brokers, largest, number};
+use std::io::Write as _;
+use std::time::Instant;
+use weir_harness::{Builder, Process};
+
+/// Bytes that the plain file takes between two syncs.
+const PIECE_BYTES: usize = 1 << 20;
+/// Records of 1 KiB that exceed the retention of the paced topic, so that even a short run deletes.
+const FILLING_RECORDS: u64 = 300_000;
+
+pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
+    let builds: &[&str] = if load.before.is_some() { &["Weir", "before"] } else { &["Weir"] };
+    let mut turns: usize = 0;
+    in_turns(load.rounds, builds, |at| {
+        let round = turns / builds.len();
+        turns += 1;
+        let of_build = |count: u32| match &load.before {
+            Some(folder) if at == 1 => brokers(count).program(folder.join("weir")),
+            _ => brokers(count),
+        };
+        let mut out = Figures::default();
+        throughput(load, of_build(1), round.is_multiple_of(2), &mut out)?;
+        latency(load, of_build(3), &mut out)?;
+        Ok(out)
+    })
+}
+
+fn throughput(
+    load: &Load,
+    broker: Builder,
+    is_file_first: bool,
+    out: &mut Figures,
+) -> anyhow::Result<()> {
+    let (_, bytes, records) = load.sizes()[1];
+    let plain_file = || {
+        flush_disk();
+        megabytes_per_second(PIECE_BYTES, (bytes * records as usize).div_ceil(PIECE_BYTES))
+    };
+    let earlier = is_file_first.then(plain_file);
+    let publishing = Publishing { partitions: 6, replicas: 1, bytes, records };
+    let (weir, cost) = publishing.on_new(broker)?;
+    let peak_mib = largest(weir.processes(), Process::peak_mib);
+    drop(weir);
+    let of_file = earlier.unwrap_or_else(plain_file)?;
+    let of_broker = cost.rate * bytes as f64 / 1e6;
+    out.put("a plain file that is synced every MiB, MB/s", of_file);
+    out.put("one broker takes records of 1 KiB, MB/s", of_broker);
+    out.put("share of a plain file", of_broker / of_file);
+    out.put("bytes written for a published byte", cost.disk_bytes / bytes as f64);
+    out.put(costs::SERVERS_US, cost.cpu_us);
+    out.put(native::PEAK_MEMORY, peak_mib);
+    Ok(())
+}
+
+fn latency(load: &Load, brokers: Builder, out: &mut Figures) -> anyhow::Result<()> {
+    flush_disk();
+    let weir = Weir::start(brokers, &native::paced_topic())?;
+    weir.produce(native::PACED, 1_024, FILLING_RECORDS, "")?;
+    weir.until_whole()?;
+    std::thread::sleep(SETTLING);
+    flush_disk();
+    let mut syncs = synced_appends(4 << 10, 1_000)?;
+    syncs.sort_by(f64::total_cmp);
+    let of_sync = syncs[syncs.len() * 99 / 100 - 1] * 1e6;
+    let of_record = number(&native::paced(&weir, load)?, "/latency_us/p99")?;
+    out.put("one sync of the idle disk, p99 µs", of_sync);
+    out.put("three brokers take 10,000 records of 1 KiB a second, p99 µs", of_record);
+    out.put("that p99, times the p99 of one sync", of_record / of_sync);
+    Ok(())
+}
+
+/// Appends `count` pieces to a new file and syncs each. Returns the seconds of each.
+pub(crate) fn synced_appends(bytes: usize, count: usize) -> std::io::Result<Vec<f64>> {
+    let mut file = tempfile::NamedTempFile::new()?;
+    let piece = vec![b'x'; bytes];
+    let append = |_| {
+        let begun = Instant::now();
+        file.write_all(&piece)?;
+        file.as_file().sync_data().map(|()| begun.elapsed().as_secs_f64())
+    };
+    (0..count).map(append).collect()
+}
+
+/// Returns the rate of [`synced_appends`].
+pub(crate) fn megabytes_per_second(bytes: usize, count: usize) -> std::io::Result<f64> {
+    let seconds: f64 = synced_appends(bytes, count)?.iter().sum();
+    Ok((bytes * count) as f64 / 1e6 / seconds)
+}

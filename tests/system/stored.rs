@@ -170,6 +170,11 @@ async fn the_data_of_feature_level_7_opens_whole() {
 }
 
 #[tokio::test]
+async fn the_data_of_format_2_opens_whole() {
+    opens_whole_and_is_finalized("format-2", "2\n").await;
+}
+
+#[tokio::test]
 async fn the_data_of_c185fc4_opens_whole_and_is_finalized() {
     opens_whole_and_is_finalized("c185fc4", "1\n").await;
 }

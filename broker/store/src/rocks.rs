@@ -21,9 +21,11 @@ mod ends;
 mod entries;
 mod load;
 mod options;
+mod patience;
 mod references;
 mod rows;
 mod statistics;
+mod sweeps;
 mod times;
 
 pub use crate::payloads::usage::PayloadBytes;
@@ -40,15 +42,16 @@ use crate::synced::{self, Ends, Synced};
 use crate::torn;
 use options::{LOG, META, OFFSETS, STATE, database_options, families};
 use parking_lot::Mutex;
+use patience::Patience;
 use rocksdb::{
     BottommostLevelCompaction, Cache, ColumnFamily, CompactOptions, DB, DBRecoveryMode, Direction,
     ErrorKind, IteratorMode, LogLevel, ReadOptions, WriteOptions,
 };
-use rows::{Patience, Sweeps};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use sweeps::Sweeps;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::incarnation::Incarnation;
@@ -107,7 +110,7 @@ fn file_error(path: &Path, error: &std::io::Error) -> StoreError {
 fn is_there(path: &Path) -> std::io::Result<bool> {
     let is_data = |name: &str| {
         name == "CURRENT"
-            || [".sst", ".blob", ".log", payloads::SUFFIX]
+            || [".sst", ".blob", ".log", payloads::format::SUFFIX]
                 .iter()
                 .any(|e| name.ends_with(e) && !name.starts_with("LOG"))
     };
@@ -151,7 +154,7 @@ impl RocksStore {
         let mut options = database_options(direct::works(path), sizes);
         options.create_if_missing(!is_there);
         if accepts {
-            references::request_repair(path).map_err(failed)?;
+            Self::request_repair(path).map_err(failed)?;
             options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
             options.set_track_and_verify_wals_in_manifest(false);
         }

@@ -2,20 +2,19 @@
 //! format. These modules know nothing of RocksDB, whose rows decide which records are in use.
 
 mod append;
+pub(crate) mod format;
 pub(crate) mod read;
 pub(crate) mod usage;
 
 pub(crate) use append::{Appender, Payload};
 
+use format::{SUFFIX, path};
 use parking_lot::Mutex;
 use read::Reader;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use usage::Usage;
-
-/// Suffix of the names of payload files.
-pub(crate) const SUFFIX: &str = ".payload";
 
 /// The payload files in one folder.
 pub(crate) struct Payloads {
@@ -25,15 +24,6 @@ pub(crate) struct Payloads {
     next_file: AtomicU64,
     pub(crate) usage: Mutex<Usage>,
     pub(crate) reader: Reader,
-}
-
-fn path(folder: &Path, file: u64) -> PathBuf {
-    folder.join(format!("{file:06}{SUFFIX}"))
-}
-
-/// CRC-32C of a payload.
-pub(crate) fn checksum(payload: &[u8]) -> u32 {
-    crc_fast::crc32_iscsi(payload)
 }
 
 impl Payloads {

@@ -4,7 +4,7 @@
 //! payloads of all groups in it, so its readers request their own instead. They drop them from the
 //! cache afterwards, so that a reader far behind does not evict the recent payloads.
 
-use super::{checksum, path};
+use super::format::{checksum, path};
 use crate::keys::payloads::{HEADER_BYTES, Place, Reference};
 use crate::open_files::{files_limit, payloads_open_max};
 use bytes::Bytes;

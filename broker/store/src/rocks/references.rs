@@ -19,13 +19,6 @@ const REPAIR_BYTES: u64 = 16 << 20;
 /// Name of the file that requests a repair, in a database's folder.
 const REPAIR: &str = "REPAIR_REFERENCES";
 
-/// Makes all openings repair the references until one has finished that. Column families are
-/// flushed separately, so after the loss of a write-ahead log, an entry may lack its reference.
-pub(super) fn request_repair(folder: &Path) -> std::io::Result<()> {
-    File::create(folder.join(REPAIR))?;
-    File::open(folder)?.sync_all()
-}
-
 /// Returns the key that follows a key.
 pub(super) fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
@@ -79,6 +72,13 @@ impl RocksStore {
             let (key, value) = sweep.row(*number);
             batch.put_cf(self.family(META), key, value);
         }
+    }
+
+    /// Makes all openings repair the references until one has finished that. Column families are
+    /// flushed separately, so after the loss of a write-ahead log, an entry may lack its reference.
+    pub(super) fn request_repair(folder: &Path) -> std::io::Result<()> {
+        File::create(folder.join(REPAIR))?;
+        File::open(folder)?.sync_all()
     }
 
     /// If that was requested, adds the missing references of all entries, and sweeps all groups.

@@ -1,13 +1,15 @@
 //! The writing of a round: its large payloads, and the rows that each operation writes or deletes.
 //! A row may reach the disk as soon as it is written, so its payload is synced before.
 
+use super::patience::Patience;
 use super::{LOG, META, OFFSETS, RocksStore, STATE, file_error};
-use crate::keys::payloads::{Reference, Sweep};
+use crate::keys::payloads::Reference;
 use crate::keys::state::ReplicaCondition;
 use crate::keys::{incarnations, log, offsets, state};
-use crate::payloads::{Payload, checksum};
+use crate::payloads::Payload;
+use crate::payloads::format::checksum;
 use rocksdb::{ErrorKind, WriteBatch, WriteOptions};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use weir_core::batch::max_timestamp_ms;
 use weir_core::entry::{EntryContext, EntryKind};
@@ -26,50 +28,6 @@ const UNSYNCED_ROUND_BYTES_MIN: usize = 2 << 20;
 /// Approximate size of an entry in a write without its data: keys, the row of its offset, and the
 /// fixed fields of the log.
 const ENTRY_BYTES_MORE: usize = 160;
-
-/// What the writer of a round waits for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Patience {
-    /// Nothing; the round is refused instead.
-    None,
-    /// The write.
-    Write,
-    /// The write, and a sync after it.
-    Sync,
-}
-
-/// The index up to which the log of each group was truncated since opening. A sweep begins there,
-/// because it would otherwise pass all deleted references of the group again.
-#[derive(Default)]
-pub(super) struct Sweeps(HashMap<RaftGroupId, u64>);
-
-impl Sweeps {
-    /// Returns the entries that an operation removes or replaces.
-    fn of(&mut self, op: &WriteOp) -> Option<Sweep> {
-        let (group, first, last) = match op {
-            WriteOp::Truncate { group, index, .. } => {
-                (group, self.0.insert(*group, *index).unwrap_or(0), *index)
-            }
-            WriteOp::Create { group, .. }
-            | WriteOp::Install { group, .. }
-            | WriteOp::Destroy { group, .. } => {
-                self.0.remove(group);
-                (group, 0, u64::MAX)
-            }
-            WriteOp::Append { group, replace_from, .. } => (group, (*replace_from)?.0, u64::MAX),
-            WriteOp::Rewrite { group, entries } => {
-                let indexes = || entries.iter().map(|entry| entry.index);
-                (group, indexes().min()?, indexes().max()?)
-            }
-            WriteOp::SetHardState { .. }
-            | WriteOp::PutCheckpoint { .. }
-            | WriteOp::DropCheckpoint { .. }
-            | WriteOp::Quarantine { .. }
-            | WriteOp::Incarnation { .. } => return None,
-        };
-        (first <= last).then_some(Sweep { group: group.0, first, last })
-    }
-}
 
 /// Returns the entries that a round writes, in order.
 fn entries_of(ops: &[WriteOp]) -> impl Iterator<Item = (RaftGroupId, &Entry)> + Clone {

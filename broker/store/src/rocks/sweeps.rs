@@ -1,0 +1,39 @@
+//! The sweeps that the operations of a round make necessary.
+
+use crate::keys::payloads::Sweep;
+use std::collections::HashMap;
+use weir_core::ids::RaftGroupId;
+use weir_core::storage::WriteOp;
+
+/// The index up to which the log of each group was truncated since opening. A sweep begins there,
+/// because it would otherwise pass all deleted references of the group again.
+#[derive(Default)]
+pub(super) struct Sweeps(HashMap<RaftGroupId, u64>);
+
+impl Sweeps {
+    /// Returns the entries that an operation removes or replaces.
+    pub(super) fn of(&mut self, op: &WriteOp) -> Option<Sweep> {
+        let (group, first, last) = match op {
+            WriteOp::Truncate { group, index, .. } => {
+                (group, self.0.insert(*group, *index).unwrap_or(0), *index)
+            }
+            WriteOp::Create { group, .. }
+            | WriteOp::Install { group, .. }
+            | WriteOp::Destroy { group, .. } => {
+                self.0.remove(group);
+                (group, 0, u64::MAX)
+            }
+            WriteOp::Append { group, replace_from, .. } => (group, (*replace_from)?.0, u64::MAX),
+            WriteOp::Rewrite { group, entries } => {
+                let indexes = || entries.iter().map(|entry| entry.index);
+                (group, indexes().min()?, indexes().max()?)
+            }
+            WriteOp::SetHardState { .. }
+            | WriteOp::PutCheckpoint { .. }
+            | WriteOp::DropCheckpoint { .. }
+            | WriteOp::Quarantine { .. }
+            | WriteOp::Incarnation { .. } => return None,
+        };
+        (first <= last).then_some(Sweep { group: group.0, first, last })
+    }
+}

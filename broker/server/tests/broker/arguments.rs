@@ -70,7 +70,7 @@ fn the_data_of_a_newer_version_is_refused_and_not_changed() {
     let start = Addresses::free().arguments("data".as_ref());
     let start = start.each_ref().map(String::as_str);
     for (format, code, says) in [
-        ("2", 76, "has format 2, this version reads formats up to 1; upgrade this broker"),
+        ("3", 76, "has format 3, this version reads formats up to 2; upgrade this broker"),
         ("two", 1, "data/format does not contain a number"),
     ] {
         std::fs::write(data.join("format"), format).unwrap();

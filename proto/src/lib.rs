@@ -36,6 +36,8 @@ pub mod levels {
     pub const ASSIGNORS: u32 = 6;
     /// Subscriptions can be paused.
     pub const PAUSE: u32 = 7;
+    /// Brokers coordinate transactions.
+    pub const TRANSACTIONS: u32 = 9;
 }
 
 /// Metadata of a publish stream whose client accepts acknowledgements without an outcome. They

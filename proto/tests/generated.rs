@@ -5,7 +5,12 @@ use tonic_prost_build::{Builder, configure};
 
 #[test]
 fn the_generated_code_is_current() {
-    let files = ["weir/v1/weir.proto", "weir/v1/security.proto", "weir/v1/backup.proto"];
+    let files = [
+        "weir/v1/weir.proto",
+        "weir/v1/security.proto",
+        "weir/v1/backup.proto",
+        "weir/v1/transactions.proto",
+    ];
     check(
         ".".as_ref(),
         &files,

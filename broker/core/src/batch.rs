@@ -33,6 +33,8 @@ const DECOMPRESSION_RATIO_MAX: [usize; 5] = [1, 1_032, 32, 255, 32 << 10];
 const CODEC: i16 = 0b111;
 /// The attribute by which the largest timestamp is the append time, and applies to all records.
 const APPEND_TIME: i16 = 0b1000;
+/// The attribute by which a batch belongs to the open transaction of its producer.
+pub const TRANSACTIONAL: i16 = 0b1_0000;
 
 /// The last writer of a batch, which decides the rules for its header.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,11 +46,11 @@ enum Writer {
 }
 
 impl Writer {
-    /// The attributes that it may set. Those of transactions are not among them.
+    /// The attributes that it may set. Nobody writes control batches.
     const fn attributes(self) -> i16 {
         match self {
-            Self::Publisher => CODEC,
-            Self::Partition => CODEC | APPEND_TIME,
+            Self::Publisher => CODEC | TRANSACTIONAL,
+            Self::Partition => CODEC | TRANSACTIONAL | APPEND_TIME,
         }
     }
 }
@@ -108,6 +110,8 @@ pub struct BatchHeader {
     /// Whether any sequence is accepted if the partition does not remember the producer. This is
     /// not stored: the broker sets it if it knows that no earlier batch is outstanding.
     pub resumes: bool,
+    /// Whether it belongs to the open transaction of its producer; feature level 9.
+    pub is_transactional: bool,
 }
 
 /// Who wrote a batch and as which of its writes.
@@ -196,12 +200,18 @@ impl BatchHeader {
         if last_delta != count - 1 {
             return Err(BatchError::Count { count, last_delta });
         }
+        let producer = Self::producer(bytes)?;
+        let is_transactional = attributes & TRANSACTIONAL != 0;
+        if is_transactional && producer.is_none() {
+            return Err(BatchError::Attributes(attributes));
+        }
         Ok(Self {
             count: count as u32,
             codec,
             max_timestamp_ms: max_timestamp_ms(bytes),
-            producer: Self::producer(bytes)?,
+            producer,
             resumes: false,
+            is_transactional,
         })
     }
 
@@ -243,9 +253,31 @@ pub fn with_append_time(batch: &[u8], time_ms: u64) -> Bytes {
     with_checksum(out)
 }
 
-/// Returns a copy of a valid batch that names no producer.
+/// Returns true if a stored batch was published in a transaction of Kafka's protocol.
+pub fn is_transactional(batch: &[u8]) -> bool {
+    batch.get(22).is_some_and(|attributes| attributes & TRANSACTIONAL as u8 != 0)
+}
+
+/// Returns a copy of a valid batch that names a producer.
+pub fn with_producer(batch: &[u8], ProducerStamp { id, epoch, sequence }: ProducerStamp) -> Bytes {
+    let mut out = batch.to_vec();
+    out[43..51].copy_from_slice(&id.to_be_bytes());
+    out[51..53].copy_from_slice(&epoch.to_be_bytes());
+    out[53..57].copy_from_slice(&sequence.to_be_bytes());
+    with_checksum(out)
+}
+
+/// Returns a copy of a valid batch with a producer that belongs to its open transaction.
+pub fn in_transaction(batch: &[u8]) -> Bytes {
+    let mut out = batch.to_vec();
+    out[22] |= TRANSACTIONAL as u8;
+    with_checksum(out)
+}
+
+/// Returns a copy of a valid batch that names no producer, and so no transaction.
 pub fn without_producer(batch: &[u8]) -> Bytes {
     let mut out = batch.to_vec();
+    out[22] &= !(TRANSACTIONAL as u8);
     out[43..57].fill(0xff);
     with_checksum(out)
 }

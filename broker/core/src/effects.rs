@@ -1,9 +1,11 @@
 //! Values that cross the boundary of the core: messages between brokers, replies to requests, and
 //! [`Effects`], which state when each output may take effect.
 
+use crate::channel::ChannelMessage;
 use crate::features::Unsupported;
 use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId, Ticket};
 use crate::machine::coordinator::requests::GroupOutcome;
+use crate::machine::coordinator::transactions::requests::{TransactionEvent, TransactionOutcome};
 use crate::machine::metadata::command::{Answer, MetadataError};
 use crate::machine::metadata::state::MetadataState;
 use crate::machine::partition::producer::SequenceError;
@@ -157,6 +159,8 @@ pub enum PeerMessage {
     Cleaned(Vec<CleanedReplica>),
     /// Whether the sender's disk is too full for publishers' batches.
     DiskFull(bool),
+    /// Steps of transactions for a group that the receiver leads, or an answer; feature level 9.
+    Channel(ChannelMessage),
 }
 
 /// Why a request was not carried out. It changed nothing, except after [`Refusal::LeadershipLost`],
@@ -186,8 +190,8 @@ pub enum Refusal {
     BacklogFull,
     /// A subscription still needs records that were to be deleted.
     #[error(
-        "a subscription has not acknowledged the records from offset {offset} on; \
-         seek or delete it first"
+        "a subscription has not acknowledged the records from offset {offset} on, or they wait \
+         for a transaction; seek or delete it first"
     )]
     Unacknowledged { offset: u64 },
     /// A restore is about to replace the partition.
@@ -208,6 +212,12 @@ pub enum Refusal {
     /// Idempotence.
     #[error("{0}")]
     Sequence(SequenceError),
+    /// A transactional batch belongs to no open transaction.
+    #[error(
+        "the partition is in no open transaction of the producer, which may be fenced or expired; \
+         abort the transaction"
+    )]
+    NotEnlisted,
     /// The record needs a higher feature level than the cluster has.
     #[error(
         "the change needs a higher feature level than the cluster has, which is {level}; \
@@ -227,6 +237,8 @@ pub enum Reply {
     Metadata(Result<Answer, MetadataError>),
     /// A coordinator has decided a request, and what it depends on is committed.
     Group(Box<GroupOutcome>),
+    /// The same for a request about a transaction.
+    Transaction(Box<TransactionOutcome>),
     /// Not carried out.
     Refused(Refusal),
 }
@@ -324,6 +336,8 @@ pub struct Effects {
     pub start_without_data: Option<Incarnation>,
     /// New limits of what may be published to a group, bytes per second; `None` for no limit.
     pub paces: Vec<(RaftGroupId, Option<u64>)>,
+    /// What transactions have done, for the metrics.
+    pub transactions: Vec<TransactionEvent>,
 }
 
 /// Damaged data or a failed read, and its consequence for the replica.

@@ -10,9 +10,10 @@
 //! | 9..13 | record count |
 //! | 13..21 | append time, ms since the epoch by the leader's clock |
 
+use crate::channel::TakenStep;
 use crate::features::{
     FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_RESTORE,
-    UnknownRecord,
+    LEVEL_TRANSACTIONS, UnknownRecord,
 };
 use bytes::Bytes;
 use prost::Message as _;
@@ -268,6 +269,26 @@ impl CursorUpdate {
     }
 }
 
+/// Messages of a subscription that a transaction will acknowledge if it is committed.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Reservation {
+    /// Position of the transaction's coordinator among the coordinators.
+    #[prost(uint32, tag = "1")]
+    pub source: u32,
+    /// Identifies the attempt to commit the transaction there.
+    #[prost(fixed64, tag = "2")]
+    pub attempt: u64,
+    /// The subscription.
+    #[prost(uint64, tag = "3")]
+    pub subscription: u64,
+    /// Number of its seeks so far. After a further one, the reservation has no effect.
+    #[prost(uint64, tag = "4")]
+    pub seeks: u64,
+    /// The messages.
+    #[prost(message, repeated, tag = "5")]
+    pub offsets: Vec<OffsetRange>,
+}
+
 /// A small record that changes a partition's replicated state beside its log of batches.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Control {
@@ -289,6 +310,12 @@ pub struct Control {
     /// Id of the restore for which publishes are refused, or 0 to accept them; feature level 7.
     #[prost(uint64, optional, tag = "61")]
     pub seal: Option<u64>,
+    /// Reserves messages for a transaction; feature level 9.
+    #[prost(message, optional, boxed, tag = "70")]
+    pub reserve: Option<Box<Reservation>>,
+    /// Takes a step of a transaction; feature level 9.
+    #[prost(message, optional, boxed, tag = "71")]
+    pub step: Option<Box<TakenStep>>,
     /// Feature level of the record; omitted for the first one.
     #[prost(uint32, tag = "15")]
     pub level: u32,
@@ -305,6 +332,8 @@ impl Control {
             forget_producers_before,
             skip,
             seal,
+            reserve,
+            step,
             level,
         } = self;
         let compaction =
@@ -313,7 +342,8 @@ impl Control {
         let levels =
             cursors.iter().map(CursorUpdate::required_level).chain(compaction).chain(forgetting);
         let restore = (*skip > 0 || seal.is_some()).then_some(LEVEL_RESTORE);
-        levels.chain(restore).fold(FeatureLevel::new(*level), Ord::max)
+        let transactions = (reserve.is_some() || step.is_some()).then_some(LEVEL_TRANSACTIONS);
+        levels.chain(restore).chain(transactions).fold(FeatureLevel::new(*level), Ord::max)
     }
 
     /// Decodes a record that brokers of `supported` levels can apply.

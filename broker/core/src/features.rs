@@ -53,8 +53,11 @@ pub const LEVEL_PAUSE: FeatureLevel = FeatureLevel(7);
 /// ends the time in which a broker may return to a version that cannot read them.
 pub const LEVEL_PAYLOAD_FILES: FeatureLevel = FeatureLevel(8);
 
+/// Coordinators decide transactions, and partitions and consumer groups take part in them.
+pub const LEVEL_TRANSACTIONS: FeatureLevel = FeatureLevel(9);
+
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = FeatureLevel(8);
+pub const LEVEL_MAX: FeatureLevel = FeatureLevel(9);
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

@@ -3,6 +3,7 @@
 //! simulation runs many of them in one.
 
 pub mod batch;
+pub mod channel;
 pub mod compaction;
 pub mod delivery;
 pub mod effects;

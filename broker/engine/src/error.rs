@@ -2,7 +2,10 @@
 //! the [`Class`] of an [`ErrorKind`] to its own code, and lists the kinds that it names otherwise.
 
 use weir_core::batch::BatchError;
+use weir_core::channel::Pressure;
 use weir_core::effects::Refusal;
+use weir_core::machine::coordinator::transactions::records::ConflictKind;
+use weir_core::machine::coordinator::transactions::requests::TransactionError;
 use weir_core::machine::metadata::command::MetadataError;
 use weir_core::machine::metadata::placement::PlacementError;
 use weir_core::machine::partition::producer::SequenceError;
@@ -99,6 +102,8 @@ kinds! {
     NotScheduled = "NOT_SCHEDULED",
     /// No message was ever scheduled at the offset.
     NeverScheduled = "NEVER_SCHEDULED",
+    /// The half message or the transactional id does not exist, or has ended long ago.
+    UnknownTransaction = "NO_TRANSACTION",
 
     [Unavailable]
     /// Another broker leads the partition; the error names it if it is known.
@@ -135,6 +140,9 @@ kinds! {
     Stale = "STALE",
     /// The credential of an open call has expired, and its API cannot renew sessions.
     Reauthenticate = "REAUTHENTICATE",
+    /// Another commit of the producer is under way, or a participant has not confirmed a stored
+    /// request yet.
+    Concurrent = "CONCURRENT",
 
     [Exhausted]
     /// Too many records wait for replication, or too many requests for memory.
@@ -147,6 +155,8 @@ kinds! {
     BacklogFull = "BACKLOG_FULL",
     /// The requester does not read its replies.
     InboxFull = "INBOX_FULL",
+    /// A coordinator holds as much as it can for the transactions of the namespace.
+    CoordinatorFull = "TXN_LIMIT",
 
     [Precondition]
     /// The consumer opened the partition in another stream.
@@ -177,6 +187,20 @@ kinds! {
     Fenced = "SEQUENCE",
     /// The partition does not remember the idempotent producer.
     UnknownProducer = "SEQUENCE",
+    /// A newer producer has the transactional id.
+    ProducerFenced = "FENCED",
+    /// The transaction was decided the other way, or the producer has begun a later one.
+    Decided = "DECIDED",
+    /// The transaction was aborted at its deadline or by an operator.
+    TransactionExpired = "TXN_EXPIRED",
+    /// The transactional id was never initialized, or was not used for 7 days.
+    TransactionalIdExpired = "TXN_ID_EXPIRED",
+    /// The transaction is aborted, because another one has reserved a message that it acknowledges.
+    Reserved = "RESERVED",
+    /// The transaction is aborted, because a message that it acknowledges is not leased.
+    NotLeased = "NOT_LEASED",
+    /// The transaction is aborted, because a message that it acknowledges is acknowledged already.
+    AlreadyAcknowledged = "ALREADY_ACKNOWLEDGED",
     /// The cluster has too few brokers for the replicas.
     TooFewBrokers = "TOO_FEW_BROKERS",
     /// The change needs a higher feature level than the cluster has.
@@ -217,6 +241,10 @@ kinds! {
     [Invalid]
     /// The batch, or the message, is too large.
     TooLarge = "TOO_LARGE",
+    /// The transaction has too many bytes, partitions or acknowledgements.
+    TransactionTooLarge = "TXN_LIMIT",
+    /// The sequence, the timeout, the checks or the decision of a transaction are invalid.
+    InvalidTransaction = "TRANSACTION",
     /// The batch is invalid.
     InvalidBatch = "BATCH",
     /// The records cannot be encoded as a batch, or a record for a compacted topic has no key.
@@ -422,12 +450,39 @@ impl From<Refusal> for Error {
             Refusal::Misplaced { .. } => ErrorKind::UnderWay,
             Refusal::DiskFull => ErrorKind::DiskFull,
             Refusal::Sequence(SequenceError::OutOfOrder { .. }) => ErrorKind::OutOfOrder,
-            Refusal::Sequence(SequenceError::Fenced { .. }) => ErrorKind::Fenced,
+            Refusal::Sequence(SequenceError::Fenced { .. }) | Refusal::NotEnlisted => {
+                ErrorKind::Fenced
+            }
             Refusal::Sequence(SequenceError::Unknown { .. }) => ErrorKind::UnknownProducer,
             Refusal::Sequence(SequenceError::ReusedId { .. }) => ErrorKind::Conflict,
             Refusal::FeatureNotEnabled { .. } => ErrorKind::FeatureNotEnabled,
         };
         Self::new(kind, refusal.to_string())
+    }
+}
+
+impl From<TransactionError> for Error {
+    fn from(error: TransactionError) -> Self {
+        use TransactionError::*;
+        let kind = match &error {
+            Starting => ErrorKind::Starting,
+            Unknown => ErrorKind::UnknownTransaction,
+            Forgotten => ErrorKind::TransactionalIdExpired,
+            Fenced => ErrorKind::ProducerFenced,
+            Expired => ErrorKind::TransactionExpired,
+            Decided(_) | NotOpen | Superseded(_) => ErrorKind::Decided,
+            Conflict(conflict) => match conflict.kind() {
+                ConflictKind::NotLeased => ErrorKind::NotLeased,
+                ConflictKind::Reserved => ErrorKind::Reserved,
+                ConflictKind::Acknowledged => ErrorKind::AlreadyAcknowledged,
+            },
+            Concurrent | Unconfirmed => ErrorKind::Concurrent,
+            TooManyParticipants => ErrorKind::TransactionTooLarge,
+            Full => ErrorKind::CoordinatorFull,
+            Pressure(self::Pressure::Backlog) => return Refusal::BacklogFull.into(),
+            Pressure(_) => return Refusal::DiskFull.into(),
+        };
+        Self::new(kind, error.to_string())
     }
 }
 

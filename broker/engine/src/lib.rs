@@ -22,6 +22,7 @@ pub mod schedule;
 pub mod subscribe;
 #[cfg(test)]
 mod testing;
+pub mod transactions;
 
 pub use engine::{BATCH_BYTES_DEFAULT, Engine};
 pub use facade::broker::Broker;

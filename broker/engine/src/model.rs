@@ -14,4 +14,4 @@ pub use weir_core::machine::metadata::state::{
 };
 pub use weir_core::machine::partition::cursor::OffsetRange;
 pub use weir_core::node::status::{CursorStatus, GroupStatus, ReplicaStatus};
-pub use weir_core::replica::tail::LogBatch;
+pub use weir_core::replica::tail::{Isolation, LogBatch};

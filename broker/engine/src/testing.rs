@@ -13,6 +13,7 @@ use crate::runtime::readiness::why_not_ready;
 use crate::runtime::remote::{Forwarded, Remote};
 use crate::runtime::view::BrokerView;
 use crate::subscribe::SubscriptionPartition;
+use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -56,6 +57,10 @@ impl<F: Fn(Forwarded) -> Result<u64, Error> + Send + Sync + 'static> Remote for 
     }
 
     fn pass_reply(&self, _: &Broker, _: String, _: Record) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(ready(unreachable()))
+    }
+
+    fn transact(&self, _: &Broker, _: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
         Box::pin(ready(unreachable()))
     }
 

@@ -5,6 +5,7 @@ use crate::formation::Formation;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
 use parking_lot::Mutex;
+use prost::bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tonic::transport::Channel;
@@ -153,6 +154,11 @@ impl Remote for RemoteBrokers {
         let group = |v1::CommittedGroup { group, index }| (RaftGroupId(group), index);
         let call = call!(self, leader.committed(CommittedRequest {}));
         call.map_ok(move |response| response.groups.into_iter().map(group).collect()).boxed()
+    }
+
+    fn transact(&self, leader: &Broker, errand: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
+        let call = call!(self, leader.transact(TransactRequest { errand }));
+        call.map_ok(|response| response.answer).boxed()
     }
 
     fn report_demand(&self, to: &Broker, demands: &[Demand]) -> BoxFuture<'_, Result<(), Error>> {

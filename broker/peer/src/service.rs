@@ -52,6 +52,8 @@ pub struct PeerContext {
     pub remote: Arc<RemoteBrokers>,
     /// Inboxes of requesters.
     pub inboxes: Arc<Inboxes>,
+    /// Transactions, whose requests other brokers pass on.
+    pub transactions: weir_engine::transactions::Transactions,
 }
 
 impl Deref for PeerContext {
@@ -384,6 +386,17 @@ impl Peer for PeerService {
         let base_offset =
             forward::append(context, &topic, partition, batch, limit).await.or_status()?;
         Ok(Response::new(v1::ForwardResponse { base_offset }))
+    }
+
+    async fn transact(
+        &self,
+        request: Request<v1::TransactRequest>,
+    ) -> RpcResult<v1::TransactResponse> {
+        let caller = Caller::of(&request)?;
+        let v1::TransactRequest { hello, errand } = request.into_inner();
+        let (context, _) = self.called_by(&caller, hello).await?;
+        let answer = context.transactions.serve_peer(errand).await.or_status()?;
+        Ok(Response::new(v1::TransactResponse { answer }))
     }
 
     async fn pass_reply(

@@ -166,6 +166,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let _ = for_peers.set(service::PeerContext {
         filters: api.subscriptions.filters.clone(),
         inboxes: api.inboxes.clone(),
+        transactions: api.transactions.clone(),
         engine: engine.clone(),
         introductions,
         remote,

@@ -20,7 +20,7 @@ pub(crate) struct Situation {
     pub(crate) limits: CompactionLimits,
     /// Time that a majority of the clocks confirms, ms since the epoch.
     pub(crate) now_ms: u64,
-    /// Offset after the last applied record.
+    /// Offset after the last applied record, or the start of an open transaction.
     pub(crate) end_offset: u64,
     /// Size of the log.
     pub(crate) kept_bytes: u64,

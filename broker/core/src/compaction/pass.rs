@@ -5,12 +5,15 @@
 //! | scan | the records that no earlier pass has scanned, until the table is full | last offsets |
 //! | sweep | the log from its start | entries without the superseded records |
 //!
-//! A record is removed only if the scan has found a later one with its key, or if it is a tombstone
-//! before the replicated limit. Records without a key, and batches that cannot be read, remain.
+//! A record is removed only if the scan has found a later one with its key, if it is a tombstone
+//! before the replicated limit, or if its transaction is aborted. Other records without a key, and
+//! batches that cannot be read, remain.
 
 use super::key_map::KeyMap;
+use crate::batch::is_transactional;
 use crate::entry::{EntryContext, EntryKind, entry_bytes};
 use crate::ids::{RaftGroupId, ReplicaId};
+use crate::machine::partition::transactions::AbortedRanges;
 use crate::storage::{Cleaned, Store, StoreError};
 use bytes::Bytes;
 use raft::eraftpb::Entry;
@@ -37,6 +40,8 @@ pub struct PassPlan {
     pub records_end: u64,
     /// Tombstones before this offset may be removed.
     pub tombstones_end: u64,
+    /// Batches whose records supersede nothing. No transaction before `records_end` is open.
+    pub aborted: AbortedRanges,
     /// Limit of the keys in memory.
     pub keys_max: usize,
     /// Bytes to read in each step, but at least one entry. A step that has written more ends.
@@ -167,6 +172,9 @@ impl<S: BuildHasher> Pass<S> {
         let context = batch_context(entry)?;
         let start = self.plan.cleaned.offset;
         let mut end = self.plan.records_end;
+        if self.is_aborted(entry, &context) {
+            return (end <= context.end_offset()).then_some(end);
+        }
         // The sweep counts a batch that cannot be read.
         let _ = (self.retain)(&entry.data, &mut |delta, key, _| {
             let offset = context.base_offset + u64::from(delta);
@@ -176,6 +184,11 @@ impl<S: BuildHasher> Pass<S> {
             true
         });
         (end <= context.end_offset()).then_some(end)
+    }
+
+    fn is_aborted(&self, entry: &Entry, context: &EntryContext) -> bool {
+        is_transactional(&entry.data)
+            && self.plan.aborted.hides(context.base_offset, context.end_offset())
     }
 
     /// Returns the entry that replaces this one, if it loses records.
@@ -189,9 +202,13 @@ impl<S: BuildHasher> Pass<S> {
     }
 
     fn sweep_batch(&mut self, entry: &Entry, counts: &mut Counts) -> Option<Bytes> {
-        let result = self.result.as_mut()?;
-        let context = batch_context(entry).filter(|c| c.base_offset < result.offset)?;
+        let context = batch_context(entry)?;
+        let is_aborted = self.is_aborted(entry, &context);
+        let result = self.result.as_mut().filter(|result| context.base_offset < result.offset)?;
         let rewritten = (self.retain)(&entry.data, &mut |delta, key, is_tombstone| {
+            if is_aborted {
+                return false;
+            }
             let offset = context.base_offset + u64::from(delta);
             let Some(key) = key else {
                 counts.keyless += 1;

@@ -51,7 +51,8 @@ impl Delivery {
             self.pool.insert(rank, offset);
         }
         self.window.update(offset, rank, arrival.expires_ms);
-        if self.policy.is_exhausted(slot.failures) && !matches!(slot.state, State::Leased { .. }) {
+        let is_held = matches!(slot.state, State::Leased { .. } | State::Reserved);
+        if self.policy.is_exhausted(slot.failures) && !is_held {
             self.remove_message(offset, Cause::Exhausted);
             self.window.trim();
         }

@@ -107,7 +107,7 @@ impl Delivery {
 
     /// Returns true if a message that is not finished has or had the lease with this number.
     pub fn had_lease(&self, offset: u64, number: u64) -> bool {
-        let slot = self.window.get(offset).filter(|slot| slot.state != State::Finished);
+        let slot = self.window.get(offset).filter(|slot| slot.may_be_settled());
         slot.is_some_and(|slot| (1..=u64::from(slot.leases)).contains(&number))
     }
 
@@ -304,7 +304,7 @@ impl Delivery {
     }
 
     /// Makes a leased or waiting message ready at `due_ms`; 0 means immediately.
-    fn requeue(&mut self, offset: u64, due_ms: u64) {
+    pub(super) fn requeue(&mut self, offset: u64, due_ms: u64) {
         if due_ms == 0 {
             self.set_state(offset, State::Ready);
             self.add_ready(offset);
@@ -333,7 +333,7 @@ impl Delivery {
                 self.consumers.end_lease(consumer, slot.bytes);
             }
             State::Ready if self.is_shared() => self.pool.remove(slot.rank, offset),
-            State::Ready | State::Waiting { .. } => {
+            State::Ready | State::Waiting { .. } | State::Reserved => {
                 self.lanes.remove(slot.lane, offset);
                 self.parked.note_drained(slot.lane);
             }

@@ -20,6 +20,7 @@ mod parked;
 mod policy;
 mod pool;
 mod removal;
+mod reserved;
 mod window;
 
 pub use consumers::{ConsumerId, ExclusiveConflict, Lease, Outstanding};
@@ -124,6 +125,8 @@ pub struct Delivery {
     exhausted: BTreeMap<u64, (u32, Cause)>,
     /// Messages that were rejected since the last [`Self::take_rejected`].
     rejected: Vec<Rejected>,
+    /// Offsets that transactions have reserved, also beyond the window.
+    reserved: BTreeSet<u64>,
     /// Offset up to which messages are wanted without credit, see [`Self::scan_to`].
     scan_end: u64,
     /// Offset up to which messages were fed before [`Self::reread`].
@@ -145,6 +148,7 @@ impl Delivery {
             failed: BTreeMap::new(),
             exhausted: BTreeMap::new(),
             rejected: Vec::new(),
+            reserved: BTreeSet::new(),
             scan_end: 0,
             reread_end: 0,
         }
@@ -261,9 +265,7 @@ impl Delivery {
             return DeliveryStatus::Acked;
         }
         match self.window.get(offset) {
-            Some(slot) if slot.leases > 0 && slot.state != State::Finished => {
-                DeliveryStatus::Delivered
-            }
+            Some(slot) if slot.may_be_settled() => DeliveryStatus::Delivered,
             _ => DeliveryStatus::Other,
         }
     }
@@ -294,7 +296,8 @@ impl Delivery {
         let rank = self.policy.rank(priority);
         let failures = self.cursor.deliveries(offset);
         let rejected = self.cursor.rejection(offset).map(|reason| Cause::Rejected(reason.into()));
-        if rejected.is_some() || self.policy.is_exhausted(failures) {
+        let is_reserved = self.reserved.contains(&offset);
+        if !is_reserved && (rejected.is_some() || self.policy.is_exhausted(failures)) {
             // an earlier leader recorded the cause but did not move the message
             self.exhausted.insert(offset, (failures, rejected.unwrap_or(Cause::Exhausted)));
             return;
@@ -313,6 +316,9 @@ impl Delivery {
             is_suspect: false,
         });
         self.add_ready(offset);
+        if is_reserved {
+            self.hold(offset);
+        }
         self.lanes.enqueue(lane, &mut self.consumers);
     }
 
@@ -411,7 +417,7 @@ impl Delivery {
     /// log, without those that were acknowledged before.
     pub fn ack(&mut self, range: OffsetRange) -> Vec<OffsetRange> {
         // an exhausted message becomes a dead letter, even if its acknowledgement arrives late
-        self.finish(range, |slot| slot.leases > 0)
+        self.finish(range, Slot::may_be_settled)
     }
 
     /// Acknowledges the messages of a range that are in the window and that `chosen` selects.

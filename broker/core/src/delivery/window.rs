@@ -3,7 +3,8 @@
 //! | state | meaning | next states |
 //! |---|---|---|
 //! | ready | can be leased | leased, finished |
-//! | leased | held by a consumer until a deadline | ready, waiting, finished |
+//! | leased | held by a consumer until a deadline | ready, waiting, reserved, finished |
+//! | reserved | waits for the decision of a transaction | ready, finished |
 //! | waiting | becomes ready after its backoff | ready, finished |
 //! | finished | is acknowledged, or becomes a dead letter; leaves the window soon | – |
 //!
@@ -26,6 +27,7 @@ pub(super) enum State {
     Ready,
     Leased { consumer: ConsumerId, deadline_ms: u64 },
     Waiting { due_ms: u64 },
+    Reserved,
     Finished,
 }
 
@@ -52,6 +54,11 @@ pub(super) struct Slot {
 }
 
 impl Slot {
+    /// Returns true if it was delivered, and a consumer may still acknowledge it.
+    pub(super) fn may_be_settled(&self) -> bool {
+        self.leases > 0 && !matches!(self.state, State::Reserved | State::Finished)
+    }
+
     /// Returns true if a consumer holds the message.
     pub(super) fn is_leased_to(&self, id: ConsumerId) -> bool {
         matches!(self.state, State::Leased { consumer, .. } if consumer == id)
@@ -221,7 +228,7 @@ impl Window {
                 State::Ready | State::Waiting { .. } => {
                     self.expiring.insert((slot.expires_ms, offset))
                 }
-                State::Leased { .. } | State::Finished => {
+                State::Leased { .. } | State::Reserved | State::Finished => {
                     self.expiring.remove(&(slot.expires_ms, offset))
                 }
             };
@@ -235,7 +242,7 @@ impl Window {
             State::Waiting { due_ms } => {
                 self.waiting.remove(&(due_ms, offset));
             }
-            State::Finished => {}
+            State::Reserved | State::Finished => {}
         }
         match state {
             State::Ready => self.ready += 1,
@@ -246,6 +253,7 @@ impl Window {
             State::Waiting { due_ms } => {
                 self.waiting.insert((due_ms, offset));
             }
+            State::Reserved => {}
             State::Finished => self.suspects -= u64::from(std::mem::take(&mut slot.is_suspect)),
         }
     }

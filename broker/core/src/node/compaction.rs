@@ -131,7 +131,7 @@ impl Node {
         let situation = Situation {
             limits,
             now_ms: self.clocks.confirmed_ms(self.now.log_ms)?,
-            end_offset: state.next_offset,
+            end_offset: state.stable_offset(),
             kept_bytes: group.kept_bytes(),
             dirty_bytes: group.bytes_from(limits.records.offset),
             cleaned_offset: cleaned.min()?,

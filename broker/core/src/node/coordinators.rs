@@ -25,7 +25,8 @@ impl Node {
         self.with_group(ticket, id, |replica| replica.coordinate(ticket, name, ask, now, seed));
     }
 
-    /// Ends overdue sessions and rebalances, also in quiescent Raft groups, and removes offsets.
+    /// Ends overdue sessions, rebalances and transactions, also in quiescent Raft groups, and
+    /// removes offsets.
     pub(super) fn run_coordinators(&mut self) {
         let now = self.stamped_now();
         let meta = &self.meta;
@@ -39,12 +40,14 @@ impl Node {
         };
         // An earlier leader may have known topics that the metadata here lacks yet.
         let is_deleted = |topic| topic <= meta.last_id && meta.topic(TopicId(topic)).is_none();
+        let is_removed = |id| id <= meta.last_id && meta.assignment(RaftGroupId(id)).is_none();
         for (shard, id) in (0..).zip(meta.coordinators()) {
             let Some(replica) = self.groups.get_mut(&id).filter(|r| r.is_leader()) else {
                 continue;
             };
             replica.run_coordinator(now, self.seed, |coordinator, out| {
                 coordinator.tick(now, out);
+                coordinator.transactions.tick(now, is_removed);
                 if (self.ticks + shard).is_multiple_of(RETENTION_TICKS) {
                     coordinator.enforce_retention(confirmed_ms, is_deleted, is_adopted, out);
                 }
@@ -55,7 +58,7 @@ impl Node {
         }
     }
 
-    fn stamped_now(&self) -> Now {
+    pub(super) fn stamped_now(&self) -> Now {
         Now { log_ms: self.clocks.stamp_ms(self.now.log_ms), ..self.now }
     }
 }

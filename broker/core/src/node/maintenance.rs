@@ -19,7 +19,8 @@ use std::collections::BTreeSet;
 
 /// Ticks between two checks of membership, leadership and plan.
 const MEMBERSHIP_TICKS: u64 = 4;
-/// Ticks between two checks of replicas that are behind, and of logs without readers.
+/// Ticks between two checks of replicas that are behind, of logs without readers, and of
+/// reservations.
 const PACE_TICKS: u64 = 20;
 /// Ticks between two announcements of all groups led.
 const ANNOUNCE_TICKS: u64 = 40;
@@ -58,6 +59,7 @@ impl Node {
         if is_due(PACE_TICKS, tick) {
             self.adjust_paces();
             self.truncate_logs_without_readers();
+            self.doubt_reservations();
         }
         if is_due(RETENTION_TICKS, tick) {
             self.enforce_retention();
@@ -305,7 +307,7 @@ impl Node {
             } else if all {
                 tail.start_offset()
             } else {
-                state.next_offset
+                state.stable_offset()
             };
             let known = s.snapshot_of != 0 && state.cursors.get(s.snapshot_of).is_some();
             let seek = (!known).then_some(start);
@@ -438,7 +440,8 @@ impl Node {
     }
 }
 
-/// The smallest position of a subscription in a partition; no record from there on is removed.
+/// The smallest position of a subscription in a partition, or the start of an open transaction; no
+/// record from there on is removed.
 pub(super) fn needed_from(
     meta: &Metadata,
     topic: TopicId,
@@ -449,7 +452,8 @@ pub(super) fn needed_from(
     let declared = readers.map(|id| (id, state.cursors.get(id).map_or(0, |c| c.position())));
     // The metadata here may be outdated, so the cursors in the log count, too.
     let positions = declared.chain(state.cursors.iter().map(|(id, c)| (id, c.position())));
-    positions.filter(|(id, _)| !exempt.contains(id)).map(|(_, position)| position).min()
+    let held = positions.filter(|(id, _)| !exempt.contains(id)).map(|(_, position)| position);
+    held.chain(state.transactions.first_open()).min()
 }
 
 /// Subscriptions that do not hold back retention: redrives, and adopted groups that do not ask to.

@@ -34,6 +34,7 @@ impl Node {
                 list.into_iter().for_each(|damaged| self.replica_damaged(damaged));
             }
             PeerMessage::Cleaned(list) => list.iter().for_each(|r| self.take_cleaned(from, r)),
+            PeerMessage::Channel(message) => self.take_channel(message),
             PeerMessage::DiskFull(low) => self.recheck_all |= self.disk.peer_reported(from, low),
         }
     }

@@ -13,6 +13,7 @@
 //! | `cleaner.rs`, `compaction.rs` | compaction of topics |
 //! | `controller.rs` | what the metadata leader proposes on its own |
 //! | `coordinators.rs` | requests and deadlines of consumer groups |
+//! | `transactions.rs` | requests about transactions, and the messages of their channels |
 //! | `incarnation.rs` | the guard against rolled-back volumes |
 //!
 //! The other files route inputs: `messages.rs` those of other brokers, `requests.rs` those of
@@ -39,6 +40,7 @@ mod restore;
 mod rounds;
 pub mod status;
 mod sync_times;
+mod transactions;
 
 use crate::effects::{Effects, Envelope, Fetch, Now};
 use crate::entry::entry_bytes;
@@ -386,6 +388,10 @@ impl Node {
                     self.catch_up.request(group.take_fetches());
                     let failed = group.log().take_failed();
                     self.quiescence.keep_awake(group);
+                    if !group.outbox.is_empty() {
+                        let outbox = std::mem::take(&mut group.outbox);
+                        self.send_outbox(id, outbox);
+                    }
                     failed.into_iter().for_each(|error| self.found_damage(id, error));
                 }
                 Err(StoreError::Unsupported(record)) => {

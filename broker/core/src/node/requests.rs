@@ -48,7 +48,12 @@ impl Node {
     }
 
     /// Refuses a batch of `count` records that would exceed the quota of a backlog.
-    fn refuse_for_backlog(&self, id: RaftGroupId, count: u32, bytes: u64) -> Option<Refusal> {
+    pub(super) fn refuse_for_backlog(
+        &self,
+        id: RaftGroupId,
+        count: u32,
+        bytes: u64,
+    ) -> Option<Refusal> {
         let is_full = self.meta.any_refusing(id, |subscription, quota| {
             self.groups
                 .get(&id)

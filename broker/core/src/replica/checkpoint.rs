@@ -34,6 +34,7 @@ impl Replica {
         if let Some(state) = self.machine().metadata() {
             out.metadata = Some(state.clone());
         }
+        self.publish_transactions();
         self.raft.mut_store().install(checkpoint);
         self.log().tail().raise_start_offset(self.machine().start_offset());
         Ok(())

@@ -71,6 +71,7 @@ impl Replica {
             cleaned: self.applied.cleaned.clone().unwrap_or_default(),
             records_end: records.offset,
             tombstones_end: tombstones.offset,
+            aborted: self.machine().partition()?.transactions.aborted().clone(),
             keys_max: self.limits.compaction_keys_max,
             step_bytes: self.limits.compaction_step_bytes,
         })

@@ -1,12 +1,18 @@
 //! The leader of a coordinator: proposes the records that [`Coordinator`] decides, and holds its
 //! answers until they are committed.
 
-use crate::effects::{Now, Refusal};
+use crate::channel::{ChannelMessage, Content, Receipt, Step, Steps};
+use crate::effects::{Now, Refusal, Reply};
 use crate::entry::{Control, EntryKind};
 use crate::hash::mix;
 use crate::ids::Ticket;
 use crate::machine::coordinator::leader::{Coordinator, GroupSummary, Output};
+use crate::machine::coordinator::records::{Change, Record};
 use crate::machine::coordinator::requests::{GroupAnswer, GroupError, GroupOutcome, GroupRequest};
+use crate::machine::coordinator::transactions::leader::TransactionOutput;
+use crate::machine::coordinator::transactions::requests::{
+    TransactionCall, TransactionError, TransactionEvent, TransactionOutcome,
+};
 use crate::replica::Replica;
 use crate::replica::leader_state::Waiter;
 use bytes::Bytes;
@@ -46,11 +52,71 @@ impl Replica {
         }
         if is_heartbeat {
             // It promises nothing that the log must keep, and must not wait for a slow disk.
-            self.answer_after(0, out.answers);
+            self.answer_after(0, group_replies(out.answers));
         } else {
             self.execute(out, now);
         }
         Ok(())
+    }
+
+    /// Handles a request about the transaction with a name.
+    pub(crate) fn transact(
+        &mut self,
+        ticket: Ticket,
+        name: &str,
+        call: TransactionCall,
+        now: Now,
+        seed: u64,
+    ) -> Result<(), Refusal> {
+        if !self.may_coordinate() {
+            return Err(Refusal::NotLeader);
+        }
+        let Some(leader) = self.coordinator(now, seed).map(|c| &mut c.transactions) else {
+            let starting = Reply::Transaction(Box::new(Err(TransactionError::Starting)));
+            self.answer_after(0, vec![(ticket, starting)]);
+            return Ok(());
+        };
+        let is_begin = matches!(call, TransactionCall::Begin(_));
+        let is_poll = matches!(call, TransactionCall::TakeChecks(()));
+        leader.handle(ticket, name, call, now);
+        let mut out = leader.take_output();
+        let begins = |(_, outcome): &(_, TransactionOutcome)| {
+            is_begin && outcome.as_ref().is_ok_and(|answer| answer.attempt != 0)
+        };
+        if out.answers.iter().any(begins) {
+            // It promises nothing, and the reservations need not wait for the log.
+            self.answer_after(0, transaction_replies(std::mem::take(&mut out.answers)));
+        } else if out.updates.is_empty() && !is_poll {
+            // A leader that was replaced without its knowledge cannot commit this record, and so
+            // never calls a producer fenced, or a half message unknown, by an outdated state.
+            out.updates.push(Default::default());
+        }
+        self.execute_with(Output::default(), out, now);
+        Ok(())
+    }
+
+    /// Takes the steps of a coordinator for the consumer groups of this one.
+    pub(crate) fn take_group_steps(&mut self, source: u32, steps: Vec<Step>, now: Now, seed: u64) {
+        let mut out = Output::default();
+        let Some(coordinator) = self.coordinator(now, seed) else { return };
+        let number = coordinator.take_steps(source, steps, &mut out);
+        self.execute(out, now);
+        // Otherwise a record was not proposed.
+        if self.started().is_some() {
+            self.send_receipt(source, Receipt { number, ..Default::default() });
+        }
+    }
+
+    /// Sends the steps that are committed and due, if this replica leads a coordinator.
+    pub(super) fn send_steps(&mut self) {
+        let Some(state) = self.machine().coordinator() else { return };
+        let committed = state.transactions.last_number();
+        let Some(coordinator) = self.started() else { return };
+        for due in coordinator.transactions.due_messages(committed) {
+            self.outbox.events.extend(due.is_repeated.then_some(TransactionEvent::Retried));
+            let content = Some(Content::Steps(Steps { steps: due.steps }));
+            self.outbox.messages.push(ChannelMessage { source: 0, target: due.target, content });
+        }
     }
 
     /// Lets the coordinator act without a request, if this replica leads one.
@@ -122,26 +188,62 @@ impl Replica {
         self.propose(&context, data)
     }
 
-    fn execute(&mut self, Output { records, mut answers }: Output, now: Now) {
-        let mut records = records.into_iter().map(|record| record.encode_to_vec().into());
-        if records.any(|data| self.propose_in_order(EntryKind::Coordinator, data, now).is_err()) {
-            // The coordinator is ahead of the log now, so it starts again as in a new term.
-            let tickets =
-                answers.into_iter().map(|(ticket, _)| ticket).chain(self.end_coordinator());
-            answers = tickets.map(|ticket| (ticket, Err(GroupError::Starting))).collect();
-        }
-        self.answer_after(self.last_index(), answers);
+    fn started(&mut self) -> Option<&mut Coordinator> {
+        self.lead.as_mut()?.coordinator.as_deref_mut()
     }
 
-    fn answer_after(&mut self, index: u64, answers: Vec<(Ticket, GroupOutcome)>) {
-        for (ticket, outcome) in answers {
-            self.waiters.add(index, Waiter::Group { ticket, outcome: Box::new(outcome) });
+    fn execute(&mut self, of_groups: Output, now: Now) {
+        let of_transactions = self.started().map(|leader| leader.transactions.take_output());
+        self.execute_with(of_groups, of_transactions.unwrap_or_default(), now);
+    }
+
+    fn execute_with(&mut self, of_groups: Output, of_transactions: TransactionOutput, now: Now) {
+        let TransactionOutput { updates, answers, events } = of_transactions;
+        let record = |(group, update)| {
+            let change = Change::Transaction(Box::new(update));
+            Record { group, level: change.level().stored(), change: Some(change) }
+        };
+        let records = of_groups.records.into_iter().chain(updates.into_iter().map(record));
+        let mut records = records.map(|record| record.encode_to_vec().into());
+        let mut of_groups = of_groups.answers;
+        let mut answers = answers;
+        if records.any(|data| self.propose_in_order(EntryKind::Coordinator, data, now).is_err()) {
+            // The coordinator is ahead of the log now, so it starts again as in a new term.
+            let ended = self.lead.as_mut().and_then(|lead| lead.coordinator.take());
+            let tickets = of_groups.into_iter().map(|(ticket, _)| ticket);
+            let tickets = tickets.chain(ended.iter().flat_map(|ended| ended.waiting()));
+            of_groups = tickets.map(|ticket| (ticket, Err(GroupError::Starting))).collect();
+            let tickets = answers.into_iter().map(|(ticket, _)| ticket);
+            let tickets =
+                tickets.chain(ended.iter().flat_map(|ended| ended.transactions.waiting()));
+            answers = tickets.map(|ticket| (ticket, Err(TransactionError::Starting))).collect();
+        } else {
+            self.outbox.events.extend(events);
+        }
+        self.answer_after(self.last_index(), group_replies(of_groups));
+        self.answer_after(self.last_index(), transaction_replies(answers));
+        self.send_steps();
+    }
+
+    fn answer_after(&mut self, index: u64, replies: impl IntoIterator<Item = (Ticket, Reply)>) {
+        for (ticket, reply) in replies {
+            self.waiters.add(index, Waiter::Coordinator { ticket, reply });
         }
     }
 
     /// Drops the coordinator, and returns the requests that it has not answered.
     pub(super) fn end_coordinator(&mut self) -> Vec<Ticket> {
         let ended = self.lead.as_mut().and_then(|lead| lead.coordinator.take());
-        ended.map_or_else(Vec::new, |coordinator| coordinator.waiting().collect())
+        ended.map_or_else(Vec::new, |c| c.waiting().chain(c.transactions.waiting()).collect())
     }
+}
+
+fn group_replies(answers: Vec<(Ticket, GroupOutcome)>) -> impl Iterator<Item = (Ticket, Reply)> {
+    answers.into_iter().map(|(ticket, outcome)| (ticket, Reply::Group(Box::new(outcome))))
+}
+
+fn transaction_replies(
+    answers: Vec<(Ticket, TransactionOutcome)>,
+) -> impl Iterator<Item = (Ticket, Reply)> {
+    answers.into_iter().map(|(ticket, outcome)| (ticket, Reply::Transaction(Box::new(outcome))))
 }

@@ -1,6 +1,7 @@
 //! Leadership of one replica, whatever its state machine. A leader accepts proposals, assigns their
 //! append times, and answers each request once its entry is applied.
 
+use crate::channel::{ChannelMessage, Content};
 use crate::effects::{Effects, Fetch, LeaderAnnouncement, Refusal, Reply};
 use crate::entry::{Control, EntryContext, EntryKind};
 use crate::features::Unsupported;
@@ -180,7 +181,13 @@ impl Replica {
                         (ticket, Reply::Published { base_offset, append_time_ms })
                     }
                     Waiter::Done { ticket } => (ticket, Reply::Done),
-                    Waiter::Group { ticket, outcome } => (ticket, Reply::Group(outcome)),
+                    Waiter::Coordinator { ticket, reply } => (ticket, reply),
+                    Waiter::Receipt { source, receipt } => {
+                        let content = Some(Content::Receipt(receipt));
+                        let target = self.id.0;
+                        self.outbox.messages.push(ChannelMessage { source, target, content });
+                        continue;
+                    }
                 });
             }
         }

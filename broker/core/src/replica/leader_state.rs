@@ -1,12 +1,13 @@
 //! What only a leader knows: the end of its log, and the requests that wait for their entries.
 
+use crate::channel::Receipt;
 use crate::effects::{Effects, Reply};
 use crate::entry::{EntryContext, EntryKind};
 use crate::ids::Ticket;
 use crate::machine::coordinator::leader::Coordinator;
-use crate::machine::coordinator::requests::GroupOutcome;
 use crate::machine::partition::producer::ProducerTable;
-use std::collections::{BTreeMap, VecDeque};
+use crate::machine::partition::transactions::PartitionTransactions;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A leader's view of the end of its log, including entries that are not committed yet.
 pub(super) struct LeaderState {
@@ -52,6 +53,12 @@ pub(super) struct PartitionLeader {
     pub(super) sealed_by: u64,
     /// End offset, index and bytes of each batch that is proposed and not applied yet.
     pub(super) in_flight: VecDeque<(u64, u64, u64)>,
+    /// The steps taken and the producers enlisted. The rest is only current in the applied state.
+    pub(super) transactions: PartitionTransactions,
+    /// Index and bytes of the recent batches of coordinators.
+    pub(super) steps_in_flight: Vec<(u64, usize)>,
+    /// Coordinator and attempt of the reservations that the last check has found.
+    pub(super) reserved: BTreeSet<(u32, u64)>,
 }
 
 impl PartitionLeader {
@@ -72,15 +79,17 @@ impl PartitionLeader {
 pub(super) enum Waiter {
     Publish { ticket: Ticket, base_offset: u64, append_time_ms: u64 },
     Done { ticket: Ticket },
-    Group { ticket: Ticket, outcome: Box<GroupOutcome> },
+    Coordinator { ticket: Ticket, reply: Reply },
+    Receipt { source: u32, receipt: Receipt },
 }
 
 impl Waiter {
     fn ticket(&self) -> Ticket {
         match self {
-            Self::Publish { ticket, .. } | Self::Done { ticket } | Self::Group { ticket, .. } => {
-                *ticket
-            }
+            Self::Publish { ticket, .. }
+            | Self::Done { ticket }
+            | Self::Coordinator { ticket, .. } => *ticket,
+            Self::Receipt { .. } => Ticket::NO_REPLY,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `leader.rs`, `leader_state.rs` | what only a leader knows: proposals, answers, followers |
 //! | `partition.rs`, `coordinator.rs` | what only the leader of such a machine knows |
+//! | `participant.rs` | the steps of transactions at the leader of a partition |
 //! | `election.rs` | election timeouts |
 //! | `applied.rs`, `checkpoint.rs` | the applied state and its checkpoints |
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
@@ -24,6 +25,7 @@ mod leader;
 mod leader_state;
 pub mod log;
 pub mod membership;
+mod participant;
 mod partition;
 pub mod quiescence;
 pub mod restore;
@@ -31,11 +33,13 @@ pub mod retention;
 pub mod tail;
 pub(crate) mod timers;
 
+use crate::channel::ChannelMessage;
 use crate::effects::{Effects, Envelope, Reply};
 use crate::entry::disk_bytes;
 use crate::features::{UnknownRecord, Unsupported};
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
+use crate::machine::coordinator::transactions::requests::TransactionEvent;
 use crate::machine::{Machine, MachineProfile};
 use crate::replica::applied::AppliedState;
 use crate::replica::leader_state::{LeaderState, Waiters};
@@ -63,6 +67,20 @@ pub(crate) struct PendingPersist {
     pub(crate) messages: Vec<Message>,
 }
 
+/// What a leader has to say about transactions, until the node takes it.
+#[derive(Default)]
+pub(crate) struct Outbox {
+    /// The node sets the source of steps.
+    pub(crate) messages: Vec<ChannelMessage>,
+    pub(crate) events: Vec<TransactionEvent>,
+}
+
+impl Outbox {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.messages.is_empty() && self.events.is_empty()
+    }
+}
+
 /// One replica of one Raft group.
 pub struct Replica {
     id: RaftGroupId,
@@ -88,6 +106,7 @@ pub struct Replica {
 
     lead: Option<LeaderState>,
     waiters: Waiters,
+    pub(crate) outbox: Outbox,
     unanswered_checkpoints: UnansweredCheckpoints,
     /// Start of this leadership, ms by the node's monotonic clock.
     pub(crate) leader_since_ms: u64,
@@ -153,7 +172,7 @@ impl Replica {
         let config = raft_config(stored, limits, &applied);
         let raft = RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!()))
             .expect("raft accepts its own configuration");
-        Ok(Self {
+        let replica = Self {
             id: stored.group,
             replica: stored.replica,
             limits: limits.clone(),
@@ -168,6 +187,7 @@ impl Replica {
             ack_on_write: false,
             lead: None,
             waiters: Waiters::default(),
+            outbox: Outbox::default(),
             unanswered_checkpoints: UnansweredCheckpoints::default(),
             leader_since_ms: 0,
             known_leader: None,
@@ -178,7 +198,9 @@ impl Replica {
             sets_append_time: false,
             age_marks: Default::default(),
             sleep: Sleep::default(),
-        })
+        };
+        replica.publish_transactions();
+        Ok(replica)
     }
 
     /// Raft group.
@@ -274,7 +296,9 @@ impl Replica {
 
     /// Returns true if [`Self::process_ready`] has something to do.
     pub fn has_work(&self) -> bool {
-        self.raft.has_ready() || self.waiters.has_answerable(self.applied.index)
+        self.raft.has_ready()
+            || self.waiters.has_answerable(self.applied.index)
+            || !self.outbox.is_empty()
     }
 }
 
@@ -431,6 +455,7 @@ impl Replica {
         }
         self.update_role(out)?;
         self.answer(out);
+        self.send_steps();
         Ok(())
     }
 
@@ -454,7 +479,7 @@ impl Replica {
     /// Applies committed entries, then moves the high watermark.
     fn apply(&mut self, committed: Vec<Entry>, out: &mut Effects) -> Result<(), Unsupported> {
         let Some(last) = committed.last().map(|e| e.index) else { return Ok(()) };
-        let before = self.machine().next_offset();
+        let before = self.progress();
         let version = self.machine().metadata().map(|state| state.version);
         for entry in committed {
             let applied = match entry.get_entry_type() {
@@ -467,9 +492,10 @@ impl Replica {
         }
         self.raft.advance_apply_to(last);
         let next = self.machine().next_offset();
+        self.publish_transactions();
         self.log().tail().set_high_watermark(next);
         self.log().tail().raise_start_offset(self.machine().start_offset());
-        if next != before {
+        if self.progress() != before {
             out.advanced.push((self.id, next));
         }
         // Not after each command: the next one would copy a state that is shared.
@@ -478,6 +504,11 @@ impl Replica {
             out.metadata = Some(state.clone());
         }
         Ok(())
+    }
+
+    /// Changes when readers must wake: with a record, or with the end of a transaction.
+    fn progress(&self) -> Option<(u64, u64)> {
+        self.machine().partition().map(|state| (state.next_offset, state.transactions.steps()))
     }
 
     /// Applies one entry to the state machine, and answers it if it is a metadata command that this

@@ -1,7 +1,7 @@
 //! Leadership of a partition. Its leader assigns offsets, recognizes repeated batches of idempotent
 //! producers, and proposes changes of cursors and of the start of the log.
 
-use crate::batch::{BatchHeader, with_append_time};
+use crate::batch::{BatchHeader, ProducerStamp, with_append_time};
 use crate::effects::Refusal;
 use crate::entry::{Control, Cut, EntryContext, EntryKind};
 use crate::features::Unsupported;
@@ -44,6 +44,16 @@ impl Replica {
         }
         if partition.sealed_by != 0 {
             return Err(Refusal::Sealed);
+        }
+        if header.is_transactional {
+            let is_enlisted =
+                |by: ProducerStamp| partition.transactions.is_enlisted(by.id, by.epoch);
+            if !header.producer.is_some_and(is_enlisted) {
+                return Err(Refusal::NotEnlisted);
+            }
+            if self.machine().partition().is_some_and(|state| state.transactions.is_full()) {
+                return Err(Refusal::Overloaded);
+            }
         }
         let context = lead.context(EntryKind::Batch, header.count, now_ms);
         let EntryContext { base_offset, append_time_ms, .. } = context;
@@ -131,7 +141,14 @@ impl Replica {
         let producers = applied.producers.clone();
         let next_offset = applied.next_offset;
         let sealed_by = applied.sealed_by;
-        let mut end = PartitionState { producers, next_offset, sealed_by, ..Default::default() };
+        let transactions = applied.transactions.clone();
+        let mut end = PartitionState {
+            producers,
+            next_offset,
+            sealed_by,
+            transactions,
+            ..Default::default()
+        };
         let mut in_flight = VecDeque::new();
         for entry in pending {
             end.apply(entry, self.limits.feature_level_max)
@@ -145,6 +162,9 @@ impl Replica {
             sealed_by: end.sealed_by,
             cursors_from: self.last_index(),
             in_flight,
+            transactions: end.transactions,
+            steps_in_flight: Vec::new(),
+            reserved: Default::default(),
         }))
     }
 

@@ -1,8 +1,10 @@
 //! The recent entries of one Raft group in memory. The core appends to them while other threads
 //! read them for consumers, but only up to the high watermark. Payloads are shared `Bytes`.
 
+use crate::batch::{emptied, is_transactional};
 use crate::entry::{EntryContext, EntryKind, entry_bytes};
 use crate::ids::RaftGroupId;
+use crate::machine::partition::transactions::AbortedRanges;
 use crate::storage::{BatchTime, Store, StoreError};
 use bytes::Bytes;
 use raft::eraftpb::Entry;
@@ -42,6 +44,24 @@ impl LogBatch {
     pub fn end_offset(&self) -> u64 {
         self.base_offset + u64::from(self.count)
     }
+
+    /// Removes its records if its transaction is aborted.
+    fn unless_aborted(self, aborted: &AbortedRanges) -> Self {
+        if is_transactional(&self.data) && aborted.hides(self.base_offset, self.end_offset()) {
+            return Self { data: emptied(self.count), ..self };
+        }
+        self
+    }
+}
+
+/// What a reader sees of the transactions of Kafka's producers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Isolation {
+    /// The log up to its stable offset. Aborted batches have no records.
+    #[default]
+    Committed,
+    /// All records up to the high watermark.
+    Uncommitted,
 }
 
 #[derive(Clone)]
@@ -69,6 +89,9 @@ struct Inner {
 pub struct Tail {
     inner: RwLock<Inner>,
     high_watermark: AtomicU64,
+    /// One more than the first offset of an open transaction; 0 if there is none.
+    first_open: AtomicU64,
+    aborted: RwLock<AbortedRanges>,
     start_offset: AtomicU64,
 }
 
@@ -91,10 +114,29 @@ impl Tail {
         self.high_watermark.load(Ordering::Acquire)
     }
 
-    /// The last stable offset: readers see only the records below it. It is the high watermark,
-    /// because there are no transactions that could hold it back.
+    /// The last stable offset: the start of the oldest open transaction, or the high watermark.
     pub fn stable_offset(&self) -> u64 {
-        self.high_watermark()
+        // in the reverse order of their writes
+        let high_watermark = self.high_watermark();
+        high_watermark.min(self.first_open.load(Ordering::Acquire).wrapping_sub(1))
+    }
+
+    /// Offset before which a reader sees records.
+    pub fn visible_end(&self, isolation: Isolation) -> u64 {
+        match isolation {
+            Isolation::Committed => self.stable_offset(),
+            Isolation::Uncommitted => self.high_watermark(),
+        }
+    }
+
+    /// Sets what transactions hide. The high watermark must move only afterwards.
+    pub(crate) fn set_transactions(&self, first_open: Option<u64>, aborted: &AbortedRanges) {
+        self.aborted.write().unwrap_or_else(PoisonError::into_inner).clone_from(aborted);
+        self.first_open.store(first_open.map_or(0, |offset| offset + 1), Ordering::Release);
+    }
+
+    fn aborted(&self) -> RwLockReadGuard<'_, AbortedRanges> {
+        self.aborted.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Moves the high watermark.
@@ -225,7 +267,7 @@ impl Tail {
         offset: u64,
         count: usize,
     ) -> Result<Vec<BatchTime>, StoreError> {
-        let limit = self.stable_offset();
+        let limit = self.high_watermark();
         let inner = self.read();
         let held_from = inner.held.front().map_or(inner.end_offset, |h| h.base_offset);
         let at = inner.held.partition_point(|h| h.end_offset <= offset);
@@ -253,7 +295,17 @@ impl Tail {
     /// Committed batches from the one that contains `offset`, up to `bytes_max` but at least one;
     /// `None` if `offset` lies before the entries held.
     pub fn batches(&self, offset: u64, bytes_max: usize) -> Option<Vec<LogBatch>> {
-        let limit = self.stable_offset();
+        self.batches_for(Isolation::Committed, offset, bytes_max)
+    }
+
+    /// As [`Self::batches`], for any reader.
+    pub fn batches_for(
+        &self,
+        isolation: Isolation,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Option<Vec<LogBatch>> {
+        let limit = self.visible_end(isolation);
         let inner = self.read();
         if inner.held.front().map_or(inner.end_offset, |h| h.base_offset) > offset {
             return None;
@@ -270,7 +322,8 @@ impl Tail {
                 if !out.is_empty() && bytes > bytes_max {
                     break;
                 }
-                out.push(batch);
+                let may_hide = isolation == Isolation::Committed && is_transactional(&batch.data);
+                out.push(if may_hide { batch.unless_aborted(&self.aborted()) } else { batch });
             }
         }
         Some(out)
@@ -278,8 +331,8 @@ impl Tail {
 
     /// Bytes of the committed batches from the one that contains `offset`, but at most `bytes_max`.
     /// Batches before the entries held count as `bytes_max`.
-    pub fn bytes_from(&self, offset: u64, bytes_max: usize) -> usize {
-        let limit = self.stable_offset();
+    pub fn bytes_from(&self, isolation: Isolation, offset: u64, bytes_max: usize) -> usize {
+        let limit = self.visible_end(isolation);
         let inner = self.read();
         if inner.held.front().map_or(inner.end_offset, |h| h.base_offset) > offset {
             return bytes_max;
@@ -302,19 +355,26 @@ impl Tail {
         &self,
         store: &dyn Store,
         group: RaftGroupId,
+        isolation: Isolation,
         offset: u64,
         bytes_max: usize,
     ) -> Result<Vec<LogBatch>, StoreError> {
         let high = self.first_index();
-        let limit = self.stable_offset();
+        let limit = self.visible_end(isolation);
+        // Before the store, because a range is forgotten once compaction has emptied its batches.
+        let aborted = (isolation == Isolation::Committed).then(|| self.aborted().clone());
+        let visible = |batch: LogBatch| match &aborted {
+            Some(aborted) => batch.unless_aborted(aborted),
+            None => batch,
+        };
         let low = store.locate_offset(group, offset)?.filter(|low| *low < high);
         let batches = match low {
             Some(low) => {
                 let entries = store.entries(group, low, high, bytes_max as u64)?;
                 let batches = entries.iter().filter_map(LogBatch::of);
-                batches.filter(|b| b.end_offset() <= limit).collect()
+                batches.filter(|b| b.end_offset() <= limit).map(visible).collect()
             }
-            None => self.batches(offset, bytes_max).unwrap_or_default(),
+            None => self.batches_for(isolation, offset, bytes_max).unwrap_or_default(),
         };
         // Read after the store, because retention moves the start before it removes entries.
         let wanted = offset.max(self.start_offset());

@@ -11,6 +11,7 @@ use crate::quota::Quotas;
 use crate::runtime::readiness::{what_is_lacking, why_not_ready};
 use crate::schedule::Schedules;
 use crate::subscribe::Subscriptions;
+use crate::transactions::Transactions;
 use std::sync::Arc;
 use tokio::sync::watch;
 use weir_security::settings::Settings;
@@ -30,6 +31,8 @@ pub struct Broker {
     pub schedules: Schedules,
     /// Consumer groups, and their coordinators that are led here.
     pub groups: Groups,
+    /// Transactions of all coordinators.
+    pub transactions: Transactions,
     /// Inboxes of the requesters that are connected here.
     pub inboxes: Arc<Inboxes>,
 }
@@ -37,12 +40,15 @@ pub struct Broker {
 impl Broker {
     /// Adds subscriptions, schedules and inboxes to a running engine.
     pub fn new(engine: Engine) -> Self {
+        let subscriptions = Subscriptions::new(engine.clone());
+        let groups = Groups::new(engine.clone());
         Self {
+            transactions: Transactions::new(engine.clone(), groups.clone(), subscriptions.clone()),
             declaring: Arc::default(),
             authenticator: Arc::new(Authenticator::new(engine.clone())),
-            subscriptions: Subscriptions::new(engine.clone()),
+            subscriptions,
             schedules: Schedules::new(engine.clone()),
-            groups: Groups::new(engine.clone()),
+            groups,
             inboxes: Arc::new(Inboxes::new(engine.clone())),
             engine,
         }

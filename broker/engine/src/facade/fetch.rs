@@ -56,7 +56,7 @@ pub struct Fetched {
     pub topic_id: u64,
     /// Offset of the first record that is kept.
     pub start_offset: u64,
-    /// Offset after the last committed record.
+    /// Offset after the last committed record, or the start of an open transaction.
     pub high_watermark: u64,
     /// Batches in order; the first one may begin before the requested offset.
     pub batches: Vec<LogBatch>,
@@ -69,7 +69,7 @@ pub struct Offsets {
     pub topic_id: u64,
     /// Offset of the first record that is kept.
     pub start: u64,
-    /// Offset after the last committed record.
+    /// Offset after the last committed record, or the start of an open transaction.
     pub high_watermark: u64,
     /// The requested offset.
     pub found: u64,
@@ -163,8 +163,8 @@ impl Broker {
         let (found, mut partition) =
             self.open(session, &from.topic, from.topic_id, from.partition).await?;
         check_range(&self.engine, &mut partition, from.offset).await?;
-        let is_over =
-            partition.progress.wait_for(|p| p.high_watermark > from.offset || p.serving.is_none());
+        let has_records = || partition.tail.stable_offset() > from.offset;
+        let is_over = partition.progress.wait_for(|p| has_records() || p.serving.is_none());
         let _ = tokio::time::timeout(wait, is_over).await;
         let quotas = &self.engine.quotas;
         let principal = &session.principal;
@@ -243,7 +243,7 @@ impl Broker {
     ) -> Result<Offsets, Error> {
         let (Found { topic_id, .. }, partition) =
             self.open(session, &of.topic, of.topic_id, of.partition).await?;
-        let high_watermark = partition.tail.high_watermark();
+        let high_watermark = partition.tail.stable_offset();
         let found = match time_ms {
             None => high_watermark,
             Some(time) => partition.offset_at(time)?,
@@ -272,7 +272,7 @@ async fn read(
     Ok(Fetched {
         topic_id: found.topic_id,
         start_offset: partition.tail.start_offset(),
-        high_watermark: partition.tail.high_watermark(),
+        high_watermark: partition.tail.stable_offset(),
         batches,
     })
 }

@@ -12,7 +12,7 @@ use crate::runtime::view::PartitionReader;
 use crate::subscribe;
 use weir_core::ids::SubscriptionId;
 use weir_core::machine::partition::cursor::OffsetRange;
-use weir_core::replica::tail::LogBatch;
+use weir_core::replica::tail::{Isolation, LogBatch};
 use weir_records::{Framing, READ_BYTES_MAX, framing, repacked_bytes_max};
 use weir_security::{Action, Resource, Session};
 
@@ -117,7 +117,7 @@ impl Broker {
             return Err(Error::new(ErrorKind::Conflict, text));
         }
         let mut partition = self.engine.led_partition(group).await?;
-        let offset = before.unwrap_or_else(|| partition.tail.high_watermark());
+        let offset = before.unwrap_or_else(|| partition.tail.stable_offset());
         if offset > partition.tail.start_offset() {
             check_range(&self.engine, &mut partition, offset).await?;
             let resource = format!("{} partition {} before {offset}", of.topic, of.partition);
@@ -129,6 +129,17 @@ impl Broker {
 }
 
 impl OpenLog<'_> {
+    /// Chooses what reads and searches see. By default, that is only what transactions have committed.
+    pub fn with_isolation(mut self, isolation: Isolation) -> Self {
+        self.partition.isolation = isolation;
+        self
+    }
+
+    /// Offset before which this reader sees records.
+    pub fn visible_end(&self) -> u64 {
+        self.partition.tail.visible_end(self.partition.isolation)
+    }
+
     /// Offset of the first record that is kept.
     pub fn start_offset(&self) -> u64 {
         self.partition.tail.start_offset()
@@ -139,7 +150,7 @@ impl OpenLog<'_> {
         self.partition.tail.high_watermark()
     }
 
-    /// Offset before which records can be read: Kafka's last stable offset.
+    /// Offset before which every transaction is decided: Kafka's last stable offset.
     pub fn stable_offset(&self) -> u64 {
         self.partition.tail.stable_offset()
     }
@@ -153,7 +164,8 @@ impl OpenLog<'_> {
         check_range(self.engine, &mut self.partition.clone(), offset).await
     }
 
-    /// Completes once the high watermark or the leader has changed since the log was opened.
+    /// Completes once the high watermark, the stable offset or the leader has changed since the log
+    /// was opened.
     pub fn changed(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut progress = self.partition.progress.clone();
         async move { drop(progress.changed().await) }
@@ -162,7 +174,7 @@ impl OpenLog<'_> {
     /// Returns the bytes of committed batches from `offset` on, but not more than `bytes_max`. Once
     /// they have left memory, they count as `bytes_max`.
     pub fn bytes_from(&self, offset: u64, bytes_max: usize) -> usize {
-        self.partition.tail.bytes_from(offset, bytes_max)
+        self.partition.tail.bytes_from(self.partition.isolation, offset, bytes_max)
     }
 
     /// Reads batches of at most `bytes_max`, or one that is larger. The first one may begin before
@@ -212,7 +224,8 @@ impl OpenLog<'_> {
 
     /// Returns the term of the record at `offset`, or the current term at the end of the log.
     pub async fn term_at(&self, offset: u64) -> Result<u64, Error> {
-        Ok(search::batch_at(&self.partition, offset).await?.map_or(self.term, |batch| batch.term))
+        let batch = search::batch_at(&self.partition.uncommitted(), offset).await?;
+        Ok(batch.map_or(self.term, |batch| batch.term))
     }
 
     /// Returns the offset after the records of all terms up to and including `term`.
@@ -220,7 +233,7 @@ impl OpenLog<'_> {
         if term >= self.term {
             return Ok(self.high_watermark());
         }
-        Ok(search::end_of_term(&self.partition, term).await?)
+        Ok(search::end_of_term(&self.partition.uncommitted(), term).await?)
     }
 
     /// Finds the first record whose own timestamp is at least `timestamp_ms`. Without a timestamp,

@@ -20,6 +20,7 @@
 //! | `subscriptions` | `permit`, and then `attach`, `pull` or `settle`; `seek` |
 //! | `schedules` | `cancel` a scheduled message |
 //! | `groups` | `find` the coordinator of a consumer group, and pass it a `request` |
+//! | `transactions` | `commit`, half messages, and the calls of Kafka's transactional producers |
 //! | `inboxes` | replies to requesters |
 
 pub(crate) mod admin;

@@ -116,7 +116,11 @@ impl Groups {
     /// Returns the broker that coordinates a group. The first call creates the coordinators.
     pub async fn find(&self, session: &Session, group: &GroupName) -> Result<BrokerId, Error> {
         self.authorize(session, Action::Describe, group)?;
-        let shard = self.shard_or_create(group).await?;
+        self.leader_of(self.shard_or_create(&group.0).await?).await
+    }
+
+    /// Returns the leader of a coordinator, and waits briefly for its election.
+    pub(crate) async fn leader_of(&self, shard: RaftGroupId) -> Result<BrokerId, Error> {
         for _ in 0..ELECTION_CHECKS_MAX {
             match self.engine.view.leader(shard) {
                 Some(leader) => return Ok(leader),
@@ -140,7 +144,8 @@ impl Groups {
             | GroupRequest::Heartbeat(_)
             | GroupRequest::Beat(_)
             | GroupRequest::Leave(_)
-            | GroupRequest::Commit(..) => Action::Consume,
+            | GroupRequest::Commit(..)
+            | GroupRequest::CommitPending(..) => Action::Consume,
             GroupRequest::Read | GroupRequest::Describe => Action::Describe,
             GroupRequest::Delete | GroupRequest::DeleteOffsets(_) => Action::Seek,
         };
@@ -270,7 +275,7 @@ impl Groups {
         let resource = format!("{} to {topics:?}", group.0);
         let act = self.engine.metrics.audit.act(session, "ResetGroup", &resource);
         let committed = async {
-            self.shard_or_create(group).await?;
+            self.shard_or_create(&group.0).await?;
             self.pass(session, group, commit).await
         };
         let answer = match committed.await {
@@ -391,7 +396,12 @@ impl Groups {
         tokio::task::spawn_blocking(|| turn.run(hide)).await.map_err(|_| Error::stopping())
     }
 
-    fn authorize(&self, session: &Session, action: Action, group: &GroupName) -> Result<(), Error> {
+    pub(crate) fn authorize(
+        &self,
+        session: &Session,
+        action: Action,
+        group: &GroupName,
+    ) -> Result<(), Error> {
         self.engine.authorize(session, action, Resource::Subscription(&group.0))?;
         // A group is not declared, so the grant of a namespace without objects must not suffice.
         self.engine.authorize(session, Action::Describe, Resource::Cluster)
@@ -416,8 +426,9 @@ impl Groups {
         Ok(self.engine.driver.coordinate(shard, group.0.clone(), ask, turn).await??)
     }
 
-    async fn shard_or_create(&self, group: &GroupName) -> Result<RaftGroupId, Error> {
-        let shard = || self.engine.view.metadata().coordinator_of(&group.0);
+    /// Returns the coordinator of a group or a transaction with a full name.
+    pub(crate) async fn shard_or_create(&self, name: &str) -> Result<RaftGroupId, Error> {
+        let shard = || self.engine.view.metadata().coordinator_of(name);
         if let Some(shard) = shard() {
             return Ok(shard);
         }

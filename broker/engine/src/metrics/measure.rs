@@ -125,6 +125,8 @@ impl Engine {
             broker: view.broker,
             partitions,
             groups,
+            transactions: self.driver.inspect(Node::transaction_counts).await.unwrap_or_default(),
+            log_ms: view.stamp_ms(),
             group_lags: self.group_lags().await,
             leaderless,
             clock_offsets,

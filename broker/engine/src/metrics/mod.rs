@@ -17,6 +17,7 @@ mod security;
 mod series;
 pub(crate) mod status;
 mod store;
+mod transactions;
 
 pub(crate) use deliveries::DeliveryCounters;
 pub use gateway::GatewayMetrics;
@@ -36,6 +37,8 @@ use status::BrokerStatus;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_core::effects::{Alarm, Damage};
+use weir_core::ids::RaftGroupId;
+use weir_core::machine::coordinator::transactions::requests::TransactionEvent;
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::replica::tail::LogBatch;
@@ -136,6 +139,7 @@ table! {
         partitions: partitions::PartitionGauges,
         pub(crate) backlogs: backlogs::BacklogMetrics,
         groups: groups::GroupMetrics,
+        transactions: transactions::TransactionMetrics,
         pub(crate) compaction: compaction::CompactionMetrics,
     }
     and {
@@ -227,6 +231,24 @@ impl Metrics {
     /// Counts a batch that was committed, `since` its arrival.
     pub fn published(&self, topic: &str, records: u32, bytes: usize, since: std::time::Instant) {
         self.publish_seconds.observe(since.elapsed());
+        self.stored(topic, records, bytes);
+    }
+
+    /// Counts what a coordinator or a partition has done for a transaction.
+    pub(crate) fn count_transaction(&self, event: TransactionEvent, meta: &Metadata) {
+        match event {
+            TransactionEvent::Decided(phase, ms) => self.transactions.count_decision(phase, ms),
+            TransactionEvent::Checked => self.transactions.checks.inc(),
+            TransactionEvent::Retried => self.transactions.retries.inc(),
+            TransactionEvent::Appended { partition, records, bytes } => {
+                if let Some(topic) = meta.topic_of(RaftGroupId(partition)) {
+                    self.stored(&topic.name, records, bytes);
+                }
+            }
+        }
+    }
+
+    fn stored(&self, topic: &str, records: u32, bytes: usize) {
         self.records_in.with_label_values(&[topic]).inc_by(u64::from(records));
         self.bytes_in.with_label_values(&[topic]).inc_by(bytes as u64);
     }
@@ -339,6 +361,7 @@ impl Metrics {
         self.partitions.set(status, choice);
         self.backlogs.set(status, choice);
         self.groups.set(status, choice);
+        self.transactions.set(&status.transactions, status.log_ms);
         status.backlogs().for_each(|(_, one)| self.deliveries.create_series(&one.subscription));
         self.store.set_read_bytes(status.read_bytes);
         self.credentials.set(&status.metadata.security);
@@ -375,6 +398,8 @@ mod tests {
             partitions: Vec::new(),
             groups: Vec::new(),
             group_lags: Vec::new(),
+            transactions: Default::default(),
+            log_ms: 0,
             leaderless: 0,
             clock_offsets: Vec::new(),
             has_slow_disk: false,

@@ -87,6 +87,10 @@ pub(crate) struct BrokerStatus {
     pub partitions: Vec<(PartitionStatus, Vec<Backlog>)>,
     /// Consumer groups that it coordinates.
     pub groups: Vec<GroupSummary>,
+    /// Transactions of the coordinators and partitions that it leads.
+    pub transactions: weir_core::machine::coordinator::transactions::requests::TransactionCounts,
+    /// Log time of their measurement, in ms since the epoch.
+    pub log_ms: u64,
     /// Lag of the consumer groups of all brokers in the partitions that it leads.
     pub group_lags: Vec<GroupLag>,
     /// Number of partitions with a replica there and without a leader that commits.

@@ -10,6 +10,7 @@ use crate::quota::Charge;
 use crate::runtime::remote::Limit;
 use std::borrow::Cow;
 use std::future::pending;
+use weir_core::batch::{BatchError, TRANSACTIONAL};
 use weir_security::Session;
 
 /// All that distinguishes publishers.
@@ -69,6 +70,9 @@ impl<'a> Appender<'a> {
         let engine = &*self.engine;
         let Rules { encoding, is_call } = self.rules;
         let mut batch = Checked::new(engine, batch, Limit::Topic)?;
+        if batch.header.is_transactional && encoding != Encoding::Supported {
+            return Err(BatchError::Attributes(TRANSACTIONAL).into());
+        }
         if let Some(stamp) = batch.header.producer.filter(|_| encoding != Encoding::Own) {
             let this = Some((stamp.id, engine.access.generation()));
             if self.last_producer != this {

@@ -33,7 +33,7 @@ pub struct Batch {
 pub(crate) enum Encoding {
     /// Any valid one. A framing that not all consumers read is compressed again.
     Any,
-    /// As `Any`, but a framing that Kafka refuses is refused.
+    /// As `Any`, but a framing that Kafka refuses is refused, and a batch may be transactional.
     Supported,
     /// This broker has encoded the records, and has checked or derived the producer's stamp.
     Own,

@@ -123,7 +123,8 @@ pub(crate) async fn timestamp(
     unpacker: &Unpacker,
     wanted: Option<i64>,
 ) -> Result<Option<Timed>, StoreError> {
-    let spans = spans(log, unpacker).await?;
+    // All readers share the spans.
+    let spans = spans(&log.uncommitted(), unpacker).await?;
     let largest = spans.iter().map(|span| span.max_timestamp_ms).max();
     let Some(wanted) = wanted.or(largest) else { return Ok(None) };
     let mut misses = 0;
@@ -131,6 +132,9 @@ pub(crate) async fn timestamp(
         let times = batch_times(log, unpacker, span.offsets.start).await?;
         for time in times.iter().filter(|time| time.max_timestamp_ms >= wanted) {
             let Some(batch) = batch_at(log, time.end_offset - 1).await? else { continue };
+            if weir_records::is_emptied(&batch.data) {
+                continue; // its transaction is aborted
+            }
             if misses == MISSES_MAX {
                 let offset = batch.base_offset;
                 let timestamp_ms = time.max_timestamp_ms;

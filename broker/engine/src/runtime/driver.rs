@@ -28,6 +28,9 @@ use weir_core::entry::Control;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId, Ticket};
 use weir_core::machine::coordinator::requests::{GroupOutcome, GroupRequest};
+use weir_core::machine::coordinator::transactions::requests::{
+    TransactionCall, TransactionOutcome,
+};
 use weir_core::machine::metadata::command::{Answer, Command};
 use weir_core::node::Node;
 use weir_core::node::incarnation::Startup;
@@ -139,6 +142,8 @@ enum Event {
     Command(Box<Command>, ReplyTo<Applied>),
     /// A coordinator, and a request with the full name of its consumer group and with its turn.
     Coordinate(RaftGroupId, Box<(String, GroupRequest, Option<Turn>)>, ReplyTo<GroupOutcome>),
+    /// A coordinator, and a request with the name of its transaction.
+    Transact(RaftGroupId, Box<(String, TransactionCall)>, ReplyTo<TransactionOutcome>),
     /// All rounds up to this one are written.
     Written(u64),
     /// All rounds up to this one are synced.
@@ -223,6 +228,16 @@ impl Driver {
         turn: Option<Turn>,
     ) -> Promise<GroupOutcome> {
         self.request(|to| Event::Coordinate(at, Box::new((group, request, turn)), to))
+    }
+
+    /// Passes a request about a transaction to its coordinator `at`, which is led here.
+    pub(crate) fn transact(
+        &self,
+        at: RaftGroupId,
+        name: String,
+        call: TransactionCall,
+    ) -> Promise<TransactionOutcome> {
+        self.request(|to| Event::Transact(at, Box::new((name, call)), to))
     }
 
     /// Reads the state of the core.
@@ -370,6 +385,7 @@ enum PendingRequest {
     Control(RaftGroupId, ReplyTo<()>),
     Command(ReplyTo<Applied>),
     Coordinate(RaftGroupId, ReplyTo<GroupOutcome>),
+    Transact(RaftGroupId, ReplyTo<TransactionOutcome>),
 }
 
 /// The core with its connections.
@@ -545,6 +561,11 @@ impl CoreLoop {
                     None => node.coordinate(ticket, at, &group, request),
                 }
             }
+            Event::Transact(at, request, to) => {
+                let (name, call) = *request;
+                self.waiting.insert(ticket, PendingRequest::Transact(at, to));
+                node.transact(ticket, at, &name, call);
+            }
             Event::Written(round) => node.written(round),
             Event::Synced(round) => {
                 self.disk.synced = round;
@@ -584,6 +605,9 @@ impl CoreLoop {
         }
         for damage in effects.damage.drain(..) {
             self.metrics.damaged(&damage);
+        }
+        for event in &effects.transactions {
+            self.metrics.count_transaction(*event, self.node.metadata());
         }
         for alarm in effects.alarms.drain(..) {
             self.metrics.alarm(&alarm);
@@ -655,6 +679,10 @@ impl CoreLoop {
             })),
             PendingRequest::Coordinate(group, to) => drop(to.send(match reply {
                 Reply::Group(outcome) => Ok(*outcome),
+                other => Err(self.refusal(Some(group), other)),
+            })),
+            PendingRequest::Transact(group, to) => drop(to.send(match reply {
+                Reply::Transaction(outcome) => Ok(*outcome),
                 other => Err(self.refusal(Some(group), other)),
             })),
             PendingRequest::Command(to) => drop(to.send(match reply {

@@ -89,6 +89,9 @@ pub trait Remote: Send + Sync {
         names: Vec<String>,
     ) -> BoxFuture<'_, Result<Vec<GroupPositions>, Error>>;
 
+    /// Passes an encoded request about a transaction to a `leader`, and returns its answer.
+    fn transact(&self, leader: &Broker, errand: Bytes) -> BoxFuture<'_, Result<Bytes, Error>>;
+
     /// Reports this broker's demand for quotas to another one.
     fn report_demand(&self, to: &Broker, demands: &[Demand]) -> BoxFuture<'_, Result<(), Error>>;
 }

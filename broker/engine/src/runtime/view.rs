@@ -18,7 +18,7 @@ use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::node::incarnation::Startup;
 use weir_core::rate::Bucket;
-use weir_core::replica::tail::{LogBatch, Tail};
+use weir_core::replica::tail::{Isolation, LogBatch, Tail};
 use weir_core::storage::{Store, StoreError};
 use weir_records::{is_compacted, is_emptied};
 
@@ -50,6 +50,8 @@ pub struct PartitionReader {
     pub tail: Arc<Tail>,
     /// Changes with the high watermark and with leadership.
     pub progress: watch::Receiver<Progress>,
+    /// What it sees of open and aborted transactions.
+    pub isolation: Isolation,
     /// Summaries of the record timestamps, which `search.rs` adds on demand.
     pub(crate) spans: Spans,
     emptied: Arc<EmptiedRuns>,
@@ -85,9 +87,14 @@ impl PartitionReader {
         self.progress.borrow().serving
     }
 
+    /// Returns a reader of the same partition that sees all records.
+    pub(crate) fn uncommitted(&self) -> Self {
+        Self { isolation: Isolation::Uncommitted, ..self.clone() }
+    }
+
     /// Reads committed batches from `offset` on: recent ones from memory, others from the store.
     pub async fn read(&self, offset: u64, bytes_max: usize) -> Result<Vec<LogBatch>, StoreError> {
-        if let Some(batches) = self.tail.batches(offset, bytes_max) {
+        if let Some(batches) = self.tail.batches_for(self.isolation, offset, bytes_max) {
             count(&self.read_bytes.memory, &batches);
             return Ok(batches);
         }
@@ -101,7 +108,7 @@ impl PartitionReader {
         offset: u64,
         bytes_max: usize,
     ) -> Result<Vec<LogBatch>, StoreError> {
-        match self.tail.batches(offset, bytes_max) {
+        match self.tail.batches_for(self.isolation, offset, bytes_max) {
             Some(batches) => Ok(batches),
             None => self.read_stored(offset, bytes_max).await,
         }
@@ -114,7 +121,7 @@ impl PartitionReader {
     ) -> Result<Vec<LogBatch>, StoreError> {
         let this = self.clone();
         let read = run_blocking(move || {
-            this.tail.read_stored(&*this.store, this.group, offset, bytes_max)
+            this.tail.read_stored(&*this.store, this.group, this.isolation, offset, bytes_max)
         });
         let read = read.await;
         let read = read.map_err(|e| StoreError::Io(e.to_string()))?;
@@ -127,8 +134,8 @@ impl PartitionReader {
     }
 
     /// As [`Self::read`], for clients, some of which move on only if they receive a record at or
-    /// after `offset`. Batches that compaction has emptied are left out. A compacted batch that
-    /// begins before `offset` is followed by the next one, even beyond `bytes_max`.
+    /// after `offset`. Batches that compaction or an abort has emptied are left out. A compacted
+    /// batch that begins before `offset` is followed by the next one, even beyond `bytes_max`.
     pub async fn read_records(
         &self,
         offset: u64,
@@ -148,9 +155,9 @@ impl PartitionReader {
         Ok(batches)
     }
 
-    /// Removes emptied batches, and reads on while there are no others. After a bounded number of
-    /// reads it returns the last emptied one, and the next request for these offsets continues
-    /// behind that.
+    /// Removes emptied batches, and reads on while there are no others. At the end of the log, or
+    /// after a bounded number of reads, it returns the last emptied one. The next request for these
+    /// offsets continues behind that.
     async fn skip_emptied(
         &self,
         mut batches: Vec<LogBatch>,
@@ -167,6 +174,9 @@ impl PartitionReader {
                 return Ok(vec![last]);
             }
             batches = self.read(next, EMPTIED_READ_BYTES).await?;
+            if batches.is_empty() {
+                return Ok(vec![last]);
+            }
         }
         let mut bytes = 0;
         let fits = |batch: &&LogBatch| {
@@ -177,13 +187,13 @@ impl PartitionReader {
         Ok(batches)
     }
 
-    /// Offset of the first kept record appended at or after `time_ms`, or the high watermark.
+    /// Offset of the first kept record appended at or after `time_ms`, or the stable offset.
     pub fn offset_at(&self, time_ms: u64) -> Result<u64, StoreError> {
-        let high_watermark = self.tail.high_watermark();
+        let end = self.tail.stable_offset();
         let found = self.tail.offset_at(&*self.store, self.group, time_ms)?;
         // deleted records stay in the store until a checkpoint passes them
         let start = self.tail.start_offset();
-        Ok(found.map_or(high_watermark, |offset| offset.max(start).min(high_watermark)))
+        Ok(found.map_or(end, |offset| offset.max(start).min(end)))
     }
 }
 
@@ -379,6 +389,7 @@ impl BrokerView {
             group,
             tail,
             progress,
+            isolation: Isolation::Committed,
             spans: slot.spans.clone(),
             emptied: slot.emptied.clone(),
             store: self.store.clone(),

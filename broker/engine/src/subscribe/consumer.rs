@@ -2,7 +2,7 @@
 
 use super::dispatcher::{
     AckOutcome, ConsumerCommand, Probe, PullLease, Pulled, Settle, SettleRange, Settlement,
-    ToPublish, Update, check_rejections,
+    ToPublish, ToReserve, Update, check_rejections,
 };
 use super::outlet::{self, Inlet};
 use super::{Permitted, Subscriptions};
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use weir_core::delivery::ConsumerId;
+use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_security::{Action, Resource, Session};
 
@@ -201,6 +202,22 @@ impl Subscriptions {
             reply,
         };
         self.call_dispatcher(place, publish).await
+    }
+
+    /// Reserves leased messages for a transaction that is authorized. Returns once the log contains
+    /// that. After an error it may contain it, too.
+    pub(crate) async fn reserve(
+        &self,
+        group: RaftGroupId,
+        subscription: SubscriptionId,
+        what: ToReserve,
+    ) -> Result<(), Error> {
+        let no_lease = || Error::new(ErrorKind::NotLeased, "the leases of its messages have ended");
+        let dispatcher = self.running.find((group, subscription)).ok_or_else(no_lease)?;
+        let (reply, wait) = oneshot::channel();
+        let command = ConsumerCommand::Reserve(Box::new(what), reply);
+        let _ = dispatcher.send(command.reserve(&self.engine.budget).await).await;
+        wait.await.unwrap_or_else(|_| Err(no_lease()))
     }
 
     /// Returns the dispatcher of a subscription in a partition led here; starts it if necessary.

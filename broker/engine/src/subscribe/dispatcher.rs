@@ -13,6 +13,7 @@ mod dead_letters;
 mod limits;
 mod outgoing;
 mod read_ahead;
+mod reservations;
 mod results;
 mod scope;
 mod settle;
@@ -21,6 +22,7 @@ mod unreadable;
 pub use command::{AckOutcome, PullLease, Pulled, Release, ToPublish, Update};
 pub(crate) use command::{ConsumerCommand, Probe, Running, SeekTo};
 pub use read_ahead::priority;
+pub(crate) use reservations::ToReserve;
 pub(crate) use scope::{Resolved, has_limits};
 pub(super) use settle::check_rejections;
 pub use settle::{Settle, SettleRange, Settlement};
@@ -38,6 +40,7 @@ use dead_letters::DeadLetters;
 use limits::Limits;
 use outgoing::Outgoing;
 use read_ahead::ReadAhead;
+use reservations::Reservations;
 use results::Results;
 use scope::{Scope, TURN, TURN_MESSAGES};
 use settle::Sorted;
@@ -73,6 +76,7 @@ pub(super) struct Dispatcher {
     ahead: ReadAhead,
     acks: AckWriter,
     results: Results,
+    reservations: Reservations,
     dead_letters: DeadLetters,
     unreadable: Unreadable,
     limits: Limits,
@@ -116,13 +120,15 @@ impl Dispatcher {
         resolved: Resolved,
         ready_max: u64,
     ) -> Result<mpsc::Sender<ConsumerCommand>, Error> {
-        let (scope, delivery) = Scope::open(engine, filters, resolved, ready_max).await?;
+        let (scope, mut delivery, reserved) =
+            Scope::open(engine, filters, resolved, ready_max).await?;
         let key = scope.key();
         let dispatcher = Self {
             consumers: Consumers::new(running.clone()),
             ahead: ReadAhead::new(&scope),
             acks: AckWriter::new(delivery.cursor().losses()),
             results: Results::default(),
+            reservations: Reservations::new(reserved, &mut delivery),
             dead_letters: DeadLetters::default(),
             unreadable: Unreadable::default(),
             limits: Limits::default(),
@@ -161,6 +167,7 @@ impl Dispatcher {
         let view = &self.scope.engine.view;
         self.throttle.adjust(&self.scope.spec, &view.metadata(), view);
         let mut tick = ticks(TICK);
+        let mut decisions = partition.progress.clone();
         loop {
             let (more, outgoing) = self.read_and_dispatch(&partition).await?;
             if (outgoing == TURN_MESSAGES || more)
@@ -189,6 +196,9 @@ impl Dispatcher {
                 outcome = self.acks.next() => {
                     self.acks.ended(&self.scope, &mut self.delivery, outcome)?;
                 }
+                outcome = self.reservations.next() => {
+                    self.reservations.ended(&mut self.delivery, outcome)?;
+                }
                 done = self.results.next() => {
                     self.results.ended(&self.scope, &mut self.delivery, &mut self.acks, done);
                 }
@@ -211,6 +221,10 @@ impl Dispatcher {
                     if self.ticked_at.elapsed() >= TICK && !self.on_tick(&partition).await? {
                         return Ok(()); // consumers that send many commands do not delay the tick
                     }
+                }
+                changed = decisions.changed(), if self.reservations.has_recorded() => {
+                    changed.map_err(|_| self.not_leader())?;
+                    Box::pin(self.reservations.refresh(&self.scope, &mut self.delivery)).await?;
                 }
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                 moved = partition.progress.changed(), if has_demand => {
@@ -250,6 +264,7 @@ impl Dispatcher {
         if found.spec != self.scope.spec && !Box::pin(self.change(found.spec.clone())).await? {
             return Ok(false);
         }
+        Box::pin(self.reservations.refresh(&self.scope, &mut self.delivery)).await?;
         self.consumers.check_grants(&self.scope, &mut self.delivery, &meta, found)?;
         self.throttle.adjust(&self.scope.spec, &meta, &self.scope.engine.view);
         if self.ahead.is_stalled(IDLE) {
@@ -395,6 +410,9 @@ impl Dispatcher {
             ConsumerCommand::Release(consumer, ranges) => delivery.take_back(consumer, &ranges),
             ConsumerCommand::AcknowledgeWithPublish { session, offset, what, reply } => {
                 self.results.start(scope, delivery, session, offset, what, reply);
+            }
+            ConsumerCommand::Reserve(what, reply) => {
+                self.reservations.start(scope, delivery, &self.results, *what, reply);
             }
             ConsumerCommand::Seek { .. } => unreachable!("handled by the caller"),
             ConsumerCommand::Large(command, _permit) => self.handle(*command),

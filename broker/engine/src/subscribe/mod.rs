@@ -33,7 +33,7 @@ use futures::future::BoxFuture;
 use rate_limit::Throttles;
 use tokio::sync::mpsc;
 use weir_core::delivery::Policy;
-use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::ids::{RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::{MetadataState, Subscription};
 use weir_core::pattern;
@@ -184,7 +184,24 @@ impl Subscriptions {
     }
 
     /// Finds the subscription and the partition, which must be led here.
-    fn resolve(&self, Permitted(place, caller): &Permitted) -> Result<Resolved, Error> {
+    fn resolve(&self, place: &Permitted) -> Result<Resolved, Error> {
+        let found = self.locate(place)?;
+        if !self.engine.view.leads(found.group) {
+            return Err(self.engine.view.not_leader(found.group));
+        }
+        Ok(found)
+    }
+
+    /// Returns the name of the topic with the id in `place`, if the subscription reads it.
+    pub(crate) fn topic_with_id(&self, place: &SubscriptionPartition) -> Option<String> {
+        let meta = self.engine.view.metadata();
+        let reader = meta.subscriptions.get(&place.subscription)?;
+        let topic = meta.topic(TopicId(place.topic_id))?;
+        reader.spec.reads(topic).then(|| topic.name.clone())
+    }
+
+    /// Finds the subscription and the partition, wherever that is led.
+    pub(crate) fn locate(&self, Permitted(place, caller): &Permitted) -> Result<Resolved, Error> {
         let SubscriptionPartition { subscription, topic, partition, topic_id, subscription_id } =
             place;
         let meta = self.engine.view.recent_metadata()?;
@@ -211,9 +228,6 @@ impl Subscriptions {
         let Found { group, topic, .. } =
             self.engine.find_partition(&topic, *partition)?.of_topic(*topic_id)?;
         check_reads(&meta, found, &topic)?;
-        if !self.engine.view.leads(group) {
-            return Err(self.engine.view.not_leader(group));
-        }
         Ok(Resolved {
             name,
             topic,

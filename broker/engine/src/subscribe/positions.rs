@@ -8,6 +8,7 @@ use crate::error::{Error, ErrorKind};
 use crate::runtime::remote::ask;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+use weir_core::entry::Reservation;
 use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::Subscription;
@@ -31,6 +32,16 @@ pub(crate) async fn cursor(
     group: RaftGroupId,
     subscription: SubscriptionId,
 ) -> Result<(u64, Cursor), Error> {
+    let (term, (cursor, _)) = cursor_with_reservations(engine, group, subscription).await?;
+    Ok((term, cursor))
+}
+
+/// As [`cursor`], with the reservations that hold for it at the same index of the log.
+pub(super) async fn cursor_with_reservations(
+    engine: &Engine,
+    group: RaftGroupId,
+    subscription: SubscriptionId,
+) -> Result<(u64, (Cursor, Vec<Reservation>)), Error> {
     // all acknowledgements of earlier dispatchers are before the current end of the log
     let mut upto = None;
     for _ in 0..200 {
@@ -41,9 +52,17 @@ pub(crate) async fn cursor(
                 .filter(|(term, _)| *term == group.term())
                 .map_or(group.last_index(), |(_, index)| index);
             let applied = group.applied() >= wanted;
+            let with_reservations = |cursor: &Cursor| {
+                let its = (subscription.0, cursor.seeks());
+                let all = state.transactions.reservations();
+                (
+                    cursor.clone(),
+                    all.filter(|r| (r.subscription, r.seeks) == its).cloned().collect(),
+                )
+            };
             Some((
                 (group.term(), wanted),
-                applied.then(|| state.cursors.get(subscription.0).cloned()),
+                applied.then(|| state.cursors.get(subscription.0).map(with_reservations)),
             ))
         };
         let seen = engine.driver.inspect(read).await?;

@@ -60,7 +60,7 @@ impl Subscriptions {
             Target::Offset(offset) => offset,
             Target::Time(time_ms) => partition.offset_at(time_ms)?,
             Target::Earliest => partition.tail.start_offset(),
-            Target::Latest => partition.tail.high_watermark(),
+            Target::Latest => partition.tail.stable_offset(),
         };
         check_range(&self.engine, &mut partition, offset).await?;
         // through the dispatcher, so that no earlier acknowledgement follows the seek in the log

@@ -25,6 +25,7 @@ mod server;
 mod services;
 mod session;
 mod subscriber;
+mod transactions;
 
 pub use forwarded::ForwardedServices;
 pub use server::GrpcServer;

@@ -30,6 +30,7 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         | ("weir.v1.Log", "Fetch" | "FetchStream")
         | ("weir.v1.Subscriber", "StreamingPull" | "Pull" | "Receive")
         | ("weir.v1.Requester", "Inbox")
+        | ("weir.v1.Transactions", "Check")
         | ("grpc.reflection.v1.ServerReflection", "ServerReflectionInfo")
         // not served; tools try the other version only after UNIMPLEMENTED
         | ("grpc.reflection.v1alpha.ServerReflection", "ServerReflectionInfo")
@@ -40,6 +41,8 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         | ("weir.v1.Subscriber", "Acknowledge" | "Nack" | "AcknowledgeWithPublish" | "GetPosition"
             | "ExtendDeadline" | "Settle" | "Seek" | "AcknowledgeIds" | "NackIds" | "ExtendIds")
         | ("weir.v1.Requester", "Reply")
+        | ("weir.v1.Transactions", "InitTransactions" | "Commit" | "Prepare" | "Decide"
+            | "ListTransactions" | "GetTransaction" | "AbortTransaction" | "ResumeTransaction")
         | ("weir.v1.Groups", "ListGroups" | "DescribeGroup" | "ResetGroup" | "DeleteGroup")
         | ("weir.v1.Metadata", "Get" | "Describe")
         | ("weir.v1.Admin", "ApplyTopic" | "DeleteTopic" | "ApplySubscription"

@@ -10,7 +10,7 @@ use weir_proto::v1::{
     groups_server::GroupsServer, log_server::LogServer, metadata_server::MetadataServer,
     publisher_server::PublisherServer, requester_server::RequesterServer,
     security_server::SecurityServer, session_server::SessionServer,
-    subscriber_server::SubscriberServer,
+    subscriber_server::SubscriberServer, transactions_server::TransactionsServer,
 };
 use weir_rpc::call_layer::CallLayer;
 use weir_rpc::response::Reserving;
@@ -29,8 +29,10 @@ impl GrpcContext {
         let subscriber = SubscriberServer::new(self.clone()).max_decoding_message_size(limit);
         let requester = RequesterServer::new(self.clone()).max_decoding_message_size(limit);
         let backup = BackupServer::new(self.clone()).max_decoding_message_size(limit);
+        let transactions = TransactionsServer::new(self.clone()).max_decoding_message_size(limit);
         let requests = &self.budget().client_requests();
-        let listed = "Publisher Subscriber Requester Log Groups Session Metadata Admin Security Access Backup";
+        let listed = "Publisher Subscriber Requester Log Groups Session Metadata Admin Security Access Backup \
+                      Transactions";
         let services = self
             .common_services(listed, requests)?
             .add_service(self.layered(self.relaying(publisher), requests))
@@ -38,6 +40,7 @@ impl GrpcContext {
             .add_service(self.layered(self.relaying(LogServer::new(self.clone())), requests))
             .add_service(self.layered(requester, requests))
             .add_service(self.layered(backup, requests))
+            .add_service(self.layered(transactions, requests))
             .add_service(self.layered(GroupsServer::new(self.clone()), requests))
             .add_service(self.layered(SessionServer::new(self.clone()), requests));
         Ok(self.authenticated(self.with_sasl(services)))

@@ -1,6 +1,8 @@
 //! Messages between brokers in their wire form.
 
 use super::*;
+use prost::Message as _;
+use weir_core::channel::ChannelMessage;
 use weir_core::effects::CleanedReplica;
 
 pub(super) fn pulse_to_wire(pulse: Pulse) -> v1::BrokerPulse {
@@ -40,6 +42,7 @@ pub(super) fn direct_to_wire(message: PeerMessage) -> v1::PeerFrame {
             };
             frame.cleaned = list.into_iter().map(report).collect();
         }
+        PeerMessage::Channel(message) => frame.channels.push(message.encode_to_vec().into()),
         // all other kinds are sent to all brokers or by group
         _ => {}
     }
@@ -116,6 +119,9 @@ pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
         };
         out.push(PeerMessage::Cleaned(frame.cleaned.into_iter().map(report).collect()));
     }
+    let channels =
+        frame.channels.into_iter().filter_map(|bytes| ChannelMessage::decode(bytes).ok());
+    out.extend(channels.map(PeerMessage::Channel));
     out.extend(disk);
     out
 }

@@ -274,7 +274,7 @@ fn reading_records_whose_offsets_are_missing_is_an_error() {
     tail.set_high_watermark(300);
     tail.set_start_offset(100);
     let first = |offset| {
-        let read = tail.read_stored(&store, group, offset, 1);
+        let read = tail.read_stored(&store, group, Default::default(), offset, 1);
         read.map(|batches| batches.first().map(|batch| batch.base_offset))
     };
     assert_eq!(first(269).unwrap(), Some(260));

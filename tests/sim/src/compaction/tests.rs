@@ -78,6 +78,7 @@ fn a_step_is_bounded_also_if_its_batches_grow() {
         cleaned: Cleaned::default(),
         records_end: 20,
         tombstones_end: 0,
+        aborted: Default::default(),
         keys_max: 20,
         step_bytes: 25_000,
     };
@@ -115,6 +116,7 @@ proptest! {
             cleaned: Cleaned::default(),
             records_end: 0,
             tombstones_end: 0,
+aborted: Default::default(),
             keys_max,
             step_bytes,
         };

@@ -12,6 +12,9 @@ use super::deadlines::Deadlines;
 use super::records::{self, *};
 use super::requests::*;
 use super::shares::Shares;
+use super::transactions::leader::TransactionLeader;
+use super::transactions::records::ProducerEpoch;
+use crate::channel::{Step as ChannelStep, TakenStep};
 use crate::hash::mix;
 use crate::ids::{Now, Ticket};
 use crate::limits::GroupLimits;
@@ -67,8 +70,9 @@ struct Active {
 
 /// State of the leader.
 pub(crate) struct Coordinator {
-    /// The applied state with all proposed records.
+    /// The applied state with all proposed records. Its table of transactions is empty.
     state: CoordinatorState,
+    pub(crate) transactions: TransactionLeader,
     active: BTreeMap<String, Active>,
     /// Groups of the consumer protocol that have members. They are never in `active`.
     consumers: BTreeMap<String, sessions::Sessions>,
@@ -83,8 +87,16 @@ pub(crate) struct Coordinator {
 
 impl Coordinator {
     /// Continues from a state that contains the whole log. Each leader needs another `seed`.
-    pub(crate) fn new(state: CoordinatorState, limits: GroupLimits, seed: u64, now: Now) -> Self {
+    pub(crate) fn new(
+        mut state: CoordinatorState,
+        limits: GroupLimits,
+        seed: u64,
+        now: Now,
+    ) -> Self {
+        let table = std::mem::take(&mut state.transactions);
         let mut new = Self {
+            // The time tells apart two starts at the same end of the log.
+            transactions: TransactionLeader::new(table, mix(seed ^ mix(now.mono_ms)), now),
             state,
             active: BTreeMap::new(),
             consumers: BTreeMap::new(),
@@ -169,6 +181,9 @@ impl Coordinator {
             }
             GroupRequest::Commit(by, offsets) => {
                 self.commit(name, &by, offsets, now, out).map(done)
+            }
+            GroupRequest::CommitPending(by, offsets, producer) => {
+                self.commit_pending(name, &by, offsets, producer, now, out).map(done)
             }
             GroupRequest::Read => Ok(Some(GroupAnswer::Stored(self.state.group(name).cloned()))),
             GroupRequest::Describe => self.describe(name).map(Some),
@@ -285,7 +300,7 @@ impl Coordinator {
     }
 
     fn delete(&mut self, name: &str, out: &mut Output) -> Result<(), GroupError> {
-        if self.has_members(name) {
+        if self.has_members(name) || self.state.group(name).is_some_and(|g| !g.pending.is_empty()) {
             return Err(GroupError::NotEmpty);
         }
         self.state.group(name).ok_or(GroupError::UnknownGroup)?;
@@ -300,7 +315,7 @@ impl Coordinator {
         &mut self,
         name: &str,
         caller: &Caller,
-        mut offsets: Vec<Offset>,
+        offsets: Vec<Offset>,
         now: Now,
         out: &mut Output,
     ) -> Result<(), GroupError> {
@@ -312,6 +327,63 @@ impl Coordinator {
             // While a rebalance is prepared, members commit before they give up their partitions.
             return Err(GroupError::Rebalancing);
         }
+        let offsets = self.fitting(name, offsets, now)?;
+        if !offsets.is_empty() {
+            self.record(name, Change::Commit(Offsets { offsets }), out);
+        }
+        Ok(())
+    }
+
+    /// A producer that names no member is fenced only by its transactional id (KIP-447).
+    fn commit_pending(
+        &mut self,
+        name: &str,
+        caller: &Caller,
+        offsets: Vec<Offset>,
+        producer: ProducerEpoch,
+        now: Now,
+        out: &mut Output,
+    ) -> Result<(), GroupError> {
+        let mut pending = self.state.group(name).into_iter().flat_map(|group| &group.pending);
+        pending.find(|pending| pending.producer == producer).ok_or(GroupError::NotEnlisted)?;
+        if caller.generation >= 0 || !caller.member_id.is_empty() {
+            if let Some(group) = self.with_consumers(name) {
+                let member = group.member(&caller.member_id).ok_or(GroupError::UnknownMember)?;
+                member.state().check_commit(caller.generation, &offsets)?;
+            } else {
+                self.admit(name, caller, now)?;
+            }
+        }
+        let offsets = self.fitting(name, offsets, now)?;
+        if records::bytes_of(&offsets) > self.state.bytes.growth_max(name, STATE_BYTES_MAX) {
+            return Err(GroupError::TooManyOffsets);
+        }
+        self.record(name, Change::Pend(PendingOffsets { producer, offsets }), out);
+        Ok(())
+    }
+
+    /// Takes the steps of a coordinator that are new. Returns the number of the last one taken.
+    pub(crate) fn take_steps(
+        &mut self,
+        source: u32,
+        steps: Vec<ChannelStep>,
+        out: &mut Output,
+    ) -> u64 {
+        let last = self.state.taken.last(source);
+        for mut step in steps.into_iter().filter(|step| step.number > last) {
+            let name = std::mem::take(&mut step.group);
+            self.record(&name, Change::Step(TakenStep { source, step }), out);
+        }
+        self.state.taken.last(source)
+    }
+
+    /// Sorts offsets to commit and gives them their time, unless the group cannot take them.
+    fn fitting(
+        &self,
+        name: &str,
+        mut offsets: Vec<Offset>,
+        now: Now,
+    ) -> Result<Vec<Offset>, GroupError> {
         offsets.reverse(); // the last offset of a partition wins
         offsets.sort_by_key(Offset::key);
         offsets.dedup_by_key(|offset| offset.key());
@@ -325,11 +397,8 @@ impl Coordinator {
         {
             return Err(GroupError::TooManyOffsets);
         }
-        if !offsets.is_empty() {
-            offsets.iter_mut().for_each(|offset| offset.committed_ms = now.log_ms);
-            self.record(name, Change::Commit(Offsets { offsets }), out);
-        }
-        Ok(())
+        offsets.iter_mut().for_each(|offset| offset.committed_ms = now.log_ms);
+        Ok(offsets)
     }
 
     fn delete_offsets(
@@ -384,7 +453,8 @@ impl Coordinator {
     ) {
         let retention_ms = self.limits.retention_ms;
         let removal = |group: &Arc<Group>| {
-            let now_ms = now_ms.filter(|_| !self.has_members(&group.name));
+            let now_ms =
+                now_ms.filter(|_| !self.has_members(&group.name) && group.pending.is_empty());
             let age_ms = |since_ms: u64| {
                 now_ms
                     .map(|now_ms| now_ms.saturating_sub(since_ms.max(group.membership.changed_ms)))

@@ -1,6 +1,6 @@
 //! State machine of a coordinator: the consumer groups of one shard, with their members and their
-//! committed offsets. The leader decides, and its records state the result, so applying a record
-//! checks nothing.
+//! committed offsets, and its transactions. The leader decides, and its records state the result,
+//! so applying a record checks nothing.
 //!
 //! | file | owns |
 //! |---|---|
@@ -15,6 +15,8 @@
 //! | `consumer.rs` | one group of Kafka's consumer protocol: epochs, targets and revocations |
 //! | `assignors.rs` | how the partitions of such a group are divided |
 //! | `consumer_protocol.rs` | the topics in a classic consumer's metadata and assignment |
+//! | `pending.rs` | offsets that wait for the decision of a transaction |
+//! | `transactions/` | the transactions that this coordinator decides |
 
 mod assignors;
 mod classic;
@@ -22,15 +24,20 @@ mod consumer;
 pub mod consumer_protocol;
 mod deadlines;
 pub mod leader;
+mod pending;
 pub mod records;
 pub mod requests;
 mod shares;
+pub mod transactions;
 
 #[cfg(test)]
 mod tests;
 
+use crate::channel::Taken;
 use crate::entry::{Control, EntryContext, EntryKind};
-use crate::features::{FeatureLevel, LEVEL_ASSIGNORS, LEVEL_KAFKA, UnknownRecord};
+use crate::features::{
+    FeatureLevel, LEVEL_ASSIGNORS, LEVEL_KAFKA, LEVEL_TRANSACTIONS, UnknownRecord,
+};
 use crate::machine::StateMachine;
 use bytes::Bytes;
 use prost::Message as _;
@@ -39,6 +46,7 @@ use records::{Change, Group, GroupType, Offset, Record};
 use shares::Shares;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use transactions::{StoredTable, TransactionTable};
 
 /// Replicated state of a coordinator. A clone shares the groups until they change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +55,10 @@ pub struct CoordinatorState {
     groups: BTreeMap<String, Arc<Group>>,
     /// Sizes of the groups. Their sum is at least the size of the checkpoint.
     bytes: Shares,
+    /// Steps that its groups have taken in the transactions of any coordinator.
+    taken: Taken,
+    /// The transactions that it decides.
+    pub transactions: TransactionTable,
 }
 
 /// Encoding of [`CoordinatorState`].
@@ -55,6 +67,10 @@ struct Stored {
     /// Encoded [`Group`]s.
     #[prost(bytes = "vec", repeated, tag = "1")]
     groups: Vec<Vec<u8>>,
+    #[prost(message, optional, tag = "2")]
+    taken: Option<Taken>,
+    #[prost(message, optional, tag = "3")]
+    transactions: Option<StoredTable>,
 }
 
 impl CoordinatorState {
@@ -85,6 +101,9 @@ impl CoordinatorState {
                 let freed: usize = removed.map(|offset| offset.bytes()).sum();
                 self.bytes.replace(name, freed, 0);
             }
+            Change::Step(taken) => self.take_step(name, taken),
+            Change::Pend(pending) => self.add_pending(name, pending.producer, &pending.offsets),
+            Change::Transaction(_) => unreachable!("it changes no group"),
             Change::Delete(()) => {
                 let freed = self.groups.remove(name).map_or(0, |group| group.bytes());
                 self.bytes.replace(name, freed, 0);
@@ -137,25 +156,39 @@ impl StateMachine for CoordinatorState {
                 // Decoding from a slice copies, so the state keeps no frame of a peer in memory.
                 let record = Record::decode(&entry.data[..])?;
                 FeatureLevel::new(record.level).max(LEVEL_KAFKA).check(supported)?;
-                self.change(&record.group, &record.change.ok_or(UnknownRecord::Kind)?);
+                match record.change.ok_or(UnknownRecord::Kind)? {
+                    Change::Transaction(update) => {
+                        self.transactions.apply(&record.group, &update, context.append_time_ms);
+                    }
+                    change => self.change(&record.group, &change),
+                }
                 Ok(())
             }
         }
     }
 
     fn level(&self) -> FeatureLevel {
+        if self.transactions.is_used() || self.taken != Taken::default() {
+            return LEVEL_TRANSACTIONS;
+        }
         let assigns = |group: &Arc<Group>| group.membership.group_type() == GroupType::Consumer;
         if self.groups.values().any(assigns) { LEVEL_ASSIGNORS } else { LEVEL_KAFKA }
     }
 
     fn encode(&self) -> Bytes {
         let groups = self.groups.values().map(|group| group.encode_to_vec()).collect();
-        Stored { groups }.encode_to_vec().into()
+        let taken = Some(self.taken.clone()).filter(|taken| *taken != Taken::default());
+        Stored { groups, taken, transactions: self.transactions.to_stored() }.encode_to_vec().into()
     }
 
     fn decode(state: &Bytes, _next_offset: u64) -> Result<Self, prost::DecodeError> {
-        let mut decoded = Self::default();
-        for group in Stored::decode(&state[..])?.groups {
+        let Stored { groups, taken, transactions } = Stored::decode(&state[..])?;
+        let mut decoded = Self {
+            taken: taken.unwrap_or_default(),
+            transactions: TransactionTable::from_stored(transactions.unwrap_or_default()),
+            ..Self::default()
+        };
+        for group in groups {
             decoded.insert(Group::decode(&group[..])?);
         }
         Ok(decoded)

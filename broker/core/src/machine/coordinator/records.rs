@@ -1,7 +1,9 @@
 //! Records and checkpoints of a coordinator. They are protobuf messages, so tags are stable. A new
 //! field needs a feature level in [`Record::level`].
 
-use crate::features::{FeatureLevel, LEVEL_ASSIGNORS, LEVEL_BASE};
+use super::transactions::records::{ProducerEpoch, TransactionUpdate};
+use crate::channel::TakenStep;
+use crate::features::{FeatureLevel, LEVEL_ASSIGNORS, LEVEL_BASE, LEVEL_TRANSACTIONS};
 use bytes::Bytes;
 use prost::Message as _;
 use std::borrow::Borrow;
@@ -330,6 +332,27 @@ pub(super) fn bytes_of(offsets: &[Offset]) -> usize {
     offsets.iter().map(Offset::bytes).sum()
 }
 
+/// The offsets that the open transaction of a producer commits for a group.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct PendingOffsets {
+    /// The producer.
+    #[prost(message, required, tag = "1")]
+    pub producer: ProducerEpoch,
+    /// Offsets, sorted by topic and partition.
+    #[prost(message, repeated, tag = "2")]
+    pub offsets: Vec<Offset>,
+}
+
+impl PendingOffsets {
+    pub(super) fn offset(&self, topic: u64, partition: u32) -> Option<&Offset> {
+        find(&self.offsets, topic, partition)
+    }
+}
+
+fn find(sorted: &[Offset], topic: u64, partition: u32) -> Option<&Offset> {
+    sorted.get(sorted.binary_search_by_key(&(topic, partition), Offset::key).ok()?)
+}
+
 /// A consumer group as it is replicated.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Group {
@@ -342,17 +365,26 @@ pub struct Group {
     /// Committed offsets, sorted by topic and partition.
     #[prost(message, repeated, tag = "3")]
     pub offsets: Vec<Offset>,
+    /// The open transactions that it takes part in; feature level 9.
+    #[prost(message, repeated, tag = "4")]
+    pub pending: Vec<PendingOffsets>,
 }
 
 impl Group {
     /// Returns the committed offset of a partition.
     pub fn offset(&self, topic: u64, partition: u32) -> Option<&Offset> {
-        let at = self.offsets.binary_search_by_key(&(topic, partition), Offset::key).ok()?;
-        self.offsets.get(at)
+        find(&self.offsets, topic, partition)
+    }
+
+    /// Returns true if an open transaction may still change the offset of a partition.
+    pub fn is_pending(&self, topic: u64, partition: u32) -> bool {
+        self.pending.iter().any(|pending| pending.offset(topic, partition).is_some())
     }
 
     pub(super) fn bytes(&self) -> usize {
-        GROUP_BYTES + self.name.len() + self.membership.encoded_len() + bytes_of(&self.offsets)
+        let pending = self.pending.iter().map(|pending| OFFSET_BYTES + bytes_of(&pending.offsets));
+        let offsets = bytes_of(&self.offsets) + pending.sum::<usize>();
+        GROUP_BYTES + self.name.len() + self.membership.encoded_len() + offsets
     }
 }
 
@@ -363,7 +395,7 @@ pub(crate) struct Offsets {
     pub(crate) offsets: Vec<Offset>,
 }
 
-/// A change of one group. All but `Delete` create the group if necessary.
+/// A change of one group, or of transactions. All but `Delete` create a group if necessary.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub(crate) enum Change {
     /// Replaces the membership.
@@ -381,14 +413,24 @@ pub(crate) enum Change {
     /// Changes some members.
     #[prost(message, tag = "6")]
     Update(Update),
+    /// Lets the group join a transaction, or ends that.
+    #[prost(message, tag = "7")]
+    Step(TakenStep),
+    /// Adds offsets to a transaction that it has joined.
+    #[prost(message, tag = "8")]
+    Pend(PendingOffsets),
+    /// Changes no group. The record's name is that of a transaction, or empty.
+    #[prost(message, boxed, tag = "9")]
+    Transaction(Box<TransactionUpdate>),
 }
 
 impl Change {
     /// The feature level that its record must state. That of the machine itself is omitted.
-    pub(super) fn level(&self) -> FeatureLevel {
+    pub(crate) fn level(&self) -> FeatureLevel {
         match self {
             Self::Members(_) | Self::Commit(_) | Self::Remove(_) | Self::Delete(()) => LEVEL_BASE,
             Self::Update(_) => LEVEL_ASSIGNORS,
+            Self::Step(_) | Self::Pend(_) | Self::Transaction(_) => LEVEL_TRANSACTIONS,
         }
     }
 }
@@ -400,7 +442,7 @@ pub(crate) struct Record {
     #[prost(string, tag = "1")]
     pub(crate) group: String,
     /// `None` if the change is of a newer version.
-    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub(crate) change: Option<Change>,
     /// Feature level of the record; omitted for that of the machine itself.
     #[prost(uint32, tag = "15")]

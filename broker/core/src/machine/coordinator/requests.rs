@@ -3,6 +3,7 @@
 use super::records::{
     Assignor, Group, MemberRecord, Membership, Offset, Selection, TopicPartition, TopicSize,
 };
+use super::transactions::records::ProducerEpoch;
 use bytes::Bytes;
 use std::sync::Arc;
 use thiserror::Error;
@@ -148,6 +149,8 @@ pub enum GroupRequest {
     Leave(Vec<Caller>),
     /// Sets offsets, all or none.
     Commit(Caller, Vec<Offset>),
+    /// Sets offsets once the open transaction of a producer is committed; feature level 9.
+    CommitPending(Caller, Vec<Offset>, ProducerEpoch),
     /// Is answered with [`GroupAnswer::Stored`], which contains every acknowledged commit.
     Read,
     /// Is answered with [`GroupAnswer::Described`].
@@ -161,7 +164,7 @@ pub enum GroupRequest {
 impl GroupRequest {
     /// Returns true if the request may add to the replicated state, which has this group.
     pub(crate) fn needs_space(&self, group: Option<&Group>) -> bool {
-        matches!(self, Self::Join(_) | Self::Sync(_) | Self::Commit(..))
+        matches!(self, Self::Join(_) | Self::Sync(_) | Self::Commit(..) | Self::CommitPending(..))
             || matches!(self, Self::Beat(beat) if beat.needs_space(group))
     }
 }
@@ -286,6 +289,9 @@ pub enum GroupError {
     /// The member may not describe a topic that it names.
     #[error("{0}")]
     TopicDenied(String),
+    /// The group is not a participant of the producer's transaction.
+    #[error("the group is in no open transaction of the producer, which may be fenced or expired")]
+    NotEnlisted,
     /// The regular expression of a member cannot be used.
     #[error("the regular expression is invalid: {0}")]
     InvalidPattern(String),

@@ -28,6 +28,10 @@ impl Shares {
         }
     }
 
+    pub(super) fn total(&self) -> usize {
+        self.total
+    }
+
     /// Bytes by which the group with a full name may grow.
     pub(super) fn growth_max(&self, group: &str, bytes_max: usize) -> usize {
         let own = self.by_namespace.get(namespace(group)).copied().unwrap_or(0);

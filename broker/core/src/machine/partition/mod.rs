@@ -1,17 +1,19 @@
-//! State machine of a partition: its producers, the cursors of its subscriptions, and the start of
-//! its log.
+//! State machine of a partition: its producers, the cursors of its subscriptions, its part in
+//! transactions, and the start of its log.
 
 mod compaction;
 pub mod cursor;
 pub mod message_ids;
 pub mod producer;
+pub mod transactions;
 
-use crate::batch::BatchHeader;
+use crate::batch::{BatchHeader, ProducerStamp};
 use crate::entry::{CompactionLimits, Control, Cut, EntryContext, EntryKind, entry_bytes};
-use crate::features::{FeatureLevel, LEVEL_REACH, UnknownRecord};
+use crate::features::{FeatureLevel, LEVEL_REACH, LEVEL_TRANSACTIONS, UnknownRecord};
 use crate::machine::StateMachine;
-use crate::machine::partition::cursor::{CursorRecord, Cursors};
+use crate::machine::partition::cursor::{CursorRecord, Cursors, OffsetRange};
 use crate::machine::partition::producer::{ProducerRecord, ProducerTable};
+use crate::machine::partition::transactions::{PartitionTransactions, StoredTransactions};
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::Entry;
@@ -31,8 +33,23 @@ pub struct PartitionState {
     pub compaction: CompactionLimits,
     /// Id of the restore for which publishes are refused; 0 for none.
     pub sealed_by: u64,
+    /// Open and aborted batches, and reservations.
+    pub transactions: PartitionTransactions,
     /// Highest feature level of the records applied; 0 for the first level.
     pub level: u32,
+}
+
+/// A client's producer that a partition remembers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionProducer {
+    /// Its id.
+    pub id: u64,
+    /// Epoch of its last batch.
+    pub epoch: u16,
+    /// Sequence of its last record.
+    pub last_sequence: i32,
+    /// First offset of its open transaction.
+    pub open_from: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -49,6 +66,8 @@ struct Encoded {
     message_ids: Vec<message_ids::Remembered>,
     #[prost(uint64, tag = "60")]
     sealed_by: u64,
+    #[prost(message, optional, tag = "70")]
+    transactions: Option<StoredTransactions>,
     #[prost(uint32, tag = "15")]
     level: u32,
 }
@@ -79,6 +98,10 @@ impl StateMachine for PartitionState {
                 if let Some(limits) = &control.compaction {
                     self.compaction.advance(limits, self.next_offset);
                 }
+                control.reserve.into_iter().for_each(|one| self.transactions.reserve(*one));
+                control.step.iter().for_each(|s| self.transactions.take(s, &mut self.cursors));
+                let cleaned = self.compaction.tombstones.offset;
+                self.transactions.forget_aborted(self.cut.offset, cleaned);
             }
             EntryKind::Metadata | EntryKind::Coordinator => return Err(UnknownRecord::Kind),
         }
@@ -97,6 +120,7 @@ impl StateMachine for PartitionState {
             cut: Some(self.cut),
             compaction: Some(self.compaction).filter(|c| *c != CompactionLimits::default()),
             sealed_by: self.sealed_by,
+            transactions: self.transactions.to_stored(),
             level: self.level,
         };
         encoded.encode_to_vec().into()
@@ -106,11 +130,14 @@ impl StateMachine for PartitionState {
         let encoded = Encoded::decode(state.clone())?;
         let mut producers = ProducerTable::from_records(&encoded.producers);
         encoded.message_ids.into_iter().for_each(|id| producers.message_ids.add(id));
+        let cut = encoded.cut.unwrap_or_default();
+        let transactions = encoded.transactions.unwrap_or_default();
         Ok(Self {
             next_offset,
             producers,
             cursors: Cursors::from_records(&encoded.cursors),
-            cut: encoded.cut.unwrap_or_default(),
+            cut,
+            transactions: PartitionTransactions::from_stored(transactions, cut.offset),
             compaction: encoded.compaction.unwrap_or_default(),
             sealed_by: encoded.sealed_by,
             level: encoded.level,
@@ -119,6 +146,27 @@ impl StateMachine for PartitionState {
 }
 
 impl PartitionState {
+    /// Offset before which every transaction is decided: Kafka's last stable offset.
+    pub fn stable_offset(&self) -> u64 {
+        self.transactions.first_open().unwrap_or(self.next_offset)
+    }
+
+    /// Returns true if it has ever taken part in a transaction.
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.level() >= LEVEL_TRANSACTIONS
+    }
+
+    /// Lists the producers of clients.
+    pub fn clients(&self) -> Vec<PartitionProducer> {
+        let producer = |ProducerStamp { id, epoch, sequence }| PartitionProducer {
+            id,
+            epoch,
+            last_sequence: sequence,
+            open_from: self.transactions.first_open_of(id),
+        };
+        self.producers.last_of_clients().map(producer).collect()
+    }
+
     /// Moves the start of the log. It never moves back, nor past the end that the log had when the
     /// record was written.
     fn move_start(&mut self, cut: &Cut, at: u64) {
@@ -132,14 +180,26 @@ impl PartitionState {
         data: &[u8],
         supported: FeatureLevel,
     ) -> Result<(), UnknownRecord> {
-        if let Ok(BatchHeader { producer: Some(stamp), count, .. }) =
+        if let Ok(BatchHeader { producer: Some(stamp), count, is_transactional, .. }) =
             BatchHeader::check_stored(data)
         {
+            let step = stamp.step();
+            if is_transactional || step.is_some() {
+                LEVEL_TRANSACTIONS.check(supported)?;
+                self.level = self.level.max(LEVEL_TRANSACTIONS.stored());
+            }
+            if is_transactional {
+                let offsets = OffsetRange { start: context.base_offset, end: context.end_offset() };
+                self.transactions.record_batch(stamp.id, offsets);
+            }
             if stamp.is_message_id() {
                 LEVEL_REACH.check(supported)?;
                 self.level = self.level.max(LEVEL_REACH.stored());
             }
-            self.producers.record(&stamp, count, context.base_offset);
+            match step {
+                Some((source, number)) => self.transactions.taken.record(source, number),
+                None => self.producers.record(&stamp, count, context.base_offset),
+            }
         }
         self.next_offset = context.end_offset();
         Ok(())
@@ -168,7 +228,7 @@ impl LogTotals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::{ProducerStamp, synthetic};
+    use crate::batch::synthetic;
     use crate::features::LEVEL_SECURITY;
     use crate::features::{LEVEL_BASE, LEVEL_MAX};
     use message_ids::MESSAGE_IDS_MAX;

@@ -214,6 +214,15 @@ impl ProducerTable {
         table
     }
 
+    /// Returns the stamp of the last record of each client's producer.
+    pub(super) fn last_of_clients(&self) -> impl Iterator<Item = ProducerStamp> {
+        self.producers.range(..OWN_PRODUCERS).filter_map(|(id, producer)| {
+            let last = producer.seen.back()?;
+            let sequence = sequence_add(last.first, last.count - 1);
+            Some(ProducerStamp { id: *id, epoch: producer.epoch, sequence })
+        })
+    }
+
     /// Returns true if the table remembers a producer.
     pub fn contains(&self, id: u64) -> bool {
         self.producers.contains_key(&id)

@@ -1,5 +1,6 @@
 //! Commands of consumers to the dispatcher of their subscription and partition.
 
+use super::reservations::ToReserve;
 use super::settle::{Settle, SettleRange};
 use crate::auth::access::Caller;
 use crate::error::Error;
@@ -111,6 +112,8 @@ pub(crate) enum ConsumerCommand {
         what: ToPublish,
         reply: oneshot::Sender<Result<AckOutcome, Error>>,
     },
+    /// Reserves leased messages for a transaction. Answered once the log contains that.
+    Reserve(Box<ToReserve>, oneshot::Sender<Result<(), Error>>),
     /// Moves the cursor. Answered once the log contains the new position; the dispatcher then
     /// restarts.
     Seek { to: SeekTo, reply: oneshot::Sender<Result<u64, Error>> },
@@ -138,6 +141,7 @@ impl ConsumerCommand {
             Self::Pull { reply, .. } => drop(reply.send(Err(failure))),
             Self::Settle { reply, .. } => drop(reply.send(Err(failure))),
             Self::AcknowledgeWithPublish { reply, .. } => drop(reply.send(Err(failure))),
+            Self::Reserve(_, reply) => drop(reply.send(Err(failure))),
             Self::Probe { probe, .. } => drop(probe.reply.send(Err(failure))),
             Self::Large(command, _) => command.fail(failure),
             Self::Update(..) | Self::Detach { .. } | Self::Release(..) => {}
@@ -156,6 +160,7 @@ impl ConsumerCommand {
             Self::SettleRanges { ranges, .. } => of(ranges),
             Self::Settle { items, .. } => items.iter().map(Settle::bytes).sum(),
             Self::AcknowledgeWithPublish { what, .. } => what.batch_bytes(),
+            Self::Reserve(what, _) => RANGE_BYTES * (what.offsets.len() + what.leases.len()),
             Self::Attach { .. }
             | Self::Detach { .. }
             | Self::Pull { .. }

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_core::delivery::{Delivery, Mode, NEVER, Policy};
+use weir_core::entry::Reservation;
 use weir_core::features::LEVEL_REACH;
 use weir_core::hash::mix;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
@@ -77,17 +78,19 @@ pub(crate) fn has_limits(spec: &SubscriptionSpec) -> bool {
 }
 
 impl Scope {
-    /// Compiles the subscription. Also returns its delivery, which starts at the stored cursor.
+    /// Compiles the subscription. Also returns its delivery, which starts at the stored cursor,
+    /// and the reservations of that cursor.
     pub(super) async fn open(
         engine: &Engine,
         filters: &Filters,
         resolved: Resolved,
         ready_max: u64,
-    ) -> Result<(Self, Delivery), Error> {
+    ) -> Result<(Self, Delivery, Vec<Reservation>), Error> {
         let Resolved { name, topic, group, subscription, spec } = resolved;
         // before the cursor, which another dispatcher may change while the filter is compiled
         let selection = Selection::compile(engine, filters, group, &name, &topic, &spec).await?;
-        let (term, cursor) = positions::cursor(engine, group, subscription).await?;
+        let (term, (cursor, reserved)) =
+            positions::cursor_with_reservations(engine, group, subscription).await?;
         let policy = Policy { ready_max, ..spec.policy() };
         let scope = Self {
             counters: engine.metrics.deliveries.of(&name),
@@ -103,7 +106,7 @@ impl Scope {
             lease_base: lease_base(group, subscription, term),
             begun: Instant::now(),
         };
-        Ok((scope, Delivery::new(policy, cursor)))
+        Ok((scope, Delivery::new(policy, cursor), reserved))
     }
 
     pub(super) fn key(&self) -> Key {

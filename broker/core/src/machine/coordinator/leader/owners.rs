@@ -42,7 +42,9 @@ impl GroupRequest {
             Self::Join(join) => join.principal = principal,
             Self::Sync(sync) => sync.caller.principal = principal,
             Self::Beat(beat) => beat.caller.principal = principal,
-            Self::Heartbeat(caller) | Self::Commit(caller, _) => caller.principal = principal,
+            Self::Heartbeat(caller) | Self::Commit(caller, _) | Self::CommitPending(caller, ..) => {
+                caller.principal = principal;
+            }
             Self::Leave(all) => all.iter_mut().for_each(|caller| caller.principal = principal),
             Self::Read | Self::Describe | Self::Delete | Self::DeleteOffsets(_) => {}
         }
@@ -67,7 +69,9 @@ impl Members<'_> {
             }
             GroupRequest::Sync(sync) => is_foreign(&sync.caller),
             GroupRequest::Beat(beat) => is_foreign(&beat.caller),
-            GroupRequest::Heartbeat(caller) | GroupRequest::Commit(caller, _) => is_foreign(caller),
+            GroupRequest::Heartbeat(caller)
+            | GroupRequest::Commit(caller, _)
+            | GroupRequest::CommitPending(caller, ..) => is_foreign(caller),
             GroupRequest::Leave(all) => all.iter().any(is_foreign),
             GroupRequest::Read
             | GroupRequest::Describe

@@ -1,0 +1,159 @@
+//! Channels: the ordered steps from a coordinator to each participant of its transactions.
+//!
+//! A coordinator numbers its steps from one counter, in its log. Each message to a participant has
+//! the oldest steps that it has not confirmed, and the participant skips those up to the last
+//! number that it has taken. So steps take effect once and in order, however late or often they
+//! arrive, and a participant remembers one number for each coordinator.
+
+use crate::batch::ProducerStamp;
+use crate::machine::partition::producer::OWN_PRODUCERS;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// Epoch that marks the stamp of a channel. Message ids have the next one, and the brokers' other
+/// producers have 0.
+const EPOCH: u16 = i16::MAX as u16 - 1;
+
+/// What a [`Step`] does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum StepKind {
+    /// Appends a batch of a committed transaction.
+    Append = 0,
+    /// Lets a Kafka producer write transactional batches, or offsets of a consumer group.
+    Join = 1,
+    /// Ends what `Join` has begun.
+    End = 2,
+    /// Ends a reservation of messages.
+    Release = 3,
+}
+
+/// One step of a transaction at one participant.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Step {
+    /// Position among the steps of its coordinator; 0 until it is in a channel.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// Raft group of the participant: a partition, or the coordinator of a consumer group.
+    #[prost(uint64, tag = "2")]
+    pub target: u64,
+    /// See [`StepKind`].
+    #[prost(enumeration = "StepKind", tag = "3")]
+    pub kind: i32,
+    /// The producer id, or the attempt that holds a reservation.
+    #[prost(uint64, tag = "4")]
+    pub key: u64,
+    /// Epoch of the producer that joins.
+    #[prost(uint32, tag = "5")]
+    pub epoch: u32,
+    /// Whether the transaction is committed.
+    #[prost(bool, tag = "6")]
+    pub commits: bool,
+    /// Full name of the consumer group; empty for a partition.
+    #[prost(string, tag = "7")]
+    pub group: String,
+    /// The batch to append, without a producer.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub batch: Bytes,
+}
+
+/// Content of a [`ChannelMessage`].
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub enum Content {
+    /// To a participant. Without steps, it only asks for a receipt.
+    #[prost(message, tag = "3")]
+    Steps(Steps),
+    /// To a coordinator.
+    #[prost(message, tag = "4")]
+    Receipt(Receipt),
+    /// To a coordinator: asks it to release the reservation of an attempt that it does not know.
+    #[prost(uint64, tag = "5")]
+    Doubt(u64),
+}
+
+/// The oldest steps that a participant has not confirmed, in order.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Steps {
+    /// The steps.
+    #[prost(message, repeated, tag = "1")]
+    pub steps: Vec<Step>,
+}
+
+/// Why a partition takes no further messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum Pressure {
+    /// It takes them.
+    None = 0,
+    /// Its disks are full.
+    Disk = 1,
+    /// The backlog of a subscription has reached its quota.
+    Backlog = 2,
+}
+
+/// Confirms steps, which are committed at the participant.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Receipt {
+    /// Number of the last step taken.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// While there is any, the coordinator refuses new messages for the partition.
+    #[prost(enumeration = "Pressure", tag = "2")]
+    pub pressure: i32,
+}
+
+/// A message between the leaders of a coordinator and of a participant. It may be lost.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ChannelMessage {
+    /// Position of the coordinator among the coordinators.
+    #[prost(uint32, tag = "1")]
+    pub source: u32,
+    /// Raft group of the participant.
+    #[prost(uint64, tag = "2")]
+    pub target: u64,
+    /// `None` if it is of a newer version.
+    #[prost(oneof = "Content", tags = "3, 4, 5")]
+    pub content: Option<Content>,
+}
+
+/// A step without a batch in the log of its participant.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct TakenStep {
+    /// See [`ChannelMessage::source`].
+    #[prost(uint32, tag = "1")]
+    pub source: u32,
+    /// The step.
+    #[prost(message, required, tag = "2")]
+    pub step: Step,
+}
+
+/// The number of the last step that a participant has taken from each coordinator.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Taken {
+    #[prost(btree_map = "uint32, uint64", tag = "1")]
+    by_source: BTreeMap<u32, u64>,
+}
+
+impl Taken {
+    /// Number of the last step from a coordinator; 0 before the first.
+    pub fn last(&self, source: u32) -> u64 {
+        self.by_source.get(&source).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn record(&mut self, source: u32, number: u64) {
+        self.by_source.insert(source, number);
+    }
+}
+
+impl ProducerStamp {
+    /// The stamp with which an appended batch records its step, so that one entry has both.
+    pub fn of_step(source: u32, number: u64) -> Self {
+        Self { id: OWN_PRODUCERS | number, epoch: EPOCH, sequence: source as i32 }
+    }
+
+    /// The arguments of [`Self::of_step`], if this is such a stamp.
+    pub fn step(&self) -> Option<(u32, u64)> {
+        let is_step = self.epoch == EPOCH && self.id >= OWN_PRODUCERS;
+        is_step.then(|| (self.sequence as u32, self.id - OWN_PRODUCERS))
+    }
+}

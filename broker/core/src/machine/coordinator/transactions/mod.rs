@@ -1,0 +1,23 @@
+//! The transactions of a coordinator: transactional ids, half messages, and the steps that their
+//! participants have not confirmed. One record both decides a transaction and puts its steps into
+//! their [channels](crate::channel), so any later leader completes it.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `records.rs`, `requests.rs` | what is replicated; requests, answers and limits |
+//! | `table.rs` | the replicated state |
+//! | `leader.rs` | what only the leader knows: waiting requests, deadlines and confirmations |
+//! | `leader/native.rs`, `leader/kafka.rs`, `leader/halves.rs` | the three kinds of transactions |
+//! | `links.rs` | when steps are sent, and sent again |
+
+pub(crate) mod leader;
+mod links;
+pub mod records;
+pub mod requests;
+mod table;
+
+#[cfg(test)]
+mod tests;
+
+pub(super) use table::StoredTable;
+pub use table::TransactionTable;

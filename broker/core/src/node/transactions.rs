@@ -1,0 +1,123 @@
+//! Requests about transactions, and the [channels](crate::channel) between the leaders of their
+//! coordinators and participants.
+
+use crate::channel::{ChannelMessage, Content, Pressure, Steps};
+use crate::effects::{PeerMessage, Refusal};
+use crate::entry::ENTRY_BYTES_MORE;
+use crate::features::LEVEL_TRANSACTIONS;
+use crate::ids::{RaftGroupId, Ticket};
+use crate::machine::coordinator::transactions::requests::{TransactionCall, TransactionCounts};
+use crate::node::Node;
+use crate::replica::Outbox;
+
+impl Node {
+    /// Passes a request about the transaction with a name to its coordinator `id`.
+    pub fn transact(&mut self, ticket: Ticket, id: RaftGroupId, name: &str, call: TransactionCall) {
+        let now = self.stamped_now();
+        let seed = self.seed;
+        let level = self.meta.feature_level();
+        let refusal = if level < LEVEL_TRANSACTIONS {
+            Some(Refusal::FeatureNotEnabled { level: level.number() })
+        } else {
+            call.needs_space().then(|| self.refuse_for_space(id)).flatten()
+        };
+        self.with_group(ticket, id, |replica| match refusal {
+            Some(refusal) => Err(refusal),
+            None => replica.transact(ticket, name, call, now, seed),
+        });
+    }
+
+    /// Counts the transactions of the coordinators and partitions that this broker leads.
+    pub fn transaction_counts(&self) -> TransactionCounts {
+        let mut counts = TransactionCounts::default();
+        let led = self.meta.coordinators().filter_map(|id| self.groups.get(&id));
+        let states = led.filter(|g| g.serves()).filter_map(|g| g.machine().coordinator());
+        states.for_each(|state| state.transactions.count(&mut counts));
+        let led = self.groups.values().filter(|g| g.serves());
+        for state in led.filter_map(|g| g.machine().partition()) {
+            counts.reservations += state.transactions.reservations().count() as u64;
+            counts.held_offsets += state.next_offset - state.stable_offset();
+        }
+        counts
+    }
+
+    /// Lets the partitions led here ask about reservations that remain.
+    pub(super) fn doubt_reservations(&mut self) {
+        for (id, group) in &mut self.groups {
+            if group.doubt_reservations() {
+                self.dirty.insert(*id);
+            }
+        }
+    }
+
+    /// Sends the messages of replica `from` to the leaders of their groups. Without a leader they
+    /// are dropped, as the network might drop them.
+    pub(super) fn send_outbox(&mut self, from: RaftGroupId, Outbox { messages, events }: Outbox) {
+        self.out.transactions.extend(events);
+        for mut message in messages {
+            if matches!(message.content, Some(Content::Steps(_))) {
+                let Some(source) = self.meta.coordinators().position(|id| id == from) else {
+                    continue;
+                };
+                message.source = source as u32;
+            }
+            match self.receiver_of(&message).and_then(|id| self.leader_of(id)) {
+                Some((_, leader)) if leader == self.broker => self.take_channel(message),
+                Some((_, leader)) => self.out.direct.push((leader, PeerMessage::Channel(message))),
+                None => {}
+            }
+        }
+    }
+
+    fn receiver_of(&self, message: &ChannelMessage) -> Option<RaftGroupId> {
+        match message.content.as_ref()? {
+            Content::Steps(_) => Some(RaftGroupId(message.target)),
+            _ => self.meta.coordinators().nth(message.source as usize),
+        }
+    }
+
+    /// Handles a message for a group that is led here, and drops any other.
+    pub(super) fn take_channel(&mut self, message: ChannelMessage) {
+        let Some(id) = self.receiver_of(&message).filter(|_| self.takes_part()) else { return };
+        let ChannelMessage { source, target, content } = message;
+        let now = self.stamped_now();
+        let seed = self.seed;
+        let pressure = matches!(content, Some(Content::Steps(_))).then(|| self.pressure(id));
+        let Some(replica) = self.groups.get_mut(&id).filter(|g| g.is_leader()) else { return };
+        self.dirty.insert(id);
+        match content {
+            Some(Content::Steps(_)) if !self.disk.accepts_control() => {}
+            Some(Content::Steps(Steps { steps })) if replica.machine().partition().is_some() => {
+                let pressure = pressure.unwrap_or(Pressure::None);
+                // The transactions are committed, so their batches may use a part of the reserve.
+                let has_space = !self.disk.is_full();
+                let bytes = replica.take_steps(source, steps, pressure, has_space, now.log_ms);
+                if bytes > 0 {
+                    self.disk.admit_bytes(bytes as u64 + ENTRY_BYTES_MORE);
+                    self.catch_up.published(bytes as u64);
+                    self.react_to_disk();
+                }
+            }
+            Some(Content::Steps(Steps { steps })) => {
+                replica.take_group_steps(source, steps, now, seed);
+            }
+            Some(Content::Receipt(receipt)) => replica.run_coordinator(now, seed, |leader, _| {
+                leader.transactions.received(target, receipt, now);
+            }),
+            Some(Content::Doubt(attempt)) => replica.run_coordinator(now, seed, |leader, _| {
+                leader.transactions.doubted(target, attempt, now);
+            }),
+            None => {}
+        }
+    }
+
+    fn pressure(&self, id: RaftGroupId) -> Pressure {
+        if self.refuse_for_space(id).is_some() {
+            Pressure::Disk
+        } else if self.refuse_for_backlog(id, 1, 0).is_some() {
+            Pressure::Backlog
+        } else {
+            Pressure::None
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Messages that transactions have reserved. The dispatcher writes a reservation into the log, and
+//! the coordinator's decision removes it from there.
+
+use super::results::Results;
+use super::scope::Scope;
+use crate::error::{Error, ErrorKind};
+use crate::runtime::driver::{Leadership, Promise};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use tokio::sync::oneshot;
+use weir_core::delivery::{Delivery, disjoint};
+use weir_core::entry::{Control, Reservation};
+use weir_core::machine::coordinator::transactions::records::ConflictKind;
+use weir_core::machine::partition::cursor::OffsetRange;
+use weir_core::node::Node;
+
+/// Messages that an attempt of a coordinator asks for.
+#[derive(Clone, Debug)]
+pub(crate) struct ToReserve {
+    /// See [`Reservation`].
+    pub(crate) source: u32,
+    pub(crate) attempt: u64,
+    /// Messages with any lease.
+    pub(crate) offsets: Vec<OffsetRange>,
+    /// Further messages, each with the lease that it must have.
+    pub(crate) leases: BTreeMap<u64, u64>,
+}
+
+type ReplyTo = oneshot::Sender<Result<(), Error>>;
+
+/// The reservations of one dispatcher.
+pub(super) struct Reservations {
+    /// those whose records are not committed yet, in the order of the log
+    writing: VecDeque<(Promise<()>, Reservation, ReplyTo)>,
+    /// those that the log had when it was last read
+    recorded: Vec<Reservation>,
+}
+
+fn refusal(scope: &Scope, (offset, conflict): (u64, ConflictKind)) -> Error {
+    let (kind, why) = match conflict {
+        ConflictKind::NotLeased => (ErrorKind::NotLeased, "is not leased"),
+        ConflictKind::Reserved => (ErrorKind::Reserved, "is reserved by another one"),
+        ConflictKind::Acknowledged => (ErrorKind::AlreadyAcknowledged, "is acknowledged"),
+    };
+    let Scope { name, topic, .. } = scope;
+    let partition = scope.partition();
+    Error::new(kind, format!("offset {offset} of {topic} partition {partition} {why} in {name}"))
+}
+
+impl Reservations {
+    /// Continues with the reservations that the log has for the cursor of `delivery`.
+    pub(super) fn new(recorded: Vec<Reservation>, delivery: &mut Delivery) -> Self {
+        recorded.iter().for_each(|reservation| delivery.restore_reserved(&reservation.offsets));
+        Self { writing: VecDeque::new(), recorded }
+    }
+
+    /// Returns true if a decision can end one.
+    pub(super) fn has_recorded(&self) -> bool {
+        !self.recorded.is_empty()
+    }
+
+    /// Reserves messages, all or none. The reply follows once the log contains that.
+    pub(super) fn start(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        results: &Results,
+        ToReserve { source, attempt, offsets, leases }: ToReserve,
+        reply: ReplyTo,
+    ) {
+        let is_other = |at, lease| scope.lease_of(delivery, at).is_some_and(|now| now != lease);
+        let outdated = leases.iter().find(|(at, lease)| is_other(**at, **lease));
+        let outdated = outdated.map(|(at, _)| (*at, ConflictKind::NotLeased));
+        let leased = leases.keys().map(|at| OffsetRange { start: *at, end: at.saturating_add(1) });
+        let ranges = disjoint(offsets.into_iter().chain(leased).map(|r| (r, ())).collect());
+        let mut offsets = Vec::new();
+        ranges.into_iter().for_each(|(range, ())| range.push_to(&mut offsets));
+        let published = offsets.iter().find(|range| results.has_pending_in(**range));
+        let conflict = outdated.or(published.map(|range| (range.start, ConflictKind::Reserved)));
+        if let Err(conflict) = conflict.map_or_else(|| delivery.reserve(&offsets), Err) {
+            return drop(reply.send(Err(refusal(scope, conflict))));
+        }
+        let subscription = scope.subscription.0;
+        let seeks = delivery.cursor().seeks();
+        let reservation = Reservation { source, attempt, subscription, seeks, offsets };
+        let control =
+            Control { reserve: Some(Box::new(reservation.clone())), ..Default::default() };
+        let at = Leadership { group: scope.group, term: scope.term };
+        self.writing.push_back((scope.engine.driver.control(at, control), reservation, reply));
+    }
+
+    /// Waits for the outcome of the oldest record; pending if there is none.
+    pub(super) async fn next(&mut self) -> Result<(), Error> {
+        match self.writing.front_mut() {
+            Some((outcome, ..)) => outcome.await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Passes the outcome of the oldest record to its caller. Fails if the log may have it or not.
+    pub(super) fn ended(
+        &mut self,
+        delivery: &mut Delivery,
+        outcome: Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (_, reservation, reply) = self.writing.pop_front().expect("a record is being written");
+        let _ = reply.send(outcome.clone());
+        match outcome {
+            Ok(()) => self.recorded.push(reservation),
+            Err(error) if error.kind == ErrorKind::Overloaded => {
+                delivery.release(&reservation.offsets, |_| false);
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Ends the reservations that the log no longer has.
+    pub(super) async fn refresh(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+    ) -> Result<(), Error> {
+        if self.recorded.is_empty() {
+            return Ok(());
+        }
+        let Scope { group, term, subscription, .. } = *scope;
+        let mut recorded = std::mem::take(&mut self.recorded);
+        let read = move |node: &Node| {
+            let state = node.group(group).filter(|g| g.term() == term)?.machine().partition()?;
+            let cursor = state.cursors.get(subscription.0)?;
+            let all = state.transactions.reservations();
+            let all = all.filter(|one| one.subscription == subscription.0);
+            let remaining = BTreeSet::from_iter(all.map(|one| (one.source, one.attempt)));
+            let is_ended = |one: &mut Reservation| !remaining.contains(&(one.source, one.attempt));
+            let ended = Vec::from_iter(recorded.extract_if(.., is_ended).flat_map(|r| r.offsets));
+            let pending = ended.iter().flat_map(|range| cursor.pending(*range));
+            let pending = BTreeSet::from_iter(pending.flat_map(|range| range.start..range.end));
+            Some((recorded, ended, pending))
+        };
+        let found = scope.engine.driver.inspect(read).await?;
+        let (recorded, ended, pending) =
+            found.ok_or_else(|| scope.engine.view.not_leader(group))?;
+        self.recorded = recorded;
+        delivery.release(&ended, |offset| !pending.contains(&offset));
+        let count: u64 = ended.iter().map(|range| range.end - range.start).sum();
+        scope.counters.acknowledged.inc_by(count - pending.len() as u64);
+        Ok(())
+    }
+}

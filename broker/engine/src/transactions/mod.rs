@@ -1,0 +1,146 @@
+//! Transactions of all protocols: authorizes their requests at any broker, and passes them to the
+//! leader of their coordinator. The core decides them, and carries out the decisions.
+//!
+//! Grants name a transactional id or a producer group like a topic: all changes need `Publish`.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `native.rs` | producers of `weir.v1`, and half messages |
+//! | `kafka.rs` | producers of Kafka's protocol |
+//! | `status.rs` | lists, descriptions, and what operators do |
+//! | `stage.rs` | the checks and the encoding of messages that a coordinator holds |
+//! | `route.rs` | the way to a leader, and the reservations that precede a commit |
+
+mod kafka;
+mod native;
+mod route;
+mod stage;
+mod status;
+
+pub use kafka::PartitionProducer;
+pub use native::{CHECKS_DEFAULT, NativeCommit, Question, StagedAck};
+pub use stage::StagedPublish;
+pub use status::{Participant, TransactionInfo, TransactionState};
+pub use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
+pub use weir_core::machine::coordinator::transactions::requests::{
+    PARTICIPANTS_MAX, TIMEOUT_MS_MAX,
+};
+
+use crate::engine::Engine;
+use crate::error::{Error, ErrorKind};
+use crate::groups::Groups;
+use crate::names::check_not_internal;
+use crate::quota::{Charge, Usage};
+use crate::subscribe::Subscriptions;
+use route::Errand;
+use weir_core::effects::Refusal;
+use weir_core::features::LEVEL_TRANSACTIONS;
+use weir_core::ids::RaftGroupId;
+use weir_core::machine::coordinator::transactions::requests::{
+    TransactionAnswer, TransactionCall, scope_of,
+};
+use weir_security::{Action, Resource, Session};
+
+/// Longest id of a half message, in bytes.
+pub const HALF_ID_BYTES_MAX: usize = 128;
+
+/// The name of a transactional id, of a producer group, or of a half message in its group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionName(String);
+
+impl TransactionName {
+    /// Names a transactional id or a producer group by a valid `namespace/name`.
+    pub fn new(full_name: impl Into<String>) -> Self {
+        Self(full_name.into())
+    }
+
+    /// Names a half message of this producer group.
+    pub fn half(&self, id: &str) -> Result<Self, Error> {
+        if !(1..=HALF_ID_BYTES_MAX).contains(&id.len()) {
+            let text = format!("the id of a half message must have 1 to {HALF_ID_BYTES_MAX} bytes");
+            return Err(Error::new(ErrorKind::InvalidName, text));
+        }
+        Ok(Self(format!("{}/{id}", self.scope())))
+    }
+
+    /// Returns an id for a half message whose producer has chosen none.
+    pub fn random_id() -> String {
+        uuid::Uuid::new_v4().to_string()
+    }
+
+    /// Full name of the transactional id or of the producer group.
+    pub fn scope(&self) -> &str {
+        scope_of(&self.0)
+    }
+
+    /// Id of the half message, if it names one.
+    pub fn half_id(&self) -> Option<&str> {
+        self.0.get(self.scope().len() + 1..)
+    }
+}
+
+impl std::fmt::Display for TransactionName {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The transactions of a cluster, for listeners. Any broker accepts all requests. After an error
+/// that can pass, the outcome is unknown and the request can be repeated.
+#[derive(Clone)]
+pub struct Transactions {
+    engine: Engine,
+    groups: Groups,
+    subscriptions: Subscriptions,
+}
+
+impl Transactions {
+    pub(crate) fn new(engine: Engine, groups: Groups, subscriptions: Subscriptions) -> Self {
+        Self { engine, groups, subscriptions }
+    }
+
+    /// Refuses a session without a grant, and any session below the feature level.
+    fn authorize(
+        &self,
+        session: &Session,
+        action: Action,
+        name: &TransactionName,
+    ) -> Result<(), Error> {
+        self.engine.authorize(session, action, Resource::Topic(name.scope()))?;
+        // The name is not declared, so the grant of a namespace without objects must not suffice.
+        self.engine.authorize(session, Action::Describe, Resource::Cluster)?;
+        check_not_internal(name.scope())?;
+        let level = self.engine.view.metadata().feature_level();
+        if level < LEVEL_TRANSACTIONS {
+            let text = Refusal::FeatureNotEnabled { level: level.number() }.to_string();
+            return Err(self.engine.not_found(ErrorKind::FeatureNotEnabled, text));
+        }
+        Ok(())
+    }
+
+    /// As [`Self::authorize`], and counts a request in the quotas.
+    async fn admit(
+        &self,
+        session: &Session,
+        action: Action,
+        name: &TransactionName,
+    ) -> Result<(), Error> {
+        self.authorize(session, action, name)?;
+        self.engine.quotas.admit(Charge::call(session, Usage::Request)).await
+    }
+
+    /// Returns the coordinator of a name. The first call creates the coordinators.
+    async fn coordinator(&self, name: &TransactionName) -> Result<RaftGroupId, Error> {
+        self.groups.shard_or_create(name.scope()).await
+    }
+
+    /// Passes an authorized request to its coordinator.
+    async fn ask(
+        &self,
+        name: &TransactionName,
+        call: TransactionCall,
+    ) -> Result<TransactionAnswer, Error> {
+        let coordinator = self.coordinator(name).await?;
+        self.send(Errand::new(coordinator, name.0.clone(), call)).await
+    }
+}

@@ -1,0 +1,136 @@
+//! Checks and encodes the messages that a coordinator holds until their transaction is committed.
+//! A partition cannot refuse them afterwards, so everything is checked here.
+
+use super::Transactions;
+use crate::engine::{batch_bytes_max, check_bytes, check_topic_id, no_key, no_partition};
+use crate::error::{Error, ErrorKind};
+use crate::memory::Reservation;
+use crate::names::check_not_internal;
+use crate::quota::{Charge, Usage};
+use std::collections::BTreeMap;
+use weir_core::channel::Step;
+use weir_core::hash::mix;
+use weir_core::machine::coordinator::transactions::requests::{PARTICIPANTS_MAX, STAGED_BYTES_MAX};
+use weir_records::{self as records, Compression, Record};
+use weir_security::{Action, Resource, Session};
+
+/// Messages of a transaction for one topic.
+#[derive(Clone, Debug, Default)]
+pub struct StagedPublish {
+    /// Full name of the topic.
+    pub topic: String,
+    /// Expected id of the topic; 0 for any.
+    pub topic_id: u64,
+    /// Partition of all records. By default keys select partitions, and records without a key
+    /// accompany the first one.
+    pub partition: Option<u32>,
+    /// At least one record.
+    pub records: Vec<Record>,
+}
+
+/// The records for one partition.
+struct Destined {
+    topic: String,
+    batch_bytes_max: usize,
+    /// Position in the request of its first record.
+    position: usize,
+    records: Vec<Record>,
+}
+
+pub(super) fn over_limit(limit: usize, of: &str) -> Error {
+    let text = format!("a transaction can have at most {limit} {of}; divide it");
+    Error::new(ErrorKind::TransactionTooLarge, text)
+}
+
+impl Transactions {
+    /// Returns the steps that append messages, and their memory. The first step has the first
+    /// message. Waits for quotas.
+    pub(super) async fn stage(
+        &self,
+        session: &Session,
+        publishes: Vec<StagedPublish>,
+    ) -> Result<(Vec<Step>, Reservation), Error> {
+        let all = publishes.iter().flat_map(|publish| &publish.records);
+        let bytes: usize = all.map(records::encoded_bytes_max).sum();
+        if bytes > STAGED_BYTES_MAX {
+            return Err(over_limit(STAGED_BYTES_MAX, "bytes of messages"));
+        }
+        let destined = self.divide(session, publishes)?;
+        for (_, Destined { topic, records, .. }) in &destined {
+            let usage = Usage::Publish(records::batch_bytes_max(records), Some(topic));
+            self.engine.quotas.admit(Charge::bytes(&session.principal, usage)).await?;
+        }
+        let memory = self.engine.budget.publishes.take(bytes).await;
+        let encode = move || {
+            let mut steps = Vec::new();
+            destined.into_iter().try_for_each(|(target, to)| encode(target, &to, &mut steps))?;
+            Ok::<_, Error>(steps)
+        };
+        Ok((self.engine.unpacker.run_encoding(bytes, encode).await?, memory))
+    }
+
+    /// Authorizes messages, and sorts them by the Raft groups of their partitions.
+    fn divide(
+        &self,
+        session: &Session,
+        publishes: Vec<StagedPublish>,
+    ) -> Result<Vec<(u64, Destined)>, Error> {
+        let meta = self.engine.view.metadata();
+        let mut destined = BTreeMap::new();
+        for StagedPublish { topic, topic_id, partition, records } in publishes {
+            check_not_internal(&topic)?;
+            self.engine.authorize(session, Action::Publish, Resource::Topic(&topic))?;
+            let found = meta.topics.get(&topic).ok_or_else(|| self.engine.unknown_topic(&topic))?;
+            check_topic_id(&topic, found.id, topic_id)?;
+            if records.is_empty() {
+                return Err(Error::new(ErrorKind::Empty, "messages must not be empty"));
+            }
+            let count = found.groups.len();
+            let any = || (mix(self.engine.view.now().mono_ms) % count as u64) as u32;
+            let mut first = None;
+            for (at, record) in records.into_iter().enumerate() {
+                if record.key.is_none() && found.spec.compaction().is_some() {
+                    return Err(no_key(&topic, at));
+                }
+                let own = record.key.as_ref().map(|key| records::partition_of(key, count as u32));
+                let number = partition.or(own).or(first).unwrap_or_else(any);
+                first.get_or_insert(number);
+                let group = found.groups.get(number as usize);
+                let group = *group.ok_or_else(|| no_partition(&topic, count, number))?;
+                let position = destined.len();
+                let to = destined.entry(group).or_insert_with(|| Destined {
+                    topic: topic.clone(),
+                    batch_bytes_max: batch_bytes_max(&found.spec) as usize,
+                    position,
+                    records: Vec::new(),
+                });
+                to.records.push(record);
+            }
+            if destined.len() > PARTICIPANTS_MAX {
+                return Err(over_limit(PARTICIPANTS_MAX, "partitions"));
+            }
+        }
+        let mut destined = Vec::from_iter(destined);
+        destined.sort_by_key(|(_, to)| to.position);
+        Ok(destined)
+    }
+}
+
+/// Adds the records of a partition as few batches as its topic allows.
+fn encode(target: u64, to: &Destined, steps: &mut Vec<Step>) -> Result<(), Error> {
+    let mut rest = &to.records[..];
+    while !rest.is_empty() {
+        let mut bytes = records::batch_bytes_max(&[]);
+        let fits = |record: &&Record| {
+            bytes += records::encoded_bytes_max(record);
+            bytes <= to.batch_bytes_max
+        };
+        let together;
+        (together, rest) = rest.split_at(rest.iter().take_while(fits).count().max(1));
+        let batch = records::encode(together, Compression::None, None);
+        let batch = batch.map_err(|why| Error::new(ErrorKind::InvalidRecords, why))?;
+        check_bytes(&to.topic, batch.len(), to.batch_bytes_max)?;
+        steps.push(Step { target, batch, ..Default::default() });
+    }
+    Ok(())
+}

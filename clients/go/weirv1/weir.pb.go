@@ -9238,6 +9238,104 @@ func (x *GroupPositions) GetOffsets() map[uint64]uint64 {
 	return nil
 }
 
+type TransactRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Hello *PeerHello             `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	// The encoded request.
+	Errand        []byte `protobuf:"bytes,2,opt,name=errand,proto3" json:"errand,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactRequest) Reset() {
+	*x = TransactRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactRequest) ProtoMessage() {}
+
+func (x *TransactRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
+func (*TransactRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
+}
+
+func (x *TransactRequest) GetHello() *PeerHello {
+	if x != nil {
+		return x.Hello
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetErrand() []byte {
+	if x != nil {
+		return x.Errand
+	}
+	return nil
+}
+
+type TransactResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The encoded answer.
+	Answer        []byte `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactResponse) Reset() {
+	*x = TransactResponse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactResponse) ProtoMessage() {}
+
+func (x *TransactResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
+func (*TransactResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
+}
+
+func (x *TransactResponse) GetAnswer() []byte {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
 type ForwardRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Hello     *PeerHello             `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
@@ -9253,7 +9351,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9265,7 +9363,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9278,7 +9376,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ForwardRequest) GetHello() *PeerHello {
@@ -9325,7 +9423,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9337,7 +9435,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9350,7 +9448,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ForwardResponse) GetBaseOffset() uint64 {
@@ -9370,7 +9468,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9382,7 +9480,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9395,7 +9493,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *HelloRequest) GetName() string {
@@ -9435,7 +9533,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9447,7 +9545,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9460,7 +9558,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *HelloResponse) GetName() string {
@@ -9529,7 +9627,7 @@ type PeerMember struct {
 
 func (x *PeerMember) Reset() {
 	*x = PeerMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9541,7 +9639,7 @@ func (x *PeerMember) String() string {
 func (*PeerMember) ProtoMessage() {}
 
 func (x *PeerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9554,7 +9652,7 @@ func (x *PeerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMember.ProtoReflect.Descriptor instead.
 func (*PeerMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *PeerMember) GetBrokerId() uint64 {
@@ -9582,7 +9680,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9594,7 +9692,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9607,7 +9705,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *FormRequest) GetClusterId() string {
@@ -9632,7 +9730,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9644,7 +9742,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9657,7 +9755,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
 }
 
 type JoinRequest struct {
@@ -9684,7 +9782,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9696,7 +9794,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9709,7 +9807,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *JoinRequest) GetName() string {
@@ -9792,7 +9890,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9804,7 +9902,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9817,7 +9915,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -9845,7 +9943,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9857,7 +9955,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9870,7 +9968,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ProposeRequest) GetCommand() []byte {
@@ -9899,7 +9997,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9911,7 +10009,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9924,7 +10022,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ProposeResponse) GetNumber() uint64 {
@@ -9962,14 +10060,17 @@ type PeerFrame struct {
 	// take this end for a failure of the sender.
 	Continued bool `protobuf:"varint,10,opt,name=continued,proto3" json:"continued,omitempty"`
 	// Progress of the sender's replicas of compacted partitions that the receiver leads.
-	Cleaned       []*CleanedReplica `protobuf:"bytes,30,rep,name=cleaned,proto3" json:"cleaned,omitempty"`
+	Cleaned []*CleanedReplica `protobuf:"bytes,30,rep,name=cleaned,proto3" json:"cleaned,omitempty"`
+	// Encoded messages between the coordinators of transactions and their participants; feature
+	// level 9.
+	Channels      [][]byte `protobuf:"bytes,31,rep,name=channels,proto3" json:"channels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerFrame) Reset() {
 	*x = PeerFrame{}
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9981,7 +10082,7 @@ func (x *PeerFrame) String() string {
 func (*PeerFrame) ProtoMessage() {}
 
 func (x *PeerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9994,7 +10095,7 @@ func (x *PeerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerFrame.ProtoReflect.Descriptor instead.
 func (*PeerFrame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *PeerFrame) GetHello() *PeerHello {
@@ -10074,6 +10175,13 @@ func (x *PeerFrame) GetCleaned() []*CleanedReplica {
 	return nil
 }
 
+func (x *PeerFrame) GetChannels() [][]byte {
+	if x != nil {
+		return x.Channels
+	}
+	return nil
+}
+
 // States that a replica has durably removed all records that are superseded by one before `offset`.
 type CleanedReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -10086,7 +10194,7 @@ type CleanedReplica struct {
 
 func (x *CleanedReplica) Reset() {
 	*x = CleanedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10098,7 +10206,7 @@ func (x *CleanedReplica) String() string {
 func (*CleanedReplica) ProtoMessage() {}
 
 func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10111,7 +10219,7 @@ func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedReplica.ProtoReflect.Descriptor instead.
 func (*CleanedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *CleanedReplica) GetGroup() uint64 {
@@ -10152,7 +10260,7 @@ type BrokerPulse struct {
 
 func (x *BrokerPulse) Reset() {
 	*x = BrokerPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10164,7 +10272,7 @@ func (x *BrokerPulse) String() string {
 func (*BrokerPulse) ProtoMessage() {}
 
 func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10177,7 +10285,7 @@ func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerPulse.ProtoReflect.Descriptor instead.
 func (*BrokerPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *BrokerPulse) GetIncarnation() uint64 {
@@ -10222,7 +10330,7 @@ type IncarnationQuery struct {
 
 func (x *IncarnationQuery) Reset() {
 	*x = IncarnationQuery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10234,7 +10342,7 @@ func (x *IncarnationQuery) String() string {
 func (*IncarnationQuery) ProtoMessage() {}
 
 func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10247,7 +10355,7 @@ func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationQuery.ProtoReflect.Descriptor instead.
 func (*IncarnationQuery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *IncarnationQuery) GetIncarnation() uint64 {
@@ -10288,7 +10396,7 @@ type IncarnationAnswer struct {
 
 func (x *IncarnationAnswer) Reset() {
 	*x = IncarnationAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10300,7 +10408,7 @@ func (x *IncarnationAnswer) String() string {
 func (*IncarnationAnswer) ProtoMessage() {}
 
 func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10313,7 +10421,7 @@ func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationAnswer.ProtoReflect.Descriptor instead.
 func (*IncarnationAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *IncarnationAnswer) GetNonce() uint64 {
@@ -10387,7 +10495,7 @@ type Asleep struct {
 
 func (x *Asleep) Reset() {
 	*x = Asleep{}
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10399,7 +10507,7 @@ func (x *Asleep) String() string {
 func (*Asleep) ProtoMessage() {}
 
 func (x *Asleep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10412,7 +10520,7 @@ func (x *Asleep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asleep.ProtoReflect.Descriptor instead.
 func (*Asleep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Asleep) GetGroup() uint64 {
@@ -10452,7 +10560,7 @@ type PeerHello struct {
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10464,7 +10572,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10477,7 +10585,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *PeerHello) GetClusterId() string {
@@ -10521,7 +10629,7 @@ type LeaderAnnouncement struct {
 
 func (x *LeaderAnnouncement) Reset() {
 	*x = LeaderAnnouncement{}
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10533,7 +10641,7 @@ func (x *LeaderAnnouncement) String() string {
 func (*LeaderAnnouncement) ProtoMessage() {}
 
 func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10546,7 +10654,7 @@ func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderAnnouncement.ProtoReflect.Descriptor instead.
 func (*LeaderAnnouncement) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *LeaderAnnouncement) GetGroup() uint64 {
@@ -10583,7 +10691,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10595,7 +10703,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10608,7 +10716,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -10651,7 +10759,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10663,7 +10771,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10676,7 +10784,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -10804,7 +10912,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10816,7 +10924,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10829,7 +10937,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -10875,7 +10983,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10887,7 +10995,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10900,7 +11008,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -11678,7 +11786,12 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\aoffsets\x18\x03 \x03(\v2$.weir.v1.GroupPositions.OffsetsEntryR\aoffsets\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9e\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"S\n" +
+	"\x0fTransactRequest\x12(\n" +
+	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12\x16\n" +
+	"\x06errand\x18\x02 \x01(\fR\x06errand\"*\n" +
+	"\x10TransactResponse\x12\x16\n" +
+	"\x06answer\x18\x01 \x01(\fR\x06answer\"\x9e\x01\n" +
 	"\x0eForwardRequest\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1c\n" +
@@ -11733,7 +11846,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05hello\x18\x02 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\"C\n" +
 	"\x0fProposeResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\xaa\x04\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xc6\x04\n" +
 	"\tPeerFrame\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12(\n" +
 	"\x04raft\x18\x02 \x03(\v2\x14.weir.v1.RaftMessageR\x04raft\x125\n" +
@@ -11746,7 +11859,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\adamaged\x18\t \x03(\v2\x17.weir.v1.DamagedReplicaR\adamaged\x12\x1c\n" +
 	"\tcontinued\x18\n" +
 	" \x01(\bR\tcontinued\x121\n" +
-	"\acleaned\x18\x1e \x03(\v2\x17.weir.v1.CleanedReplicaR\acleaned\"X\n" +
+	"\acleaned\x18\x1e \x03(\v2\x17.weir.v1.CleanedReplicaR\acleaned\x12\x1a\n" +
+	"\bchannels\x18\x1f \x03(\fR\bchannels\"X\n" +
 	"\x0eCleanedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x16\n" +
@@ -11890,7 +12004,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\vDrainBroker\x12\x1b.weir.v1.DrainBrokerRequest\x1a\x16.weir.v1.ApplyResponse\x12F\n" +
 	"\rSetBrokerRack\x12\x1d.weir.v1.SetBrokerRackRequest\x1a\x16.weir.v1.ApplyResponse\x12T\n" +
 	"\x0fFinalizeUpgrade\x12\x1f.weir.v1.FinalizeUpgradeRequest\x1a .weir.v1.FinalizeUpgradeResponse\x12B\n" +
-	"\vSetLogLevel\x12\x1b.weir.v1.SetLogLevelRequest\x1a\x16.weir.v1.ApplyResponse2\x80\x06\n" +
+	"\vSetLogLevel\x12\x1b.weir.v1.SetLogLevelRequest\x1a\x16.weir.v1.ApplyResponse2\xc1\x06\n" +
 	"\x04Peer\x126\n" +
 	"\x05Hello\x12\x15.weir.v1.HelloRequest\x1a\x16.weir.v1.HelloResponse\x126\n" +
 	"\aPrepare\x12\x14.weir.v1.FormRequest\x1a\x15.weir.v1.FormResponse\x127\n" +
@@ -11904,7 +12018,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\n" +
 	"Positioned\x12\x1a.weir.v1.PositionedRequest\x1a\x1b.weir.v1.PositionedResponse\x12Q\n" +
 	"\x0eGroupPositions\x12\x1e.weir.v1.GroupPositionsRequest\x1a\x1f.weir.v1.GroupPositionsResponse\x12K\n" +
-	"\fReportDemand\x12\x1c.weir.v1.ReportDemandRequest\x1a\x1d.weir.v1.ReportDemandResponseb\x06proto3"
+	"\fReportDemand\x12\x1c.weir.v1.ReportDemandRequest\x1a\x1d.weir.v1.ReportDemandResponse\x12?\n" +
+	"\bTransact\x12\x18.weir.v1.TransactRequest\x1a\x19.weir.v1.TransactResponseb\x06proto3"
 
 var (
 	file_weir_v1_weir_proto_rawDescOnce sync.Once
@@ -11919,7 +12034,7 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 150)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(CleanupPolicy)(0),                     // 0: weir.v1.CleanupPolicy
 	(SubscriptionMode)(0),                  // 1: weir.v1.SubscriptionMode
@@ -12050,30 +12165,32 @@ var file_weir_v1_weir_proto_goTypes = []any{
 	(*GroupPositionsRequest)(nil),          // 126: weir.v1.GroupPositionsRequest
 	(*GroupPositionsResponse)(nil),         // 127: weir.v1.GroupPositionsResponse
 	(*GroupPositions)(nil),                 // 128: weir.v1.GroupPositions
-	(*ForwardRequest)(nil),                 // 129: weir.v1.ForwardRequest
-	(*ForwardResponse)(nil),                // 130: weir.v1.ForwardResponse
-	(*HelloRequest)(nil),                   // 131: weir.v1.HelloRequest
-	(*HelloResponse)(nil),                  // 132: weir.v1.HelloResponse
-	(*PeerMember)(nil),                     // 133: weir.v1.PeerMember
-	(*FormRequest)(nil),                    // 134: weir.v1.FormRequest
-	(*FormResponse)(nil),                   // 135: weir.v1.FormResponse
-	(*JoinRequest)(nil),                    // 136: weir.v1.JoinRequest
-	(*JoinResponse)(nil),                   // 137: weir.v1.JoinResponse
-	(*ProposeRequest)(nil),                 // 138: weir.v1.ProposeRequest
-	(*ProposeResponse)(nil),                // 139: weir.v1.ProposeResponse
-	(*PeerFrame)(nil),                      // 140: weir.v1.PeerFrame
-	(*CleanedReplica)(nil),                 // 141: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 142: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 143: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 144: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 145: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 146: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 147: weir.v1.LeaderAnnouncement
-	(*DamagedReplica)(nil),                 // 148: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 149: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 150: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 151: weir.v1.PeerDone
-	nil,                                    // 152: weir.v1.GroupPositions.OffsetsEntry
+	(*TransactRequest)(nil),                // 129: weir.v1.TransactRequest
+	(*TransactResponse)(nil),               // 130: weir.v1.TransactResponse
+	(*ForwardRequest)(nil),                 // 131: weir.v1.ForwardRequest
+	(*ForwardResponse)(nil),                // 132: weir.v1.ForwardResponse
+	(*HelloRequest)(nil),                   // 133: weir.v1.HelloRequest
+	(*HelloResponse)(nil),                  // 134: weir.v1.HelloResponse
+	(*PeerMember)(nil),                     // 135: weir.v1.PeerMember
+	(*FormRequest)(nil),                    // 136: weir.v1.FormRequest
+	(*FormResponse)(nil),                   // 137: weir.v1.FormResponse
+	(*JoinRequest)(nil),                    // 138: weir.v1.JoinRequest
+	(*JoinResponse)(nil),                   // 139: weir.v1.JoinResponse
+	(*ProposeRequest)(nil),                 // 140: weir.v1.ProposeRequest
+	(*ProposeResponse)(nil),                // 141: weir.v1.ProposeResponse
+	(*PeerFrame)(nil),                      // 142: weir.v1.PeerFrame
+	(*CleanedReplica)(nil),                 // 143: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 144: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 145: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 146: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 147: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 148: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 149: weir.v1.LeaderAnnouncement
+	(*DamagedReplica)(nil),                 // 150: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 151: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 152: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 153: weir.v1.PeerDone
+	nil,                                    // 154: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
 	4,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
@@ -12143,151 +12260,154 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	76,  // 64: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
 	79,  // 65: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
 	79,  // 66: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
-	146, // 67: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	146, // 68: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	148, // 67: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	148, // 68: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
 	3,   // 69: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	146, // 70: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	148, // 70: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
 	120, // 71: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	146, // 72: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	148, // 72: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
 	122, // 73: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	146, // 74: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	146, // 75: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	148, // 74: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	148, // 75: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
 	128, // 76: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	152, // 77: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	146, // 78: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	133, // 79: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	146, // 80: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	146, // 81: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	146, // 82: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	149, // 83: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	147, // 84: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	2,   // 85: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	145, // 86: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	142, // 87: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	143, // 88: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	144, // 89: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	148, // 90: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	141, // 91: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	150, // 92: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	5,   // 93: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	11,  // 94: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	9,   // 95: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	14,  // 96: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	20,  // 97: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	20,  // 98: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	23,  // 99: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	25,  // 100: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	16,  // 101: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	18,  // 102: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	52,  // 103: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	27,  // 104: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	30,  // 105: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	32,  // 106: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	33,  // 107: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	34,  // 108: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	37,  // 109: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	41,  // 110: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	38,  // 111: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	43,  // 112: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	45,  // 113: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	64,  // 114: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	62,  // 115: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	71,  // 116: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	66,  // 117: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	88,  // 118: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	90,  // 119: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	92,  // 120: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	94,  // 121: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	96,  // 122: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	98,  // 123: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	100, // 124: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	102, // 125: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	107, // 126: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	101, // 127: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	103, // 128: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	107, // 129: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	104, // 130: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	104, // 131: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	105, // 132: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	108, // 133: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	110, // 134: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	111, // 135: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	112, // 136: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	114, // 137: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	131, // 138: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	134, // 139: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	134, // 140: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	136, // 141: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	138, // 142: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	140, // 143: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	129, // 144: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	117, // 145: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	118, // 146: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	124, // 147: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	126, // 148: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	121, // 149: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	7,   // 150: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	12,  // 151: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	10,  // 152: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	15,  // 153: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	21,  // 154: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	21,  // 155: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	24,  // 156: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	26,  // 157: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	17,  // 158: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	19,  // 159: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	58,  // 160: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	28,  // 161: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	31,  // 162: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	35,  // 163: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	35,  // 164: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	35,  // 165: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	40,  // 166: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	42,  // 167: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	39,  // 168: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	44,  // 169: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	48,  // 170: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	65,  // 171: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	63,  // 172: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	72,  // 173: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	67,  // 174: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	89,  // 175: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	91,  // 176: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	93,  // 177: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	95,  // 178: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	97,  // 179: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	99,  // 180: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	115, // 181: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	115, // 182: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	115, // 183: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	115, // 184: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	115, // 185: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	115, // 186: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	115, // 187: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	115, // 188: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	106, // 189: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	109, // 190: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	115, // 191: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	115, // 192: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	113, // 193: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	115, // 194: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	132, // 195: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	135, // 196: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	135, // 197: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	137, // 198: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	139, // 199: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	151, // 200: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	130, // 201: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	99,  // 202: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	119, // 203: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	125, // 204: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	127, // 205: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	123, // 206: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	150, // [150:207] is the sub-list for method output_type
-	93,  // [93:150] is the sub-list for method input_type
-	93,  // [93:93] is the sub-list for extension type_name
-	93,  // [93:93] is the sub-list for extension extendee
-	0,   // [0:93] is the sub-list for field type_name
+	154, // 77: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	148, // 78: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	148, // 79: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	135, // 80: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	148, // 81: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	148, // 82: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	148, // 83: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	151, // 84: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	149, // 85: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	2,   // 86: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	147, // 87: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	144, // 88: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	145, // 89: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	146, // 90: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	150, // 91: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	143, // 92: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	152, // 93: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	5,   // 94: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	11,  // 95: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	9,   // 96: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	14,  // 97: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	20,  // 98: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	20,  // 99: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	23,  // 100: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	25,  // 101: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	16,  // 102: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	18,  // 103: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	52,  // 104: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	27,  // 105: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	30,  // 106: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	32,  // 107: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	33,  // 108: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	34,  // 109: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	37,  // 110: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	41,  // 111: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	38,  // 112: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	43,  // 113: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	45,  // 114: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	64,  // 115: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	62,  // 116: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	71,  // 117: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	66,  // 118: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	88,  // 119: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	90,  // 120: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	92,  // 121: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	94,  // 122: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	96,  // 123: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	98,  // 124: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	100, // 125: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	102, // 126: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	107, // 127: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	101, // 128: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	103, // 129: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	107, // 130: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	104, // 131: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	104, // 132: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	105, // 133: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	108, // 134: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	110, // 135: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	111, // 136: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	112, // 137: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	114, // 138: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	133, // 139: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	136, // 140: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	136, // 141: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	138, // 142: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	140, // 143: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	142, // 144: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	131, // 145: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	117, // 146: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	118, // 147: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	124, // 148: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	126, // 149: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	121, // 150: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	129, // 151: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	7,   // 152: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	12,  // 153: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	10,  // 154: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	15,  // 155: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	21,  // 156: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	21,  // 157: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	24,  // 158: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	26,  // 159: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	17,  // 160: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	19,  // 161: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	58,  // 162: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	28,  // 163: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	31,  // 164: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	35,  // 165: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	35,  // 166: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	35,  // 167: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	40,  // 168: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	42,  // 169: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	39,  // 170: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	44,  // 171: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	48,  // 172: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	65,  // 173: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	63,  // 174: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	72,  // 175: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	67,  // 176: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	89,  // 177: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	91,  // 178: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	93,  // 179: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	95,  // 180: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	97,  // 181: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	99,  // 182: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	115, // 183: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	115, // 184: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	115, // 185: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	115, // 186: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	115, // 187: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	115, // 188: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	115, // 189: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	115, // 190: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	106, // 191: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	109, // 192: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	115, // 193: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	115, // 194: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	113, // 195: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	115, // 196: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	134, // 197: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	137, // 198: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	137, // 199: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	139, // 200: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	141, // 201: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	153, // 202: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	132, // 203: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	99,  // 204: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	119, // 205: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	125, // 206: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	127, // 207: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	123, // 208: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	130, // 209: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	152, // [152:210] is the sub-list for method output_type
+	94,  // [94:152] is the sub-list for method input_type
+	94,  // [94:94] is the sub-list for extension type_name
+	94,  // [94:94] is the sub-list for extension extendee
+	0,   // [0:94] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -12354,14 +12474,14 @@ func file_weir_v1_weir_proto_init() {
 	file_weir_v1_weir_proto_msgTypes[83].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[99].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[100].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[144].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[146].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   150,
+			NumMessages:   152,
 			NumExtensions: 0,
 			NumServices:   8,
 		},

@@ -2390,6 +2390,7 @@ const (
 	Peer_Positioned_FullMethodName     = "/weir.v1.Peer/Positioned"
 	Peer_GroupPositions_FullMethodName = "/weir.v1.Peer/GroupPositions"
 	Peer_ReportDemand_FullMethodName   = "/weir.v1.Peer/ReportDemand"
+	Peer_Transact_FullMethodName       = "/weir.v1.Peer/Transact"
 )
 
 // PeerClient is the client API for Peer service.
@@ -2430,6 +2431,9 @@ type PeerClient interface {
 	// Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
 	// while quotas are used, and replaces the previous report.
 	ReportDemand(ctx context.Context, in *ReportDemandRequest, opts ...grpc.CallOption) (*ReportDemandResponse, error)
+	// Passes an authorized request about a transaction to the leader of its coordinator, or of a
+	// partition in which it reserves messages. Requires feature level 9.
+	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
 }
 
 type peerClient struct {
@@ -2563,6 +2567,16 @@ func (c *peerClient) ReportDemand(ctx context.Context, in *ReportDemandRequest, 
 	return out, nil
 }
 
+func (c *peerClient) Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TransactResponse)
+	err := c.cc.Invoke(ctx, Peer_Transact_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -2601,6 +2615,9 @@ type PeerServer interface {
 	// Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
 	// while quotas are used, and replaces the previous report.
 	ReportDemand(context.Context, *ReportDemandRequest) (*ReportDemandResponse, error)
+	// Passes an authorized request about a transaction to the leader of its coordinator, or of a
+	// partition in which it reserves messages. Requires feature level 9.
+	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -2646,6 +2663,9 @@ func (UnimplementedPeerServer) GroupPositions(context.Context, *GroupPositionsRe
 }
 func (UnimplementedPeerServer) ReportDemand(context.Context, *ReportDemandRequest) (*ReportDemandResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportDemand not implemented")
+}
+func (UnimplementedPeerServer) Transact(context.Context, *TransactRequest) (*TransactResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Transact not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -2873,6 +2893,24 @@ func _Peer_ReportDemand_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Transact_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TransactRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Transact(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Transact_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Transact(ctx, req.(*TransactRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2923,6 +2961,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReportDemand",
 			Handler:    _Peer_ReportDemand_Handler,
+		},
+		{
+			MethodName: "Transact",
+			Handler:    _Peer_Transact_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

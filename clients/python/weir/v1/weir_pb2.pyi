@@ -1505,6 +1505,20 @@ class GroupPositions(_message.Message):
     offsets: _containers.ScalarMap[int, int]
     def __init__(self, name: _Optional[str] = ..., members: _Optional[int] = ..., offsets: _Optional[_Mapping[int, int]] = ...) -> None: ...
 
+class TransactRequest(_message.Message):
+    __slots__ = ("hello", "errand")
+    HELLO_FIELD_NUMBER: _ClassVar[int]
+    ERRAND_FIELD_NUMBER: _ClassVar[int]
+    hello: PeerHello
+    errand: bytes
+    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., errand: _Optional[bytes] = ...) -> None: ...
+
+class TransactResponse(_message.Message):
+    __slots__ = ("answer",)
+    ANSWER_FIELD_NUMBER: _ClassVar[int]
+    answer: bytes
+    def __init__(self, answer: _Optional[bytes] = ...) -> None: ...
+
 class ForwardRequest(_message.Message):
     __slots__ = ("hello", "topic", "partition", "batch", "carried")
     HELLO_FIELD_NUMBER: _ClassVar[int]
@@ -1622,7 +1636,7 @@ class ProposeResponse(_message.Message):
     def __init__(self, number: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
 
 class PeerFrame(_message.Message):
-    __slots__ = ("hello", "raft", "leaders", "disk", "asleep", "pulse", "incarnation_query", "incarnation_answer", "damaged", "continued", "cleaned")
+    __slots__ = ("hello", "raft", "leaders", "disk", "asleep", "pulse", "incarnation_query", "incarnation_answer", "damaged", "continued", "cleaned", "channels")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     RAFT_FIELD_NUMBER: _ClassVar[int]
     LEADERS_FIELD_NUMBER: _ClassVar[int]
@@ -1634,6 +1648,7 @@ class PeerFrame(_message.Message):
     DAMAGED_FIELD_NUMBER: _ClassVar[int]
     CONTINUED_FIELD_NUMBER: _ClassVar[int]
     CLEANED_FIELD_NUMBER: _ClassVar[int]
+    CHANNELS_FIELD_NUMBER: _ClassVar[int]
     hello: PeerHello
     raft: _containers.RepeatedCompositeFieldContainer[RaftMessage]
     leaders: _containers.RepeatedCompositeFieldContainer[LeaderAnnouncement]
@@ -1645,7 +1660,8 @@ class PeerFrame(_message.Message):
     damaged: _containers.RepeatedCompositeFieldContainer[DamagedReplica]
     continued: bool
     cleaned: _containers.RepeatedCompositeFieldContainer[CleanedReplica]
-    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., raft: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ..., disk: _Optional[_Union[DiskState, str]] = ..., asleep: _Optional[_Iterable[_Union[Asleep, _Mapping]]] = ..., pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., incarnation_query: _Optional[_Union[IncarnationQuery, _Mapping]] = ..., incarnation_answer: _Optional[_Union[IncarnationAnswer, _Mapping]] = ..., damaged: _Optional[_Iterable[_Union[DamagedReplica, _Mapping]]] = ..., continued: bool = ..., cleaned: _Optional[_Iterable[_Union[CleanedReplica, _Mapping]]] = ...) -> None: ...
+    channels: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., raft: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ..., disk: _Optional[_Union[DiskState, str]] = ..., asleep: _Optional[_Iterable[_Union[Asleep, _Mapping]]] = ..., pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., incarnation_query: _Optional[_Union[IncarnationQuery, _Mapping]] = ..., incarnation_answer: _Optional[_Union[IncarnationAnswer, _Mapping]] = ..., damaged: _Optional[_Iterable[_Union[DamagedReplica, _Mapping]]] = ..., continued: bool = ..., cleaned: _Optional[_Iterable[_Union[CleanedReplica, _Mapping]]] = ..., channels: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class CleanedReplica(_message.Message):
     __slots__ = ("group", "replica", "offset")

@@ -2348,6 +2348,11 @@ class PeerStub(object):
                 request_serializer=weir_dot_v1_dot_weir__pb2.ReportDemandRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.ReportDemandResponse.FromString,
                 _registered_method=True)
+        self.Transact = channel.unary_unary(
+                '/weir.v1.Peer/Transact',
+                request_serializer=weir_dot_v1_dot_weir__pb2.TransactRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.TransactResponse.FromString,
+                _registered_method=True)
 
 
 class PeerServicer(object):
@@ -2446,6 +2451,14 @@ class PeerServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Transact(self, request, context):
+        """Passes an authorized request about a transaction to the leader of its coordinator, or of a
+        partition in which it reserves messages. Requires feature level 9.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_PeerServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -2508,6 +2521,11 @@ def add_PeerServicer_to_server(servicer, server):
                     servicer.ReportDemand,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.ReportDemandRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.ReportDemandResponse.SerializeToString,
+            ),
+            'Transact': grpc.unary_unary_rpc_method_handler(
+                    servicer.Transact,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.TransactRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.TransactResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -2835,6 +2853,33 @@ class Peer(object):
             '/weir.v1.Peer/ReportDemand',
             weir_dot_v1_dot_weir__pb2.ReportDemandRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.ReportDemandResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Transact(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Peer/Transact',
+            weir_dot_v1_dot_weir__pb2.TransactRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.TransactResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -2232,7 +2232,23 @@ _PeerReportDemandType = typing_extensions.TypeVar(
     ],
 )
 
-class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateType, _PeerJoinType, _PeerProposeType, _PeerExchangeType, _PeerForwardType, _PeerPassReplyType, _PeerCommittedType, _PeerPositionedType, _PeerGroupPositionsType, _PeerReportDemandType]):
+_PeerTransactType = typing_extensions.TypeVar(
+    '_PeerTransactType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.TransactRequest,
+        weir.v1.weir_pb2.TransactResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.TransactRequest,
+        weir.v1.weir_pb2.TransactResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.TransactRequest,
+        weir.v1.weir_pb2.TransactResponse,
+    ],
+)
+
+class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateType, _PeerJoinType, _PeerProposeType, _PeerExchangeType, _PeerForwardType, _PeerPassReplyType, _PeerCommittedType, _PeerPositionedType, _PeerGroupPositionsType, _PeerReportDemandType, _PeerTransactType]):
     """Internal calls between brokers."""
 
     @typing.overload
@@ -2285,6 +2301,10 @@ class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateTyp
             weir.v1.weir_pb2.ReportDemandRequest,
             weir.v1.weir_pb2.ReportDemandResponse,
         ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.TransactRequest,
+            weir.v1.weir_pb2.TransactResponse,
+        ],
     ], channel: grpc.Channel) -> None: ...
 
     @typing.overload
@@ -2336,6 +2356,10 @@ class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateTyp
         grpc.aio.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.ReportDemandRequest,
             weir.v1.weir_pb2.ReportDemandResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.TransactRequest,
+            weir.v1.weir_pb2.TransactResponse,
         ],
     ], channel: grpc.aio.Channel) -> None: ...
 
@@ -2390,6 +2414,11 @@ class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateTyp
     while quotas are used, and replaces the previous report.
     """
 
+    Transact: _PeerTransactType
+    """Passes an authorized request about a transaction to the leader of its coordinator, or of a
+    partition in which it reserves messages. Requires feature level 9.
+    """
+
 PeerAsyncStub: typing_extensions.TypeAlias = PeerStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.HelloRequest,
@@ -2438,6 +2467,10 @@ PeerAsyncStub: typing_extensions.TypeAlias = PeerStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.ReportDemandRequest,
         weir.v1.weir_pb2.ReportDemandResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.TransactRequest,
+        weir.v1.weir_pb2.TransactResponse,
     ],
 ]
 
@@ -2553,6 +2586,16 @@ class PeerServicer(metaclass=abc.ABCMeta):
     ) -> typing.Union[weir.v1.weir_pb2.ReportDemandResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ReportDemandResponse]]:
         """Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
         while quotas are used, and replaces the previous report.
+        """
+
+    @abc.abstractmethod
+    def Transact(
+        self,
+        request: weir.v1.weir_pb2.TransactRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.TransactResponse, collections.abc.Awaitable[weir.v1.weir_pb2.TransactResponse]]:
+        """Passes an authorized request about a transaction to the leader of its coordinator, or of a
+        partition in which it reserves messages. Requires feature level 9.
         """
 
 def add_PeerServicer_to_server(servicer: PeerServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

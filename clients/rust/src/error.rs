@@ -82,6 +82,11 @@ impl Error {
         Self::Refused { code: tonic::Code::NotFound, reason: reason.to_owned(), message }
     }
 
+    /// Returns the stable name of the cause of a refusal, and an empty text for other errors.
+    pub fn reason(&self) -> &str {
+        if let Self::Refused { reason, .. } = self { reason } else { "" }
+    }
+
     /// Returns true if the credential was refused or a grant is missing. The client does not repeat
     /// such a request.
     pub fn is_denied(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The Rust client of Weir. A [`Client`] knows the cluster and routes calls to the leaders of
 //! partitions. A [`producer::Producer`] publishes records, idempotent and in order for each key. A
 //! [`subscriber::Subscriber`] receives the messages of a subscription, and [`consumer`] reads
-//! partitions by offset.
+//! partitions by offset. A [`transaction`] publishes and acknowledges, all or nothing.
 
 #![warn(missing_docs)]
 
@@ -21,6 +21,7 @@ pub mod requester;
 pub mod schedule;
 pub mod subscriber;
 mod trace;
+pub mod transaction;
 pub mod transport;
 
 pub use builder::{Builder, POD_VOLUME};

@@ -69,6 +69,18 @@ impl Delivered {
         receiver
     }
 
+    /// Names the subscription and the partition of the message for a transaction, without offsets.
+    pub(crate) fn partition_ack(&self) -> v1::TransactionAck {
+        v1::TransactionAck {
+            subscription: self.source.subscription.clone(),
+            subscription_id: self.source.subscription_id,
+            topic: self.message.topic.to_string(),
+            topic_id: self.message.topic_id,
+            partition: Some(self.message.partition),
+            ..Default::default()
+        }
+    }
+
     /// Acknowledges the message. If the broker fails before it has received the acknowledgement,
     /// the message is redelivered.
     pub fn ack(mut self) {

@@ -1,0 +1,87 @@
+//! Calls of the service Transactions, which are repeated unchanged until a broker answers.
+
+use crate::transport::{Transport, response_of};
+use crate::{BACKOFF_MAX, Client, Error, backoff, is_transient};
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::{Code, Response, Status};
+use weir_proto::v1::transactions_client::TransactionsClient;
+
+/// Time after which a broker that has not answered is left for another one.
+const ATTEMPT_WITHIN: Duration = Duration::from_secs(15);
+
+/// Options of a transactional producer or of a producer group.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// Time for which a call is repeated. Default: 60 s.
+    pub timeout: Duration,
+    /// Whether a commit returns only once readers see its messages. By default it returns when the
+    /// decision is stored, a moment earlier.
+    pub wait_applied: bool,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { timeout: Duration::from_secs(60), wait_applied: false }
+    }
+}
+
+/// A call that has not succeeded.
+pub(super) struct Failure {
+    pub(super) error: Error,
+    /// One of its attempts may have taken effect.
+    pub(super) is_uncertain: bool,
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        failure.error
+    }
+}
+
+/// Sends a request to the broker that has answered last. After a transient error it sends it to any
+/// broker, for at most `within`.
+pub(super) async fn repeat<Q: Clone, T, R>(
+    client: &Client,
+    within: Duration,
+    request: &Q,
+    call: impl Fn(TransactionsClient<Transport>, Q) -> R,
+) -> Result<T, Failure>
+where
+    R: Future<Output = Result<Response<T>, Status>>,
+{
+    let started = Instant::now();
+    let left = || within.saturating_sub(started.elapsed());
+    let mut pauses = backoff();
+    let mut known = client.cluster().answered_by();
+    let mut is_uncertain = false;
+    loop {
+        let failure = move |error| Failure { error, is_uncertain };
+        let address = match known.take() {
+            Some(address) => Some(address),
+            None => client.connect(left()).await.map_err(failure)?.answered_by(),
+        };
+        let mut last = "no broker has announced its address yet".to_owned();
+        if let Some(address) = address {
+            let stub = TransactionsClient::new(client.channel(&address).map_err(failure)?)
+                .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
+            let answer = response_of(call(stub, request.clone()), left().min(ATTEMPT_WITHIN));
+            let status = match answer.await {
+                Ok(answer) => return Ok(answer),
+                Err(status) => status,
+            };
+            // A connection that breaks during the response also ends a call with `INTERNAL`.
+            if !is_transient(&status) && status.code() != Code::Internal {
+                is_uncertain |= status.code() == Code::DataLoss;
+                return Err(Failure { error: status.into(), is_uncertain });
+            }
+            is_uncertain = true;
+            last = status.message().to_owned();
+        }
+        let pause = pauses.next().unwrap_or(BACKOFF_MAX);
+        if left() <= pause {
+            return Err(Failure { error: Error::Deadline { after: within, last }, is_uncertain });
+        }
+        tokio::time::sleep(pause).await;
+    }
+}

@@ -28,14 +28,15 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// Prints the partition, offset, codec, key and value of each record that the topic has now.
+// Prints the partition, offset, codec, key and value of each committed record that the topic has now.
+// It waits for the end of open transactions.
 func dump(c *cluster, topic string) {
 	var described kmsg.MetadataResponseTopic
 	until("the topic "+topic, func() bool { described = c.describe(topic); return described.Partitions != nil })
 	out := bufio.NewWriter(os.Stdout)
 	defer out.Flush()
 	for partition := range int32(len(described.Partitions)) {
-		at, end := kgo.ProcessFetchPartitionOpts{}, c.end(topic, partition)
+		at, end := kgo.ProcessFetchPartitionOpts{IsolationLevel: kgo.ReadCommitted()}, c.end(topic, partition)
 		until("the records of "+topic, func() bool {
 			leader := c.leader(topic, partition)
 			if leader == "" {
@@ -43,7 +44,9 @@ func dump(c *cluster, topic string) {
 			}
 			start := c.send(leader, search(topic, partition, -2)).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
 			for at.Offset = max(at.Offset, start.Offset); at.Offset < end; {
-				answer := c.send(leader, reading(described, partition, at.Offset)).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+				request := reading(described, partition, at.Offset)
+				request.IsolationLevel = 1
+				answer := c.send(leader, request).(*kmsg.FetchResponse).Topics[0].Partitions[0]
 				fetched, next := kgo.ProcessFetchPartition(at, &answer, kgo.DefaultDecompressor(), nil)
 				if next == at.Offset {
 					return false

@@ -17,7 +17,7 @@ func requests(c *cluster) {
 		// On a busy machine, an election can move a leader between two steps.
 		for attempt, before := 1, len(c.answers); ; attempt++ {
 			c.begin([]string{"2.1", "2.8", "4.0"}[i], versions)
-			for _, steps := range []func(*cluster){topics, configs, producers, readers, offsets, members, staticMembers, consumers} {
+			for _, steps := range []func(*cluster){topics, configs, producers, readers, offsets, members, staticMembers, consumers, transactions} {
 				steps(c)
 			}
 			if attempt == attemptsMax || !slices.ContainsFunc(c.answers[before:], isMisdirected) {

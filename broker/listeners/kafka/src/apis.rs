@@ -6,16 +6,20 @@ use crate::context::{Reply, RequestContext};
 use crate::fetch_session::{FetchSession, Sessions};
 use crate::memory::RequestMemory;
 use crate::sasl::{self, Access};
+use crate::transactions::{self, Enlisted};
 use crate::{acls, configs, fetch, groups, metadata, offsets, produce, topics};
 use crate::{replicas, topic_pages, users};
 use bytes::Bytes;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use weir_engine::publish::RequestAppender;
-use weir_proto::levels::{ASSIGNORS, KAFKA, REACH};
+use weir_proto::levels::{ASSIGNORS, KAFKA, REACH, TRANSACTIONS};
 
 /// Longest wait for current metadata, whose feature level decides what is advertised.
 const CURRENT_WITHIN: Duration = Duration::from_secs(2);
+/// Kafka's features with their levels: the consumer protocol (KIP-848), and transactions that have
+/// an epoch each (KIP-890).
+const FEATURES: [(&str, i16); 2] = [("group.version", 1), ("transaction.version", 2)];
 
 /// What the handlers of all connections share.
 #[derive(Default)]
@@ -28,6 +32,7 @@ pub(crate) struct Shared {
 #[derive(Default)]
 pub(crate) struct State {
     appender: Option<RequestAppender>,
+    enlisted: Enlisted,
     fetch: Option<FetchSession>,
     delayed: metadata::Delayed,
 }
@@ -80,7 +85,8 @@ macro_rules! apis {
 // request, versions, feature level => a response, or a `Reply`
 apis! { |call, request|
     ApiVersionsRequest, 0..=4, 0 => api_versions(call.cx, &request).await;
-    ProduceRequest, 0..=13, 0 => produce::produce(call.cx, &mut call.state.appender, request).await;
+    ProduceRequest, 0..=13, 0 =>
+        produce::produce(call.cx, &mut call.state.appender, &mut call.state.enlisted, request).await;
     InitProducerIdRequest, 0..=5, 0 => produce::init_producer_id(call.cx, request).await;
     FetchRequest, 4..=17, 0 =>
         fetch::fetch(call.cx, &call.shared.fetches, &mut call.state.fetch, request).await;
@@ -102,6 +108,19 @@ apis! { |call, request|
     ConsumerGroupHeartbeatRequest, 0..=1, ASSIGNORS => groups::beat(call.cx, request).await;
     ConsumerGroupDescribeRequest, 0..=1, ASSIGNORS =>
         groups::describe_consumers(call.cx, request).await;
+    AddPartitionsToTxnRequest, 0..=3, TRANSACTIONS =>
+        transactions::add_partitions(call.cx, request).await;
+    AddOffsetsToTxnRequest, 0..=4, TRANSACTIONS =>
+        transactions::add_offsets(call.cx, request).await;
+    TxnOffsetCommitRequest, 0..=5, TRANSACTIONS => groups::commit_pending(call.cx, request).await;
+    EndTxnRequest, 0..=5, TRANSACTIONS => transactions::end(call.cx, request).await;
+    ListTransactionsRequest, 0..=1, TRANSACTIONS => transactions::list(call.cx, request).await;
+    DescribeTransactionsRequest, 0..=0, TRANSACTIONS =>
+        transactions::describe(call.cx, request).await;
+    DescribeProducersRequest, 0..=0, TRANSACTIONS =>
+        transactions::describe_producers(call.cx, request).await;
+    WriteTxnMarkersRequest, 1..=1, TRANSACTIONS =>
+        transactions::write_markers(call.cx, request).await;
     MetadataRequest, 0..=13, 0 => metadata::handle(call.cx, &mut call.state.delayed, request).await;
     DescribeClusterRequest, 0..=2, 0 => metadata::describe_cluster(call.cx, request).await;
     CreateTopicsRequest, 2..=7, REACH => topics::create(call.cx, request).await;
@@ -177,7 +196,23 @@ async fn api_versions(cx: &RequestContext, request: &ApiVersionsRequest) -> ApiV
     let level = cx.broker.feature_level_within(CURRENT_WITHIN).await;
     let mut api_keys: Vec<_> = APIS.iter().filter(|a| a.level <= level).map(advertise).collect();
     api_keys.sort_by_key(|api| api.api_key);
-    ApiVersionsResponse { api_keys, ..Default::default() }
+    let mut response = ApiVersionsResponse { api_keys, ..Default::default() };
+    if level >= TRANSACTIONS {
+        response.finalized_features_epoch = level.into();
+        // clients of earlier versions fail at a lowest level of 0
+        let min_version = i16::from(cx.version < 4);
+        for (name, level) in FEATURES {
+            let supported =
+                SupportedFeatureKey { name: name.into(), min_version, max_version: level };
+            response.supported_features.push(supported);
+            response.finalized_features.push(FinalizedFeatureKey {
+                name: name.into(),
+                max_version_level: level,
+                min_version_level: level,
+            });
+        }
+    }
+    response
 }
 
 /// Answers ApiVersions of an unknown version, so that the client retries with a known one.

@@ -3,7 +3,7 @@
 
 use crate::codec::*;
 use crate::context::{NAME_BYTES_MAX, RequestContext};
-use crate::fetch_session::{FetchSession, Key, Sessions};
+use crate::fetch_session::{Bounds, FetchSession, Key, Sessions};
 use crate::limits::{Close, PARTITIONS_MAX, check_partitions};
 use crate::memory::Charge;
 use crate::partition::{self, TOPIC_IDS_FROM, code, epoch, leader_hint, throttle_time};
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use weir_engine::facade::log::OpenLog;
 use weir_engine::memory::CallerKey;
 use weir_engine::memory::budget::Held;
-use weir_engine::model::LogBatch;
+use weir_engine::model::{Isolation, LogBatch};
 
 /// Limit of the batches in one answer, in bytes, unless its only batch is larger.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
@@ -49,7 +49,7 @@ struct Examined<'a> {
 impl Examined<'_> {
     /// The log, if it has records for the client.
     fn unread(&self) -> Option<&OpenLog<'_>> {
-        self.log.as_ref().ok().filter(|log| self.offset < log.stable_offset())
+        self.log.as_ref().ok().filter(|log| self.offset < log.visible_end())
     }
 
     /// Reads its batches, for a response in which this many bytes are left.
@@ -91,7 +91,8 @@ pub(crate) async fn fetch(
     };
     let bytes_max = size(request.max_bytes).min(RESPONSE_BYTES_MAX).min(quota_bytes_max);
     let bytes_min = size(request.min_bytes).min(bytes_max.max(1));
-    let mut partitions = wait_for(cx, &mut session, bytes_min, deadline).await;
+    let isolation = partition::isolation(request.isolation_level);
+    let mut partitions = wait_for(cx, &mut session, isolation, bytes_min, deadline).await;
     if request.session_epoch == 0 && partitions.values().all(|partition| partition.log.is_err()) {
         session.id = 0; // a caller without grants takes no capacity from others
     }
@@ -108,6 +109,7 @@ pub(crate) async fn fetch(
 async fn wait_for<'a>(
     cx: &'a RequestContext,
     session: &mut FetchSession,
+    isolation: Isolation,
     bytes_min: usize,
     deadline: Instant,
 ) -> Partitions<'a> {
@@ -116,6 +118,7 @@ async fn wait_for<'a>(
         for some in session.take_dirty().chunks(OPENED_MAX) {
             let logs = join_all(some.iter().map(|(_, key, wanted)| open(cx, key, wanted))).await;
             for ((rank, key, wanted), log) in some.iter().cloned().zip(logs) {
+                let log = log.map(|log| log.with_isolation(isolation));
                 log.iter().for_each(|log| session.watch(&key, log.changed()));
                 let offset = wanted.fetch_offset as u64;
                 let bytes_max = size(wanted.partition_max_bytes);
@@ -264,19 +267,21 @@ fn respond(
 ) -> FetchResponse {
     let mut response = FetchResponse { session_id: session.id, ..Default::default() };
     for Examined { key, log, batches, .. } in partitions.into_values() {
-        // It is read first, so that it does not exceed the high watermark.
-        let last_stable_offset = log.as_ref().map_or(-1, |log| log.stable_offset() as i64);
-        let bounds = |log: &OpenLog<'_>| (log.start_offset() as i64, log.high_watermark() as i64);
-        let bounds = log.as_ref().ok().map(bounds);
+        // They are read in this order, so that none exceeds the next.
+        let bounds = log.as_ref().ok().map(|log| Bounds {
+            start: log.start_offset() as i64,
+            stable: log.stable_offset() as i64,
+            end: log.high_watermark() as i64,
+        });
         if !session.report(&key, bounds, !batches.is_empty()) {
             continue;
         }
-        let (log_start_offset, high_watermark) = bounds.unwrap_or((-1, -1));
+        let bounds = bounds.unwrap_or(Bounds { start: -1, stable: -1, end: -1 });
         let mut data = PartitionData {
             partition_index: key.partition,
-            high_watermark,
-            last_stable_offset,
-            log_start_offset,
+            high_watermark: bounds.end,
+            last_stable_offset: bounds.stable,
+            log_start_offset: bounds.start,
             ..Default::default()
         };
         match log {

@@ -33,12 +33,20 @@ pub(crate) struct Key {
     pub(crate) partition: i32,
 }
 
+/// The start of a log, its last stable offset, and its high watermark.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Bounds {
+    pub(crate) start: i64,
+    pub(crate) stable: i64,
+    pub(crate) end: i64,
+}
+
 struct Partition {
     wanted: FetchPartition,
     /// place in the order of reading
     rank: u64,
-    /// start of the log and high watermark in the last answer
-    reported: Option<(i64, i64)>,
+    /// as in the last answer
+    reported: Option<Bounds>,
     is_watched: bool,
 }
 
@@ -184,13 +192,13 @@ impl FetchSession {
 
     /// Records the answer for a partition: the bounds of its log, or `None` after an error. Returns
     /// true if the client does not know it yet. A partition with records is read last next time.
-    pub(crate) fn report(&mut self, key: &Key, log: Option<(i64, i64)>, has_records: bool) -> bool {
+    pub(crate) fn report(&mut self, key: &Key, log: Option<Bounds>, has_records: bool) -> bool {
         let rank = self.next_rank();
         let Some(partition) = self.partitions.get_mut(key) else { return false };
         if has_records {
             partition.rank = rank;
         }
-        if log.is_none_or(|(_, end)| partition.wanted.fetch_offset < end) {
+        if log.is_none_or(|log| partition.wanted.fetch_offset < log.end) {
             self.dirty.insert(key.clone());
         }
         std::mem::replace(&mut partition.reported, log) != log || log.is_none() || has_records

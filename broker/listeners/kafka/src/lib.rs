@@ -25,6 +25,7 @@ mod sasl;
 mod topic_configs;
 mod topic_pages;
 mod topics;
+mod transactions;
 mod users;
 
 pub use fetch::fetched_records;

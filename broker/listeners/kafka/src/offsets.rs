@@ -8,7 +8,6 @@ use futures::future::join_all;
 use std::collections::HashSet;
 use weir_engine::facade::log::OpenLog;
 
-const READ_COMMITTED: i8 = 1;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
@@ -63,9 +62,9 @@ async fn list_offset(
 ) -> Result<ListOffsetsPartitionResponse, Code> {
     let log =
         open_once(cx, topic, wanted.partition_index, wanted.current_leader_epoch, searched).await?;
+    let log = log.with_isolation(partition::isolation(isolation_level));
     let found = match wanted.timestamp {
-        LATEST if isolation_level == READ_COMMITTED => Some((log.stable_offset(), -1, log.term)),
-        LATEST => Some((log.high_watermark(), -1, log.term)),
+        LATEST => Some((log.visible_end(), -1, log.term)),
         EARLIEST | EARLIEST_LOCAL => {
             let start = log.start_offset();
             Some((start, -1, log.term_at(start).await.map_err(|error| code(&error))?))

@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::facade::log::OpenLog;
+use weir_engine::model::Isolation;
 use weir_security::{Action, Resource};
 
 /// First version of Produce and of Fetch that names topics by their ids.
@@ -21,6 +22,11 @@ pub(crate) fn epoch(term: u64) -> i32 {
 /// A pause for a quota as `throttle_time_ms`, short enough for a member to stay in its group.
 pub(crate) fn throttle_time(pause_ms: u64) -> i32 {
     pause_ms.min(5_000) as i32
+}
+
+/// Converts the `isolation_level` of a request. Only 0 shows open and aborted transactions.
+pub(crate) fn isolation(level: i8) -> Isolation {
+    if level == 0 { Isolation::Uncommitted } else { Isolation::Committed }
 }
 
 /// Returns the code of an error about a partition.

@@ -4,6 +4,7 @@ use crate::codec::*;
 use crate::context::{Reply, RequestContext};
 use crate::limits::check_partitions;
 use crate::partition::{self, TOPIC_IDS_FROM, leader_hint, throttle_time};
+use crate::transactions::{self, Enlisted};
 use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -24,12 +25,13 @@ const SUBMITTED_WITHIN: Duration = Duration::from_secs(60);
 const MAGIC_AT: usize = 16;
 
 /// A submitted batch with its partition, or the reason why it was not submitted.
-type Sent = Result<(TopicPartition, Bytes), Code>;
+pub(crate) type Sent = Result<(TopicPartition, Bytes), Code>;
 
 /// Submits the batches of a request. The reply follows once all of them are committed or refused.
 pub(crate) async fn produce(
     cx: &mut RequestContext,
     appender: &mut Option<RequestAppender>,
+    enlisted: &mut Enlisted,
     request: ProduceRequest,
 ) -> Reply<ProduceResponse> {
     if check_partitions(cx, request.topic_data.iter().map(|t| t.partition_data.len())).is_err() {
@@ -57,6 +59,11 @@ pub(crate) async fn produce(
                 refusal.map_or_else(|| partition::find(cx, &topic.name, id, data.index), Err)?;
             Ok((at, data.records.clone().unwrap_or_default()))
         }));
+    }
+    tokio::select! {
+        biased;
+        () = enlisted.add(cx, request.transactional_id.as_ref(), &mut sent) => {}
+        () = sleep_until(deadline), if may_expire => return overdue(cx),
     }
     let batches = sent.iter().flatten().map(|(at, data)| batch(at, data, cx.frame_bytes)).collect();
     let appender = appender.get_or_insert_with(|| cx.broker.appender());
@@ -160,10 +167,8 @@ pub(crate) async fn init_producer_id(
         producer_epoch: -1,
         ..Default::default()
     };
-    match request.transactional_id.as_deref() {
-        Some("") => return refused(Code::INVALID_REQUEST),
-        Some(_) => return refused(Code::UNSUPPORTED_VERSION),
-        None => {}
+    if let Some(id) = &request.transactional_id {
+        return transactions::init(cx, id, &request).await;
     }
     match cx.broker.next_producer_id(&cx.session).await {
         Ok(id) => InitProducerIdResponse { producer_id: id as i64, ..Default::default() },

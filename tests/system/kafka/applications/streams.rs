@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use tokio::process::Command;
-use weir_harness::{PATIENCE, eventually, eventually_is};
+use weir_harness::{eventually, eventually_is};
 
 /// Lines of each of the two runs. Line `n` is `all w<n % LINES>`.
 const LINES: u64 = 4_000;
@@ -94,16 +94,34 @@ async fn streams_loses_no_word_to_killed_brokers_and_restores_its_state_from_the
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Java: make kafka-clients"]
-async fn streams_with_exactly_once_ends_without_a_timeout_and_names_the_cause() {
+async fn streams_with_exactly_once_counts_exactly_although_instances_and_brokers_are_killed() {
     let java = java();
-    let system = start().await;
-    send(&system, "lines", 0..10).await;
-    let mut streams = run(&java, &system, "streams-exactly-once", "exactly_once_v2");
-    let _open = streams.child.stdin.take();
-    let status = tokio::time::timeout(PATIENCE, streams.child.wait()).await.unwrap().unwrap();
-    let log = std::fs::read_to_string(&streams.log).unwrap();
-    assert_eq!(status.code(), Some(1));
-    assert!(log.contains("transactions and share groups are not supported"));
-    assert!(!log.contains("TimeoutException"));
-    assert!(system.read("counts").await.is_empty());
+    let (system, step) = (start().await, LINES / 4);
+    let instance =
+        |number| run(&java, &system, &format!("streams-exactly-once-{number}"), "exactly_once_v2");
+    let mut streams = instance(0);
+    send(&system, "notes", 0..LINES).await;
+    send(&system, "lines", 0..step).await;
+    await_counts(&system, step).await;
+    for kill in 1..4 {
+        let (start, end) = (kill * step, (kill + 1) * step);
+        for first in (start..end - 100).step_by(20) {
+            send(&system, "lines", first..first + 20).await;
+        }
+        // The instance dies while it processes lines, and the next one has no local state.
+        streams.kill().await;
+        streams = instance(kill);
+        let leader = system.leaders().await["counts"][kill as usize - 1];
+        tokio::join!(send(&system, "lines", end - 100..end), system.kill(leader));
+        system.leaders().await;
+        await_counts(&system, end).await;
+    }
+    let joined = async || table(&system, "pairs").await.len();
+    eventually_is("every note is joined", LINES as usize, joined).await;
+    assert!(streams.stop().await.success());
+
+    let words = (0..LINES).map(|n| (format!("w{n}"), 1)).chain([("all".into(), LINES)]);
+    let expected = BTreeMap::from_iter(words.map(|(word, count)| (word, count.to_string())));
+    assert_eq!(table(&system, "counts").await, expected);
+    assert_eq!(system.read("pairs").await.len(), LINES as usize, "a pair is repeated");
 }

@@ -14,6 +14,7 @@ mod groups;
 mod partitions;
 mod reader;
 mod replicas;
+mod transactions;
 mod users;
 mod values;
 mod writer;
@@ -25,6 +26,7 @@ pub use groups::*;
 pub use partitions::*;
 pub use reader::{Malformed, Reader};
 pub use replicas::*;
+pub use transactions::*;
 pub use users::*;
 pub use values::{Records, Text, Uuid, Wire};
 pub use writer::{Frame, Writer};
@@ -54,6 +56,9 @@ macro_rules! with_all_apis {
             ListPartitionReassignmentsRequest, AlterPartitionReassignmentsRequest,
             ElectLeadersRequest, DescribeClientQuotasRequest, AlterClientQuotasRequest,
             DescribeUserScramCredentialsRequest, AlterUserScramCredentialsRequest,
+            AddPartitionsToTxnRequest, AddOffsetsToTxnRequest, EndTxnRequest,
+            WriteTxnMarkersRequest, TxnOffsetCommitRequest, DescribeProducersRequest,
+            DescribeTransactionsRequest, ListTransactionsRequest,
         }
     };
 }

@@ -8,25 +8,31 @@ mod offsets;
 
 pub(crate) use consumers::{beat, describe_consumers};
 pub(crate) use members::{heartbeat, join, leave, sync};
-pub(crate) use offsets::{commit, delete_offsets, fetch_offsets};
+pub(crate) use offsets::{commit, commit_pending, delete_offsets, fetch_offsets, topic_code};
 
 use crate::codec::*;
 use crate::context::RequestContext;
 use crate::limits::{Close, check_elements, close};
+use crate::transactions;
 use futures::{Stream, StreamExt as _};
 use std::collections::HashSet;
 use weir_engine::error::{Error, ErrorKind, Retry};
 use weir_engine::groups::records::{GroupPhase, GroupType, MemberRecord, Membership};
 use weir_engine::groups::requests::{GroupAnswer, GroupError, GroupRequest};
 use weir_engine::groups::{GroupFailure, GroupName, GroupSummary};
+use weir_engine::model::BrokerId;
 
 /// Limit of the groups of one request that are handled at one time.
 const CONCURRENT_MAX: usize = 16;
 /// Limit of what one response contains of stored groups, in bytes. Further groups are refused.
-const RESPONSE_BYTES_MAX: usize = 32 << 20;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 32 << 20;
+/// Value of `key_type` that asks for the coordinator of a group.
+const GROUP: i8 = 0;
+/// Value of `key_type` that asks for the coordinator of a transactional id.
+const TRANSACTION: i8 = 1;
 
 /// Returns the code of a failure, and counts it unless it is a step of the protocol.
-fn code(cx: &RequestContext, failure: &GroupFailure) -> Code {
+pub(crate) fn code(cx: &RequestContext, failure: &GroupFailure) -> Code {
     let refusal = match failure {
         GroupFailure::Group(refusal) => refusal,
         GroupFailure::Broker(error) => {
@@ -54,6 +60,7 @@ fn code(cx: &RequestContext, failure: &GroupFailure) -> Code {
         GroupError::UnreleasedInstance => Code::UNRELEASED_INSTANCE_ID,
         GroupError::TopicDenied(_) => Code::TOPIC_AUTHORIZATION_FAILED,
         GroupError::InvalidPattern(_) => Code::INVALID_REGULAR_EXPRESSION,
+        GroupError::NotEnlisted => Code::INVALID_PRODUCER_EPOCH,
     }
 }
 
@@ -70,7 +77,7 @@ fn broker_code(kind: ErrorKind) -> Code {
     }
 }
 
-fn name(cx: &RequestContext, id: &str) -> Result<GroupName, Error> {
+pub(crate) fn name(cx: &RequestContext, id: &str) -> Result<GroupName, Error> {
     GroupName::new(&cx.session.namespace, id)
 }
 
@@ -118,13 +125,16 @@ fn outcome<T>(cx: &RequestContext, result: &Result<T, GroupFailure>) -> Code {
 }
 
 /// Handles the groups of a request, several at a time. The results keep their order.
-fn each<T, F: Future>(all: Vec<T>, handle: impl FnMut(T) -> F) -> impl Stream<Item = F::Output> {
+pub(crate) fn each<T, F: Future>(
+    all: Vec<T>,
+    handle: impl FnMut(T) -> F,
+) -> impl Stream<Item = F::Output> {
     futures::stream::iter(all).map(handle).buffered(CONCURRENT_MAX)
 }
 
 /// Collects the parts of a response, each of which comes with the bytes of all so far. They are
 /// charged while the next one is awaited. Fails if there is no memory for them.
-async fn collect<T>(
+pub(crate) async fn collect<T>(
     cx: &RequestContext,
     parts: impl Stream<Item = (T, usize)>,
 ) -> Result<Vec<T>, Close> {
@@ -164,21 +174,26 @@ pub(crate) async fn find(
     })
 }
 
+async fn find_group(cx: &RequestContext, id: &str) -> Result<BrokerId, (Code, String)> {
+    let leader = async { cx.broker.groups.find(&cx.session, &name(cx, id)?).await };
+    leader.await.map_err(|error| (code(cx, &error.clone().into()), error.message))
+}
+
 async fn locate(cx: &RequestContext, key: Text, key_type: i8) -> Coordinator {
     let found = async {
-        if key_type != 0 {
+        let leader = match key_type {
+            GROUP => find_group(cx, &key).await,
+            TRANSACTION => transactions::find(cx, &key).await,
+            _ => Err((Code::UNSUPPORTED_VERSION, "share groups are not supported".into())),
+        };
+        let leader = leader.map_err(|(code, text)| match code {
             // Clients must fail at once and show the text. librdkafka, which sends at most version
             // 2, retries every code but a denial. Java's client drops the text of a denial.
-            let code = match cx.version {
-                ..=2 => Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-                _ => Code::UNSUPPORTED_VERSION,
-            };
-            return Err((code, "transactions and share groups are not supported".into()));
-        }
-        let leader = async { cx.broker.groups.find(&cx.session, &name(cx, &key)?).await };
-        let leader = leader.await.map_err(|error| match code(cx, &error.clone().into()) {
-            Code::NOT_COORDINATOR => (Code::COORDINATOR_NOT_AVAILABLE, error.message),
-            code => (code, error.message),
+            Code::UNSUPPORTED_VERSION if cx.version <= 2 => {
+                (Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, text)
+            }
+            Code::NOT_COORDINATOR => (Code::COORDINATOR_NOT_AVAILABLE, text),
+            code => (code, text),
         })?;
         let text = "the coordinator has no address at this listener yet; retry";
         cx.endpoint(leader).ok_or_else(|| (Code::COORDINATOR_NOT_AVAILABLE, text.to_owned()))

@@ -1,10 +1,11 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete.
+//! OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete.
 
 use super::members::caller;
 use super::{RESPONSE_BYTES_MAX, ask, code, collect, each, name_once, outcome};
 use crate::codec::*;
 use crate::context::RequestContext;
 use crate::limits::{Close, check_elements, check_partitions};
+use crate::transactions;
 use futures::StreamExt as _;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use weir_engine::groups::requests::*;
 /// Bytes of an offset in a response, beside its metadata.
 const OFFSET_BYTES: usize = 64;
 
-fn topic_code(cx: &RequestContext, error: &Error) -> Code {
+/// Returns the code of an error about a topic in a request to a coordinator, and counts it.
+pub(crate) fn topic_code(cx: &RequestContext, error: &Error) -> Code {
     cx.count_refusal(error.kind.reason());
     match error.kind {
         ErrorKind::Denied => Code::TOPIC_AUTHORIZATION_FAILED,
@@ -38,12 +40,11 @@ fn place(topic: Result<(u64, u32), Code>, index: i32) -> Result<(u64, u32), Code
     Ok((id, partition.ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?))
 }
 
-/// Answers OffsetCommit, once the offsets are replicated.
-pub(crate) async fn commit(
+/// Returns the valid offsets of a commit, and a response with the codes of the others.
+fn check_offsets(
     cx: &RequestContext,
-    request: OffsetCommitRequest,
-) -> Result<OffsetCommitResponse, Close> {
-    check_elements(cx, request.topics.len())?;
+    topics: impl Iterator<Item = OffsetCommitRequestTopic>,
+) -> (Vec<Offset>, Vec<OffsetCommitResponseTopic>) {
     let mut offsets = BTreeMap::new();
     let check = |topic: OffsetCommitRequestTopic| {
         let found = resolve(cx, &topic.name);
@@ -74,14 +75,64 @@ pub(crate) async fn commit(
             name: topic.name,
         }
     };
-    let mut topics: Vec<_> = request.topics.into_iter().map(check).collect();
-    let generation = request.generation_id_or_member_epoch;
-    let by = caller(&request.member_id, request.group_instance_id.as_deref(), generation);
-    let commit = GroupRequest::Commit(by, offsets.into_values().collect());
-    let error_code = outcome(cx, &ask(cx, &request.group_id, commit).await);
+    let topics = topics.map(check).collect();
+    (offsets.into_values().collect(), topics)
+}
+
+/// Gives the valid offsets of a commit its outcome.
+fn complete(topics: &mut [OffsetCommitResponseTopic], error_code: Code) {
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     partitions.filter(|p| p.error_code == Code::NONE).for_each(|p| p.error_code = error_code);
+}
+
+/// Answers OffsetCommit, once the offsets are replicated.
+pub(crate) async fn commit(
+    cx: &RequestContext,
+    request: OffsetCommitRequest,
+) -> Result<OffsetCommitResponse, Close> {
+    check_elements(cx, request.topics.len())?;
+    let (offsets, mut topics) = check_offsets(cx, request.topics.into_iter());
+    let generation = request.generation_id_or_member_epoch;
+    let by = caller(&request.member_id, request.group_instance_id.as_deref(), generation);
+    let committed = ask(cx, &request.group_id, GroupRequest::Commit(by, offsets)).await;
+    complete(&mut topics, outcome(cx, &committed));
     Ok(OffsetCommitResponse { topics, ..Default::default() })
+}
+
+/// Answers TxnOffsetCommit, once the offsets are replicated. They await their transaction's end.
+pub(crate) async fn commit_pending(
+    cx: &RequestContext,
+    mut request: TxnOffsetCommitRequest,
+) -> Result<TxnOffsetCommitResponse, Close> {
+    check_elements(cx, request.topics.len())?;
+    let partition = |wanted: TxnOffsetCommitRequestPartition| OffsetCommitRequestPartition {
+        partition_index: wanted.partition_index,
+        committed_offset: wanted.committed_offset,
+        committed_leader_epoch: wanted.committed_leader_epoch,
+        committed_metadata: wanted.committed_metadata,
+    };
+    let wanted = request.topics.drain(..).map(|topic| OffsetCommitRequestTopic {
+        name: topic.name,
+        partitions: topic.partitions.into_iter().map(partition).collect(),
+    });
+    let (offsets, mut topics) = check_offsets(cx, wanted);
+    let error_code = match transactions::committer(cx, &request).await {
+        Ok(producer) => {
+            let instance_id = request.group_instance_id.as_deref();
+            let by = caller(&request.member_id, instance_id, request.generation_id);
+            let commit = GroupRequest::CommitPending(by, offsets, producer);
+            match outcome(cx, &ask(cx, &request.group_id, commit).await) {
+                // producers know only the codes of the classic protocol
+                Code::STALE_MEMBER_EPOCH | Code::FENCED_MEMBER_EPOCH | Code::GROUP_ID_NOT_FOUND => {
+                    Code::ILLEGAL_GENERATION
+                }
+                code => code,
+            }
+        }
+        Err(code) => code,
+    };
+    complete(&mut topics, error_code);
+    Ok(TxnOffsetCommitResponse { topics, throttle_time_ms: 0 })
 }
 
 /// Answers OffsetFetch.
@@ -89,7 +140,7 @@ pub(crate) async fn fetch_offsets(
     cx: &RequestContext,
     request: OffsetFetchRequest,
 ) -> Result<OffsetFetchResponse, Close> {
-    let OffsetFetchRequest { group_id, topics, mut groups, require_stable: _ } = request;
+    let OffsetFetchRequest { group_id, topics, mut groups, require_stable } = request;
     if cx.version < 8 {
         groups.push(OffsetFetchRequestGroup { group_id, topics, ..Default::default() });
     }
@@ -103,7 +154,7 @@ pub(crate) async fn fetch_offsets(
         async move { (group, async { cx.broker.groups.stored(&cx.session, &name?).await }.await) }
     };
     let mut bytes = 0;
-    let part = |(group, stored)| (fetched(cx, group, stored, &mut bytes), bytes);
+    let part = |(group, stored)| (fetched(cx, group, stored, require_stable, &mut bytes), bytes);
     let mut groups = collect(cx, each(groups, read).map(part)).await?;
     Ok(match groups.pop_if(|_| cx.version < 8) {
         Some(OffsetFetchResponseGroup { topics, error_code, .. }) => {
@@ -118,6 +169,7 @@ fn fetched(
     cx: &RequestContext,
     OffsetFetchRequestGroup { group_id, topics, .. }: OffsetFetchRequestGroup,
     stored: Result<Option<Arc<Group>>, GroupFailure>,
+    requires_stable: bool,
     bytes: &mut usize,
 ) -> OffsetFetchResponseGroup {
     let error_code =
@@ -126,8 +178,9 @@ fn fetched(
     if error_code != Code::NONE && cx.version >= 2 {
         return OffsetFetchResponseGroup { group_id, error_code, topics: Vec::new() };
     }
-    let visible = |group: Arc<Group>| cx.broker.groups.visible_offsets(&cx.session, &group);
-    let stored = stored.ok().flatten().map_or_else(Vec::new, visible);
+    let group = stored.ok().flatten();
+    let visible = |group: &Group| cx.broker.groups.visible_offsets(&cx.session, group);
+    let stored = group.as_deref().map_or_else(Vec::new, visible);
     let stored: BTreeMap<&str, &[Offset]> =
         stored.iter().filter_map(|of| Some((cx.short_name(&of.topic)?, &of.offsets[..]))).collect();
     let whole = |(name, offsets): (&&str, &&[Offset])| OffsetFetchRequestTopic {
@@ -136,16 +189,22 @@ fn fetched(
     };
     let topic = |OffsetFetchRequestTopic { name, partition_indexes }| {
         let offsets = stored.get(&*name).copied().unwrap_or_default();
-        let denial = cx
-            .topic_name(&name)
-            .ok()
-            .and_then(|full| cx.broker.groups.check_topic(&cx.session, &full).err());
+        let full = cx.topic_name(&name).ok();
+        let denial = full.as_ref().and_then(|t| cx.broker.groups.check_topic(&cx.session, t).err());
         let error_code = denial.map_or(error_code, |error| topic_code(cx, &error));
+        let checked = full.filter(|_| requires_stable && error_code == Code::NONE);
+        let route = checked.and_then(|full| cx.broker.partition_route(&full, 0));
+        let is_unstable = |index: i32| {
+            let of = group.as_ref().zip(route);
+            of.is_some_and(|(group, route)| group.is_pending(route.topic_id, index as u32))
+        };
         let partition = |partition_index: i32| {
+            let is_unstable = is_unstable(partition_index);
+            let error_code = if is_unstable { Code::UNSTABLE_OFFSET_COMMIT } else { error_code };
             let at =
                 offsets.binary_search_by_key(&i64::from(partition_index), |o| o.partition.into());
             let fits = *bytes < RESPONSE_BYTES_MAX;
-            let found = at.ok().filter(|_| fits).map(|at| &offsets[at]);
+            let found = at.ok().filter(|_| fits && !is_unstable).map(|at| &offsets[at]);
             *bytes += OFFSET_BYTES + found.map_or(0, |offset| offset.metadata.len());
             OffsetFetchResponsePartition {
                 partition_index,
@@ -201,8 +260,7 @@ pub(crate) async fn delete_offsets(
     };
     for (topic, result) in topics.iter_mut().zip(results) {
         let error_code = result.err().map_or(Code::NONE, |error| code(cx, &error.into()));
-        let existing = topic.partitions.iter_mut().filter(|p| p.error_code == Code::NONE);
-        existing.for_each(|partition| partition.error_code = error_code);
+        complete(std::slice::from_mut(topic), error_code);
     }
     Ok(OffsetDeleteResponse { topics, ..Default::default() })
 }

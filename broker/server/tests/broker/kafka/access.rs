@@ -6,6 +6,7 @@ use super::{Client, administration, topics, with_kafka};
 use crate::secured::tokens::Tokens;
 use crate::secured::{self, Secured};
 use weir_kafka::codec::*;
+use weir_security::Action;
 use weir_security::settings::Mechanism;
 
 /// Builds a message whose other fields have their defaults.
@@ -26,7 +27,7 @@ where
     Some(format!("{:?}", decode_response::<R>(version, client.frame().await?).unwrap().1))
 }
 
-/// Makes a valid request about the topic `t` or the group `g`.
+/// Makes a valid request about the topic `t`, the group `g` or the transactional id `x`.
 async fn call(by: &mut Client, key: i16) -> Option<String> {
     let batch = weir_records::encode(&[Default::default()], weir_records::Compression::None, None);
     let produced = [of!(PartitionProduceData { records: batch.ok() })];
@@ -50,6 +51,23 @@ async fn call(by: &mut Client, key: i16) -> Option<String> {
         subscribed_topic_names: vec![Text::from("t")],
         topic_partitions: Vec::new()
     });
+    let of_t = || [of!(TxnTopic { name: "t", partitions: [0] })];
+    let added = of!(AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: "x",
+        v3_and_below_producer_id: 1,
+        v3_and_below_topics: of_t()
+    });
+    let offsets =
+        of!(AddOffsetsToTxnRequest { transactional_id: "x", producer_id: 1, group_id: "g" });
+    let markers = [of!(WritableTxnMarker { producer_id: 1, topics: of_t() })];
+    let pending = of!(TxnOffsetCommitRequest {
+        transactional_id: "x",
+        producer_id: 1,
+        group_id: "g",
+        topics: [of!(TxnOffsetCommitRequestTopic { name: "t", partitions: [Default::default()] })]
+    });
+    let init =
+        of!(InitProducerIdRequest { transactional_id: Text::from("x"), transaction_timeout_ms: 1 });
     match key {
         0 => ask(by, 8, of!(ProduceRequest { acks: -1_i16, topic_data: produced })).await,
         1 => ask(by, 11, of!(FetchRequest { topics: fetched })).await,
@@ -57,7 +75,10 @@ async fn call(by: &mut Client, key: i16) -> Option<String> {
         3 => ask(by, 12, of_topics(&["t", "new"])).await,
         8 => ask(by, 7, of!(OffsetCommitRequest { group_id: "g", topics: committed })).await,
         9 => ask(by, 7, of!(OffsetFetchRequest { group_id: "g" })).await,
-        10 => ask(by, 2, of!(FindCoordinatorRequest { key: "g" })).await,
+        10 => Some(
+            ask(by, 2, of!(FindCoordinatorRequest { key: "g" })).await?
+                + &ask(by, 2, of!(FindCoordinatorRequest { key: "x", key_type: 1_i8 })).await?,
+        ),
         11 => ask(by, 5, join).await,
         12 => ask(by, 3, of!(HeartbeatRequest { group_id: "g", member_id: "m" })).await,
         13 => ask(by, 1, of!(LeaveGroupRequest { group_id: "g", member_id: "m" })).await,
@@ -67,8 +88,13 @@ async fn call(by: &mut Client, key: i16) -> Option<String> {
         19 => ask(by, 7, topics::creation("new", (1, 1), &[])).await,
         20 => ask(by, 5, topics::deletion()).await,
         21 => ask(by, 1, of!(DeleteRecordsRequest { topics: cut })).await,
-        22 => ask(by, 4, InitProducerIdRequest::default()).await,
+        22 => Some(ask(by, 4, InitProducerIdRequest::default()).await? + &ask(by, 4, init).await?),
         23 => ask(by, 3, of!(OffsetForLeaderEpochRequest { topics: epochs })).await,
+        24 => ask(by, 3, added).await,
+        25 => ask(by, 3, offsets).await,
+        26 => ask(by, 5, of!(EndTxnRequest { transactional_id: "x", producer_id: 1 })).await,
+        27 => ask(by, 1, of!(WriteTxnMarkersRequest { markers: markers })).await,
+        28 => ask(by, 5, pending).await,
         29 => ask(by, 2, DescribeAclsRequest::default()).await,
         30 => ask(by, 2, of!(CreateAclsRequest { creations: [Default::default()] })).await,
         31 => ask(by, 2, of!(DeleteAclsRequest { filters: [Default::default()] })).await,
@@ -92,6 +118,12 @@ async fn call(by: &mut Client, key: i16) -> Option<String> {
         50 => ask(by, 0, DescribeUserScramCredentialsRequest::default()).await,
         51 => ask(by, 0, administration::password_change()).await,
         60 => ask(by, 1, DescribeClusterRequest::default()).await,
+        61 => ask(by, 0, of!(DescribeProducersRequest { topics: of_t() })).await,
+        65 => {
+            ask(by, 0, of!(DescribeTransactionsRequest { transactional_ids: [Text::from("x")] }))
+                .await
+        }
+        66 => ask(by, 1, ListTransactionsRequest::default()).await,
         68 => ask(by, 1, heartbeat).await,
         69 => ask(by, 1, of!(ConsumerGroupDescribeRequest { group_ids: groups() })).await,
         74 => ask(by, 1, ListConfigResourcesRequest::default()).await,
@@ -117,9 +149,11 @@ async fn no_api_serves_a_caller_without_a_session_or_without_a_grant() {
         let codes = response.split("Code(").skip(1).map(|rest| rest.split(')').next().unwrap());
         let refusals: Vec<_> = codes.filter(|code| *code != "0").collect();
         let expected: &[&str] =
-            if (29..=31).contains(&key) { &["54"] } else { &["29", "30", "31"] };
+            if (29..=31).contains(&key) { &["54"] } else { &["29", "30", "31", "53"] };
         assert!(refusals.iter().all(|code| expected.contains(code)), "{response}");
-        assert!(!refusals.is_empty() || key == 16 && response.contains("groups: []"), "{response}");
+        let is_empty_list = key == 16 && response.contains("groups: []")
+            || key == 66 && response.contains("transaction_states: []");
+        assert!(!refusals.is_empty() || is_empty_list, "{response}");
         assert!(!response.contains("127.0.0.1"), "{response}");
     }
     assert_eq!(broker.running.view.metadata().topics, before);
@@ -129,11 +163,12 @@ async fn no_api_serves_a_caller_without_a_session_or_without_a_grant() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_grant_of_a_namespace_without_objects_reaches_no_coordinator() {
     let mut settings = with_kafka(secured::settings(&[Mechanism::ServiceAccount]));
-    settings.authorization.same_namespace = vec![weir_security::Action::Consume];
+    settings.authorization.same_namespace = vec![Action::Consume, Action::Publish];
     let broker = Secured::start(settings).await;
     let (tokens, mut stranger) = (Tokens::kubernetes(&broker).await, connect(&broker).await);
     assert_eq!(stranger.present(&tokens.account("empty", "a")).await.error_code, Code::NONE);
     let response = call(&mut stranger, FindCoordinatorRequest::KEY).await.unwrap();
-    assert!(response.contains("Code(30)") && !response.contains("127.0.0.1"), "{response}");
+    assert!(response.contains("Code(30)") && response.contains("Code(53)"), "{response}");
+    assert!(!response.contains("127.0.0.1"), "{response}");
     broker.running.stop().await;
 }

@@ -29,7 +29,11 @@ async fn a_client_that_is_newer_than_the_broker_learns_which_version_to_use() {
         assert_eq!(response.error_code, Code::NONE);
         assert!(response.api_keys.contains(&refused.api_keys[0]));
         let of_transactions = |api: &ApiVersion| (24..=28).contains(&api.api_key);
-        assert!(!response.api_keys.iter().any(of_transactions));
+        assert_eq!(response.api_keys.iter().filter(|api| of_transactions(api)).count(), 5);
+        let mut features = response.finalized_features.iter();
+        let feature = features.find(|feature| &*feature.name == "transaction.version");
+        assert_eq!(feature.map(|feature| feature.max_version_level), (version >= 3).then_some(2));
+        assert_eq!(response.finalized_features_epoch >= 0, version >= 3);
     }
     broker.running.stop().await;
 }

@@ -14,7 +14,7 @@ use weir_kafka::codec::*;
 use weir_proto::v1;
 use weir_security::settings::{AuthorizationMode, Settings};
 
-const GROUP: &str = "billing/#1";
+pub(super) const GROUP: &str = "billing/#1";
 /// Metadata of a consumer of the topic `t`.
 const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x01t";
 /// Partition 0 of that topic.
@@ -52,7 +52,7 @@ fn is_moving(code: Code) -> bool {
 }
 
 /// Finds the coordinator and calls it, until the code of the response shows that it serves.
-async fn call<R: Request>(
+pub(super) async fn call<R: Request>(
     brokers: &[Running],
     (version, request): (i16, &R),
     code: impl Fn(&R::Response) -> Code,
@@ -264,12 +264,12 @@ async fn offsets_belong_to_existing_partitions_and_end_with_their_topic() {
     create_topic(&broker, "u").await;
     assert!(offsets(all).await.is_empty());
 
-    let transaction = FindCoordinatorRequest {
-        key_type: 1,
+    let share_group = FindCoordinatorRequest {
+        key_type: 2,
         coordinator_keys: vec!["x".into()],
         ..Default::default()
     };
-    let refused = Client::of(&broker.running).await.call(4, &transaction).await;
+    let refused = Client::of(&broker.running).await.call(4, &share_group).await;
     assert_eq!(refused.coordinators[0].error_code, Code::UNSUPPORTED_VERSION);
     broker.running.stop().await;
 }

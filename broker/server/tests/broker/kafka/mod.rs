@@ -14,6 +14,7 @@ mod metadata;
 mod produce;
 mod sasl;
 mod topics;
+mod transactions;
 
 use crate::secured::{Files, Secured};
 use crate::trio::Trio;

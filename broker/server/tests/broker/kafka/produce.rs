@@ -108,24 +108,6 @@ async fn each_invalid_batch_has_its_code_and_does_not_affect_the_others() {
         assert_eq!(response.responses[0].partition_responses[0].error_code, code);
     }
     assert_eq!(client.list_offset(-1).await.offset, 1);
-    let request =
-        InitProducerIdRequest { transactional_id: Some("x".into()), ..Default::default() };
-    assert_eq!(client.call(5, &request).await.error_code, Code::UNSUPPORTED_VERSION);
-    broker.running.stop().await;
-}
-
-/// librdkafka retried `UNSUPPORTED_VERSION`, and then reported only a timeout.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_transactional_producer_is_refused_with_a_code_that_its_client_does_not_retry() {
-    let broker = single().await;
-    let mut client = with_topic(&broker, 1).await;
-    let request = FindCoordinatorRequest { key: "x".into(), key_type: 1, ..Default::default() };
-    let codes = [(2, Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED), (3, Code::UNSUPPORTED_VERSION)];
-    for (version, code) in codes {
-        let refused = client.call(version, &request).await;
-        assert_eq!(refused.error_code, code);
-        assert!(refused.error_message.unwrap().starts_with("transactions"));
-    }
     broker.running.stop().await;
 }
 

@@ -9,7 +9,7 @@ import java.util.concurrent.atomic.AtomicLong;
 import org.apache.rocketmq.client.apis.*;
 import org.apache.rocketmq.client.apis.consumer.*;
 import org.apache.rocketmq.client.apis.message.*;
-import org.apache.rocketmq.client.apis.producer.Producer;
+import org.apache.rocketmq.client.apis.producer.*;
 import org.apache.rocketmq.client.java.exception.PayloadTooLargeException;
 import org.apache.rocketmq.client.java.misc.MetadataUtils;
 
@@ -25,6 +25,7 @@ public class Adapter {
         @com.google.gson.annotations.SerializedName("do")
         String action;
         String client, address, topic, subscription, key, value, tag, sql, handle, ack, as;
+        String transaction;
         String tags = "*";
         long id, outstanding, deadline_ms, delay_ms, deliver_at_ms;
         Integer priority;
@@ -117,10 +118,15 @@ public class Adapter {
         }
     }
 
+    static TransactionResolution check(MessageView message) {
+        return TransactionResolution.valueOf(message.getProperties().get("check"));
+    }
+
     static Producer producer(Request request) throws Exception {
         synchronized (request.client.intern()) {
             if (!CLIENTS.containsKey(request.client)) {
                 CLIENTS.put(request.client, LIBRARY.newProducerBuilder().setTopics(request.topic)
+                    .setTransactionChecker(Adapter::check)
                     .setClientConfiguration(request.configuration()).build());
             }
         }
@@ -135,6 +141,13 @@ public class Adapter {
         if (request.priority != null) message.setPriority(request.priority);
         if (request.deliver_at_ms > 0) message.setDeliveryTimestamp(request.deliver_at_ms);
         request.properties.forEach(message::addProperty);
+        if (request.transaction != null) {
+            var transaction = producer(request).beginTransaction();
+            producer(request).send(message.build(), transaction);
+            if (request.transaction.equals("commit")) transaction.commit();
+            if (request.transaction.equals("rollback")) transaction.rollback();
+            return Map.of();
+        }
         return Map.of("handle", producer(request).send(message.build()).getRecallHandle());
     }
 

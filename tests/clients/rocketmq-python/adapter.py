@@ -12,7 +12,7 @@ import threading
 import time
 
 import rocketmq
-from rocketmq.grpc_protocol import FilterType
+from rocketmq.grpc_protocol import FilterType, TransactionResolution
 
 clients, opening = {}, collections.defaultdict(threading.Lock)
 output, numbers = threading.Lock(), itertools.count()
@@ -32,10 +32,15 @@ def seconds(ms):
     return math.ceil(ms / 1000)
 
 
+class Checker(rocketmq.TransactionChecker):
+    def check(self, message: rocketmq.Message) -> int:
+        return int(TransactionResolution.Value(message.properties["check"]))
+
+
 def producer(request):
     with opening[request["client"]]:
         if request["client"] not in clients:
-            opened = rocketmq.Producer(configuration(request), (request["topic"],))
+            opened = rocketmq.Producer(configuration(request), (request["topic"],), Checker())
             opened.startup()
             clients[request["client"]] = opened
     return clients[request["client"]]
@@ -51,6 +56,14 @@ def publish(request):
         message.delivery_timestamp = seconds(request["deliver_at_ms"])
     for name, value in request.get("properties", {}).items():
         message.add_property(name, value)
+    if "transaction" in request:
+        transaction = producer(request).begin_transaction()
+        producer(request).send(message, transaction)
+        if request["transaction"] == "commit":
+            transaction.commit()
+        elif request["transaction"] == "rollback":
+            transaction.rollback()
+        return {}
     return {"handle": producer(request).send(message).recall_handle}
 
 

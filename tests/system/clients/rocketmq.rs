@@ -1,5 +1,5 @@
-//! What only RocketMQ's clients have: filters, delays, priorities and push consumers. With
-//! `AGAINST=rocketmq`, the cases that RocketMQ 5.3 offers run against a new RocketMQ instead.
+//! What only RocketMQ's clients have: filters, delays, priorities, push consumers and half messages.
+//! With `AGAINST=rocketmq`, the cases of `play_common` run against a new RocketMQ instead.
 
 use super::adapter::{Adapter, Answer, text};
 use crate::cluster::{make_topic, refreshed, spec, subscribe};
@@ -7,11 +7,14 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use weir_client::Client;
 use weir_harness::foreign::RocketMq;
 use weir_harness::{Cluster, PATIENCE, eventually, free_address, setting};
 use weir_proto::{now_ms, v1};
 
 const TOPICS: [&str; 5] = ["filtered", "delayed", "urgent", "pushed", "ordered"];
+/// The adapters that send half messages.
+const WITH_TRANSACTIONS: [&str; 2] = ["rocketmq-java", "rocketmq-python"];
 /// Acknowledgement deadline of the group `fifo`.
 const DEADLINE_MS: u64 = 3_000;
 
@@ -152,6 +155,32 @@ async fn order_survives_the_leader(mut consumer: Consumer<'_>, cluster: &Cluster
     }
 }
 
+/// The producer stops, and its successor decides what it has left open.
+async fn half_messages_are_decided_or_checked(topic: Topic<'_>, client: &Client) {
+    let mut consumer = topic.consumer("transactional", json!({})).await;
+    for (value, transaction, check) in [
+        ("rolled back", "rollback", "ROLLBACK"),
+        ("committed", "commit", "COMMIT"),
+        ("discarded", "nothing", "ROLLBACK"),
+        ("recovered", "nothing", "COMMIT"),
+    ] {
+        let properties = json!({"check": check});
+        let half = json!({"value": value, "transaction": transaction, "properties": properties});
+        topic.call("publish", "stopped", half).await.unwrap();
+    }
+    topic.call("close", "stopped", json!({})).await.unwrap();
+    topic.publish(json!({"value": "plain"})).await;
+    let decided = async || client.transactions(false).await.is_ok_and(|open| open.is_empty());
+    eventually("all half messages are decided", decided).await;
+    topic.publish(json!({"value": "last"})).await;
+    let mut values = Vec::new();
+    while values.last().is_none_or(|value| value != "last") {
+        values.push(consumer.take().await);
+    }
+    values.sort();
+    assert_eq!(values, ["committed", "last", "plain", "recovered"]);
+}
+
 async fn play_common<'a>(adapter: &'a Adapter, address: &'a str) -> Consumer<'a> {
     let topic = |name| Topic { adapter, address, name };
     let (consumer, ..) = tokio::join!(
@@ -180,6 +209,11 @@ async fn play(library: &str) {
     subscribe(&client, "fifo", fifo).await.unwrap();
     let address = cluster.servers.split(',').next().unwrap();
     urgent_messages_come_first(Topic { adapter, address, name: "urgent" }).await;
+    if WITH_TRANSACTIONS.contains(&library) {
+        make_topic(&client, "half", 1, 3).await;
+        half_messages_are_decided_or_checked(Topic { adapter, address, name: "half" }, &client)
+            .await;
+    }
     let consumer = play_common(adapter, address).await;
     let leader = refreshed(&client).await.topic("ordered").unwrap().partitions[0].leader;
     order_survives_the_leader(consumer, &cluster, &format!("weir-{}", leader.max(1) - 1)).await;

@@ -3,6 +3,7 @@
 //! handle is an ack id. Any broker serves any call.
 
 mod call;
+mod checks;
 mod clients;
 pub mod filter;
 mod group;
@@ -15,6 +16,7 @@ mod send;
 mod service;
 mod telemetry;
 mod time;
+mod transaction;
 
 /// Code that is generated from `proto/rocketmq.proto`.
 #[allow(clippy::all)]

@@ -42,12 +42,11 @@ fn derived(system: &SystemProperties) -> impl Iterator<Item = (&'static str, Str
 
 fn check(system: &SystemProperties, user: &BTreeMap<String, String>) -> Result<(), MqError> {
     match MessageType::try_from(system.message_type) {
-        Ok(MessageType::Transaction) => return Err(MqError::of_transactions()),
         Ok(MessageType::Lite) => return Err(MqError::of_lite_topics()),
         Ok(_) => {}
         Err(_) => {
             let text =
-                "the message type is unknown; send a normal, FIFO, delay or priority message";
+                "the message type is unknown; use NORMAL, FIFO, DELAY, PRIORITY or TRANSACTION";
             return Err(MqError::new(Code::Unsupported, text));
         }
     }

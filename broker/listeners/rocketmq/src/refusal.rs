@@ -15,10 +15,6 @@ impl MqError {
         Self { code, error: Error::new(ErrorKind::Invalid, text.into()) }
     }
 
-    pub(crate) fn of_transactions() -> Self {
-        Self::new(Code::Unsupported, "Weir does not offer transactions; send a normal message")
-    }
-
     pub(crate) fn of_lite_topics() -> Self {
         Self::new(Code::Unsupported, "Weir does not offer lite topics; use message groups")
     }

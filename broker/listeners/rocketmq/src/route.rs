@@ -10,8 +10,13 @@ use weir_engine::facade::cluster::ClusterView;
 use weir_engine::model::{RaftGroupId, Topic};
 use weir_security::Action;
 
-const MESSAGE_TYPES: [MessageType; 4] =
-    [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Priority];
+const MESSAGE_TYPES: [MessageType; 5] = [
+    MessageType::Normal,
+    MessageType::Fifo,
+    MessageType::Delay,
+    MessageType::Priority,
+    MessageType::Transaction,
+];
 
 fn endpoints(address: &str) -> Option<v2::Endpoints> {
     let (host, port) = address.rsplit_once(':')?;

@@ -2,9 +2,9 @@
 //! `TOPIC_ID-PARTITION-OFFSET-MESSAGE_ID`.
 
 use crate::call::{MqCall, check_entries};
-use crate::message;
 use crate::refusal::{MqError, ok, summary};
 use crate::v2::{self, Code};
+use crate::{message, transaction};
 use weir_engine::error::Error;
 use weir_engine::facade::fetch::Position;
 use weir_gateway::{Outgoing, Publish, Published};
@@ -28,6 +28,9 @@ impl MqCall {
         let topic = self.topic(&sent[0].topic)?;
         if sent[1..].iter().any(|message| message.topic != sent[0].topic) {
             return Err(MqError::new(Code::BadRequest, "send to one topic in each request"));
+        }
+        if sent.iter().any(transaction::is_half) {
+            return self.send_half(topic, sent).await;
         }
         let mut ids = Vec::new();
         let mut messages = Vec::new();

@@ -2,6 +2,7 @@
 //! the status of its response.
 
 use crate::call::MqCall;
+use crate::checks::Turns;
 use crate::clients::Clients;
 use crate::receive::RENEWED;
 use crate::refusal::{MqError, ok};
@@ -25,7 +26,8 @@ type Parts<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Returns the API for a gRPC listener.
 pub fn api(gateway: Gateway) -> ForeignApi {
-    let server = MessagingServiceServer::new(Service { gateway, clients: Clients::default() });
+    let service = Service { gateway, clients: Clients::default(), turns: Turns::default() };
+    let server = MessagingServiceServer::new(service);
     let routes = Routes::new(server.max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX));
     ForeignApi { api: Api::Rocketmq, routes, descriptors: DESCRIPTORS, method }
 }
@@ -42,6 +44,7 @@ fn method(path: &str) -> Option<CallKind> {
 struct Service {
     gateway: Gateway,
     clients: Clients,
+    turns: Turns,
 }
 
 impl Service {
@@ -50,7 +53,8 @@ impl Service {
         let Some((session, connection)) = extensions.remove().zip(extensions.remove()) else {
             return Err(Status::unauthenticated("the call has no session"));
         };
-        let Self { gateway, clients } = self.clone();
+        let gateway = self.gateway.clone();
+        let clients = self.clients.clone();
         let code = extensions.remove().unwrap_or_default();
         Ok((MqCall { gateway, clients, session, connection, metadata, code }, request))
     }
@@ -116,6 +120,7 @@ service! {
         get_offset(GetOffsetRequest) -> GetOffsetResponse = get_offset,
     }
     statuses {
+        end_transaction(EndTransactionRequest) -> EndTransactionResponse = decide,
         update_offset(UpdateOffsetRequest) -> UpdateOffsetResponse = update_offset,
         forward_message_to_dead_letter_queue(ForwardMessageToDeadLetterQueueRequest)
             -> ForwardMessageToDeadLetterQueueResponse = reject,
@@ -164,14 +169,6 @@ service! {
         reply(&call, HeartbeatResponse { status: ok() })
     }
 
-    async fn end_transaction(
-        &self,
-        request: Request<EndTransactionRequest>,
-    ) -> RpcResult<EndTransactionResponse> {
-        let (call, _) = self.begin(request)?;
-        reply(&call, EndTransactionResponse { status: call.refuse(MqError::of_transactions()) })
-    }
-
     async fn sync_lite_subscription(
         &self,
         request: Request<SyncLiteSubscriptionRequest>,
@@ -188,6 +185,7 @@ service! {
         // the client for Node.js calls its language HTTP
         let is_node = request.metadata().get("x-mq-language").is_some_and(|name| name == "HTTP");
         let (call, requests) = self.begin(request)?;
-        Ok(Response::new(call.telemetry(requests, is_node).boxed()))
+        let commands = call.telemetry(requests, is_node, self.turns.clone());
+        Ok(response::stream(stream::empty().boxed(), commands))
     }
 }

@@ -1,18 +1,22 @@
 //! The telemetry stream. A client sends its settings on it, and starts once the broker has answered
-//! with its own. The client is attached while the stream is open.
+//! with its own. The client is attached while the stream is open. A producer also gets its checks
+//! on it.
 
 use crate::call::{BATCH_MAX, MqCall, hash};
-use crate::clients::FILTERS_MAX;
+use crate::checks::{Checks, Turns};
+use crate::clients::{Attachment, FILTERS_MAX};
 use crate::group::{BACKOFF_MS_MAX, DELIVERIES_MAX};
 use crate::refusal::ok;
 use crate::time::duration;
 use crate::{filter, v2};
-use futures::{Stream, TryStreamExt as _};
+use futures::{Stream, StreamExt as _, stream};
 use prost_types::Duration;
 use std::collections::HashMap;
+use std::sync::Arc;
 use tonic::{Status, Streaming};
 use weir_engine::model::SubscriptionSpec;
 use weir_proto::v1::SubscriptionMode;
+use weir_rpc::response::{EncodedResponse, wire_bytes};
 
 /// Time for which a push consumer waits for messages. It also waits this long when it stops.
 const POLLING_MS: u64 = 5_000;
@@ -30,7 +34,8 @@ fn of_producer(wanted: Option<v2::RetryPolicy>) -> v2::Settings {
         customized_backoff: None,
     };
     // The broker applies the limit of each topic.
-    let publishing = Some(v2::Publishing { max_body_size: weir_proto::MESSAGE_BYTES_MAX as i32 });
+    let max_body_size = weir_proto::MESSAGE_BYTES_MAX as i32;
+    let publishing = Some(v2::Publishing { max_body_size, topics: Vec::new() });
     v2::Settings { backoff_policy: Some(policy), publishing, ..Default::default() }
 }
 
@@ -97,21 +102,60 @@ impl MqCall {
             settings.backoff_policy = settings.backoff_policy.map(as_exponential);
         }
         settings.metric = Some(v2::Metric {});
-        v2::TelemetryCommand { status: ok(), settings: Some(settings) }
+        v2::TelemetryCommand { status: ok(), settings: Some(settings), ..Default::default() }
     }
 
-    /// Answers the settings in a stream. The next request is read only after an answer was taken.
+    /// Returns the commands of a stream. It ends with the requests.
     pub(crate) fn telemetry(
         self,
         requests: Streaming<v2::TelemetryCommand>,
         is_node: bool,
-    ) -> impl Stream<Item = Result<v2::TelemetryCommand, Status>> {
-        let attachment = self.clients.attach(self.client(), &self.session);
-        requests.try_filter_map(move |command| {
-            let _ = &attachment;
-            std::future::ready(Ok(command
-                .settings
-                .map(|wanted| self.settings_for(wanted, is_node))))
+        turns: Turns,
+    ) -> impl Stream<Item = Result<EncodedResponse, Status>> {
+        let call = Arc::new(self);
+        let telemetry = Telemetry {
+            _attachment: call.clients.attach(call.client(), &call.session),
+            checks: Checks::new(call.clone(), turns),
+            call,
+            requests,
+            is_node,
+        };
+        stream::unfold(telemetry, |mut telemetry| async move {
+            Some((telemetry.next().await?, telemetry))
         })
+    }
+}
+
+/// One telemetry stream.
+struct Telemetry {
+    call: Arc<MqCall>,
+    requests: Streaming<v2::TelemetryCommand>,
+    is_node: bool,
+    checks: Checks,
+    _attachment: Attachment,
+}
+
+impl Telemetry {
+    /// Returns an answer to settings, or a check. A request is read only once the previous command
+    /// was taken.
+    async fn next(&mut self) -> Option<Result<EncodedResponse, Status>> {
+        let wanted = loop {
+            let request = tokio::select! {
+                Some(check) = self.checks.next() => return Some(Ok(check)),
+                request = self.requests.next() => request?,
+            };
+            match request.map(|command| command.settings) {
+                Ok(Some(wanted)) => break wanted,
+                Ok(None) => {}
+                Err(status) => return Some(Err(status)),
+            }
+        };
+        if let Some(publishing) = &wanted.publishing {
+            self.checks.watch(&publishing.topics);
+        }
+        let answer = self.call.settings_for(wanted, self.is_node);
+        let memory = self.call.broker().budget().outcomes(self.call.connection.clone());
+        let held = memory.take(wire_bytes(&answer)).await;
+        Some(Ok(EncodedResponse::new(&answer, held)))
     }
 }

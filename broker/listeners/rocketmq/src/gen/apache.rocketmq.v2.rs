@@ -135,6 +135,10 @@ pub struct SystemProperties {
     pub message_group: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "18")]
     pub trace_context: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "19")]
+    pub orphaned_transaction_recovery_duration: ::core::option::Option<
+        ::prost_types::Duration,
+    >,
     #[prost(message, optional, tag = "20")]
     pub dead_letter_queue: ::core::option::Option<DeadLetterQueue>,
     #[prost(int32, optional, tag = "22")]
@@ -165,6 +169,8 @@ pub struct SendResultEntry {
     pub status: ::core::option::Option<Status>,
     #[prost(string, tag = "2")]
     pub message_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub transaction_id: ::prost::alloc::string::String,
     #[prost(int64, tag = "4")]
     pub offset: i64,
     #[prost(string, tag = "5")]
@@ -384,8 +390,10 @@ pub struct RetryPolicy {
     #[prost(message, optional, tag = "3")]
     pub customized_backoff: ::core::option::Option<CustomizedBackoff>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Publishing {
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<Resource>,
     #[prost(int32, tag = "2")]
     pub max_body_size: i32,
 }
@@ -424,12 +432,24 @@ pub struct Settings {
     #[prost(message, optional, tag = "8")]
     pub metric: ::core::option::Option<Metric>,
 }
+/// Asks a producer for the outcome of a half message.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoverOrphanedTransactionCommand {
+    #[prost(message, optional, tag = "1")]
+    pub message: ::core::option::Option<Message>,
+    #[prost(string, tag = "2")]
+    pub transaction_id: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TelemetryCommand {
     #[prost(message, optional, tag = "1")]
     pub status: ::core::option::Option<Status>,
     #[prost(message, optional, tag = "2")]
     pub settings: ::core::option::Option<Settings>,
+    #[prost(message, optional, tag = "5")]
+    pub recover_orphaned_transaction_command: ::core::option::Option<
+        RecoverOrphanedTransactionCommand,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatRequest {}
@@ -445,8 +465,15 @@ pub struct NotifyClientTerminationResponse {
     #[prost(message, optional, tag = "1")]
     pub status: ::core::option::Option<Status>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EndTransactionRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndTransactionRequest {
+    #[prost(message, optional, tag = "1")]
+    pub topic: ::core::option::Option<Resource>,
+    #[prost(string, tag = "3")]
+    pub transaction_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "TransactionResolution", tag = "4")]
+    pub resolution: i32,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndTransactionResponse {
     #[prost(message, optional, tag = "1")]
@@ -469,6 +496,7 @@ pub enum Code {
     IllegalTopic = 40002,
     IllegalConsumerGroup = 40003,
     IllegalMessagePropertyKey = 40007,
+    InvalidTransactionId = 40008,
     IllegalMessageId = 40009,
     IllegalFilterExpression = 40010,
     IllegalInvisibleTime = 40011,
@@ -504,6 +532,7 @@ impl Code {
             Self::IllegalTopic => "ILLEGAL_TOPIC",
             Self::IllegalConsumerGroup => "ILLEGAL_CONSUMER_GROUP",
             Self::IllegalMessagePropertyKey => "ILLEGAL_MESSAGE_PROPERTY_KEY",
+            Self::InvalidTransactionId => "INVALID_TRANSACTION_ID",
             Self::IllegalMessageId => "ILLEGAL_MESSAGE_ID",
             Self::IllegalFilterExpression => "ILLEGAL_FILTER_EXPRESSION",
             Self::IllegalInvisibleTime => "ILLEGAL_INVISIBLE_TIME",
@@ -536,6 +565,7 @@ impl Code {
             "ILLEGAL_TOPIC" => Some(Self::IllegalTopic),
             "ILLEGAL_CONSUMER_GROUP" => Some(Self::IllegalConsumerGroup),
             "ILLEGAL_MESSAGE_PROPERTY_KEY" => Some(Self::IllegalMessagePropertyKey),
+            "INVALID_TRANSACTION_ID" => Some(Self::InvalidTransactionId),
             "ILLEGAL_MESSAGE_ID" => Some(Self::IllegalMessageId),
             "ILLEGAL_FILTER_EXPRESSION" => Some(Self::IllegalFilterExpression),
             "ILLEGAL_INVISIBLE_TIME" => Some(Self::IllegalInvisibleTime),
@@ -768,6 +798,35 @@ impl QueryOffsetPolicy {
             "BEGINNING" => Some(Self::Beginning),
             "END" => Some(Self::End),
             "TIMESTAMP" => Some(Self::Timestamp),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TransactionResolution {
+    Unspecified = 0,
+    Commit = 1,
+    Rollback = 2,
+}
+impl TransactionResolution {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TRANSACTION_RESOLUTION_UNSPECIFIED",
+            Self::Commit => "COMMIT",
+            Self::Rollback => "ROLLBACK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRANSACTION_RESOLUTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "COMMIT" => Some(Self::Commit),
+            "ROLLBACK" => Some(Self::Rollback),
             _ => None,
         }
     }

@@ -105,7 +105,7 @@ async fn refusals_have_the_code_of_their_protocol_and_invented_methods_share_a_l
         ("http", "unknown", "404", 3.0),
         ("grpc", "Publisher/Publish", "INVALID_ARGUMENT", 1.0),
         ("kafka", "Produce", "UNKNOWN_TOPIC_OR_PARTITION", 1.0),
-        ("rocketmq", "MessagingService/EndTransaction", "UNSUPPORTED", 1.0),
+        ("rocketmq", "MessagingService/EndTransaction", "ILLEGAL_TOPIC", 1.0),
     ] {
         fixture.counts(&requests_of(protocol, method, code), count).await;
     }

@@ -17,6 +17,7 @@ async fn call(by: &Client, method: &str, handle: &str) -> Code {
         "SendMessage" => {
             by.code(method, of!(SendMessageRequest { messages: vec![message("m")] })).await
         }
+        "EndTransaction" => by.end("m", v2::TransactionResolution::Commit).await,
         "RecallMessage" => by.recall("0-0-0-m").await,
         "ReceiveMessage" => by.code(method, receive(LONG_MS)).await,
         "AckMessage" => by.ack(handle).await,
@@ -71,7 +72,7 @@ async fn every_method_needs_a_session_and_its_grant() {
         let expected = match method {
             "QueryRoute" => [Code::TopicNotFound, Code::Ok],
             "Heartbeat" | "NotifyClientTermination" => [Code::Ok; 2],
-            "EndTransaction" | "SyncLiteSubscription" => [Code::Unsupported; 2],
+            "SyncLiteSubscription" => [Code::Unsupported; 2],
             _ => [Code::Forbidden; 2],
         };
         let found = [call(&stranger, method, &handle).await, call(&viewer, method, &handle).await];
@@ -95,5 +96,31 @@ async fn messages_and_telemetry_streams_count_for_the_quotas() {
     let _attached = user.attach(None).await;
     let second = user.call::<()>("Telemetry", ()).await.unwrap_err();
     assert_eq!(second.code(), tonic::Code::ResourceExhausted);
+    trio.stop().await;
+}
+
+#[tokio::test]
+async fn a_producer_without_a_grant_is_denied_once_and_gets_no_checks() {
+    let (trio, [user, viewer, _]) = start(|_| ()).await;
+    let denials = async || {
+        let mut sum = 0.0;
+        for broker in 0..3 {
+            sum +=
+                trio.metric(broker, r#"weir_authorization_denied_total{action="Publish"}"#).await;
+        }
+        sum
+    };
+    let _denied = viewer.producer().await;
+    eventually("the poll is denied", async || denials().await > 0.0).await;
+    let mut producer = user.producer().await;
+    // The producers take turns, so the other one would have polled between these checks.
+    for id in ["first", "second"] {
+        user.publish(half(id, 0)).await;
+        assert_eq!(producer.check().await.transaction_id, id);
+    }
+    assert_eq!(denials().await, 1.0);
+    let request = of!(SendMessageRequest { messages: vec![half("m", 0)] });
+    assert_eq!(viewer.code("SendMessage", request).await, Code::Forbidden);
+    assert_eq!(viewer.end("first", v2::TransactionResolution::Unspecified).await, Code::Forbidden);
     trio.stop().await;
 }

@@ -5,7 +5,7 @@ use prost::Message;
 use tokio::sync::oneshot;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
-use weir_harness::eventually;
+use weir_harness::{PATIENCE, eventually};
 use weir_rocketmq::v2::{self, Code, SystemProperties};
 
 /// A duration that does not end during a test.
@@ -16,6 +16,19 @@ pub(crate) struct Client {
     pub(super) channel: Channel,
     pub(super) id: &'static str,
     pub(super) token: String,
+}
+
+/// A telemetry stream, which lasts until it is dropped.
+pub(super) struct Telemetry {
+    commands: Streaming<v2::TelemetryCommand>,
+    _open: oneshot::Sender<()>,
+}
+
+impl Telemetry {
+    pub(super) async fn check(&mut self) -> v2::RecoverOrphanedTransactionCommand {
+        let command = tokio::time::timeout(PATIENCE, self.commands.message()).await;
+        command.expect("a check").unwrap().unwrap().recover_orphaned_transaction_command.unwrap()
+    }
 }
 
 pub(crate) fn named(name: &str) -> Option<v2::Resource> {
@@ -42,6 +55,13 @@ pub(super) fn message_with(id: &str, change: impl FnOnce(&mut SystemProperties))
     let mut system = of!(SystemProperties { message_id: id.into() });
     change(&mut system);
     of!(Message { topic: named("t"), body: "abc".into(), system_properties: Some(system) })
+}
+
+pub(super) fn half(id: &str, check_after_ms: u64) -> v2::Message {
+    message_with(id, |system| {
+        system.set_message_type(v2::MessageType::Transaction);
+        system.orphaned_transaction_recovery_duration = duration(check_after_ms);
+    })
 }
 
 pub(crate) fn receive(invisible_ms: u64) -> v2::ReceiveMessageRequest {
@@ -123,14 +143,35 @@ impl Client {
     pub(super) async fn attach(
         &self,
         expression: Option<v2::FilterExpression>,
-    ) -> (v2::Settings, impl Sized + use<>) {
+    ) -> (v2::Settings, Telemetry) {
         let subscriptions = vec![v2::SubscriptionEntry { topic: named("t"), expression }];
         let subscription = Some(of!(Subscription { group: named("g"), subscriptions }));
-        let command = of!(TelemetryCommand { settings: Some(of!(Settings { subscription })) });
-        let (open, closed) = oneshot::channel::<()>();
-        let commands = stream::iter([command]).chain(stream::pending()).take_until(closed);
-        let mut answers = self.open::<v2::TelemetryCommand>("Telemetry", commands).await.unwrap();
-        (answers.message().await.unwrap().unwrap().settings.unwrap(), (open, answers))
+        self.telemetry(of!(Settings { subscription })).await
+    }
+
+    pub(super) async fn producer(&self) -> Telemetry {
+        let topics = ["", "absent", "t"].into_iter().flat_map(named).collect();
+        self.telemetry(of!(Settings { publishing: Some(of!(Publishing { topics })) })).await.1
+    }
+
+    async fn telemetry(&self, settings: v2::Settings) -> (v2::Settings, Telemetry) {
+        let command = of!(TelemetryCommand { settings: Some(settings) });
+        let (_open, closed) = oneshot::channel::<()>();
+        let sent = stream::iter([command]).chain(stream::pending()).take_until(closed);
+        let mut commands = self.open::<v2::TelemetryCommand>("Telemetry", sent).await.unwrap();
+        (
+            commands.message().await.unwrap().unwrap().settings.unwrap(),
+            Telemetry { commands, _open },
+        )
+    }
+
+    pub(super) async fn end(&self, id: &str, resolution: v2::TransactionResolution) -> Code {
+        let request = v2::EndTransactionRequest {
+            topic: named("t"),
+            transaction_id: id.into(),
+            resolution: resolution.into(),
+        };
+        self.code("EndTransaction", request).await
     }
 
     pub(super) async fn ack(&self, handle: &str) -> Code {

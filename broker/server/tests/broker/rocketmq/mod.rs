@@ -11,6 +11,7 @@ macro_rules! of {
 
 mod access;
 pub(crate) mod client;
+mod transactions;
 
 use crate::trio::Trio;
 use client::*;
@@ -190,7 +191,6 @@ async fn routes_name_leaders_delayed_messages_are_recalled_and_refusals_have_the
     for (messages, expected) in [
         (vec![], Code::BadRequest),
         (vec![message("")], Code::IllegalMessageId),
-        (vec![of_type(MessageType::Transaction)], Code::Unsupported),
         (vec![of_type(MessageType::Lite)], Code::Unsupported),
         (vec![large.clone()], Code::MessageBodyTooLarge),
         (vec![large, message("m")], Code::MultipleResults),

@@ -224,6 +224,34 @@ groups:
           summary: "Weir consumer group is behind"
           description: "{{ $labels.group }} has members and is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}; retention may remove records before it reads them."
           runbook_url: docs/runbook.md#weirconsumergroupbehind
+      - alert: WeirTransactionUnconfirmed
+        expr: max by (namespace, pod) (weir_transaction_unconfirmed_seconds) > 60
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir cannot complete a transaction"
+          description: "A coordinator on {{ $labels.pod }} has waited {{ $value | humanizeDuration }} for a partition or a consumer group to confirm a transaction."
+          runbook_url: docs/runbook.md#weirtransactionunconfirmed
+      - alert: WeirHalfMessagesParked
+        expr: sum by (namespace, weir_cluster) (weir_half_messages{state="parked"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir has parked half messages"
+          description: '{{ $value }} half messages in cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} are undecided, and no producer is asked about them any more.'
+          runbook_url: docs/runbook.md#weirhalfmessagesparked
+      - alert: WeirHalfMessageUndecided
+        # Kafka's transactions end after 15 minutes. The longest series of checks ends after 41 hours, if a producer takes them.
+        expr: max by (namespace, weir_cluster) (weir_transaction_oldest_seconds) > 48 * 3600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir half message has been undecided for days"
+          description: 'A half message in cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} has waited {{ $value | humanizeDuration }} for its decision.'
+          runbook_url: docs/runbook.md#weirhalfmessageundecided
       - alert: WeirClientsThrottled
         expr: max by (namespace, quota) (rate(weir_throttled_seconds_total[5m])) > 0.5
         for: 15m

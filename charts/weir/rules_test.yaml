@@ -607,6 +607,43 @@ tests:
               summary: "Weir consumer group is behind"
               description: "shop/billing has members and is 30m 0s behind in shop/orders; retention may remove records before it reads them."
               runbook_url: docs/runbook.md#weirconsumergroupbehind
+  # transactions: shop has every fault, and its coordinator moves; bank waits briefly, and has half messages that are still checked
+  - interval: 1m
+    input_series:
+      - {series: 'weir_transaction_unconfirmed_seconds{namespace="shop", pod="default-broker-0", weir_cluster="default"}', values: '0+60x10'}
+      - {series: 'weir_transaction_unconfirmed_seconds{namespace="bank", pod="default-broker-0", weir_cluster="default"}', values: '30x10'}
+      - {series: 'weir_half_messages{namespace="shop", pod="default-broker-0", weir_cluster="default", state="parked"}', values: '2x3 0x6'}
+      - {series: 'weir_half_messages{namespace="shop", pod="default-broker-1", weir_cluster="default", state="parked"}', values: '0x3 2x6'}
+      - {series: 'weir_half_messages{namespace="bank", pod="default-broker-0", weir_cluster="default", state="parked"}', values: '0x10'}
+      - {series: 'weir_half_messages{namespace="bank", pod="default-broker-0", weir_cluster="default", state="pending"}', values: '50x10'}
+      - {series: 'weir_transaction_oldest_seconds{namespace="shop", pod="default-broker-0", weir_cluster="default"}', values: '259200x10'}
+      - {series: 'weir_transaction_oldest_seconds{namespace="bank", pod="default-broker-0", weir_cluster="default"}', values: '140000+60x10'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: WeirTransactionUnconfirmed}
+      - eval_time: 3m
+        alertname: WeirTransactionUnconfirmed
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, pod: default-broker-0}
+            exp_annotations:
+              summary: "Weir cannot complete a transaction"
+              description: "A coordinator on default-broker-0 has waited 3m 0s for a partition or a consumer group to confirm a transaction."
+              runbook_url: docs/runbook.md#weirtransactionunconfirmed
+      - eval_time: 6m
+        alertname: WeirHalfMessagesParked
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir has parked half messages"
+              description: "2 half messages in cluster default are undecided, and no producer is asked about them any more."
+              runbook_url: docs/runbook.md#weirhalfmessagesparked
+      - eval_time: 6m
+        alertname: WeirHalfMessageUndecided
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir half message has been undecided for days"
+              description: "A half message in cluster default has waited 3d 0h 0m 0s for its decision."
+              runbook_url: docs/runbook.md#weirhalfmessageundecided
   # two clusters lose their pods, and one of them is hibernated
   - interval: 1m
     input_series:

@@ -976,6 +976,114 @@ data:
          "interval": "15s"
         }
        ]
+      },
+      {
+       "id": 17,
+       "type": "timeseries",
+       "title": "Transactions",
+       "description": "Transactions and half messages that the coordinators decide, by outcome.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 64,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "ops",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (outcome) (rate(weir_transactions_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval]))",
+         "legendFormat": "{{outcome}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 18,
+       "type": "timeseries",
+       "title": "Undecided transactions",
+       "description": "Open transactions of Kafka's producers, and half messages. Parked ones need an operator.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 64,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(weir_transactions_open{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"})",
+         "legendFormat": "open transactions"
+        },
+        {
+         "refId": "B",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (state) (weir_half_messages{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"})",
+         "legendFormat": "{{state}} half messages"
+        }
+       ]
       }
      ]
     }
@@ -5783,6 +5891,34 @@ spec:
             summary: "Weir consumer group is behind"
             description: "{{ $labels.group }} has members and is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}; retention may remove records before it reads them."
             runbook_url: https://runbook.example/weir#weirconsumergroupbehind
+        - alert: WeirTransactionUnconfirmed
+          expr: max by (namespace, pod) (weir_transaction_unconfirmed_seconds) > 60
+          for: 1m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir cannot complete a transaction"
+            description: "A coordinator on {{ $labels.pod }} has waited {{ $value | humanizeDuration }} for a partition or a consumer group to confirm a transaction."
+            runbook_url: https://runbook.example/weir#weirtransactionunconfirmed
+        - alert: WeirHalfMessagesParked
+          expr: sum by (namespace, weir_cluster) (weir_half_messages{state="parked"}) > 0
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir has parked half messages"
+            description: '{{ $value }} half messages in cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} are undecided, and no producer is asked about them any more.'
+            runbook_url: https://runbook.example/weir#weirhalfmessagesparked
+        - alert: WeirHalfMessageUndecided
+          # Kafka's transactions end after 15 minutes. The longest series of checks ends after 41 hours, if a producer takes them.
+          expr: max by (namespace, weir_cluster) (weir_transaction_oldest_seconds) > 48 * 3600
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir half message has been undecided for days"
+            description: 'A half message in cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} has waited {{ $value | humanizeDuration }} for its decision.'
+            runbook_url: https://runbook.example/weir#weirhalfmessageundecided
         - alert: WeirClientsThrottled
           expr: max by (namespace, quota) (rate(weir_throttled_seconds_total[5m])) > 0.5
           for: 15m

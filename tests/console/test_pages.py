@@ -5,7 +5,7 @@ import time
 from urllib.parse import urlencode
 
 import pytest
-from playwright.sync_api import expect
+from playwright.sync_api import Page, expect
 from served import Served
 from test_tasks import figure
 from weir import v1
@@ -132,6 +132,28 @@ def test_a_group_shows_its_lag_and_members_and_moves_only_without_them(served, p
     page.goto(f"{served.origin}/seek?group={name}&to=earliest")
     page.get_by_role("button", name="Move 1 partition").click()
     expect(page.get_by_role("alert")).to_contain_text(re.compile("The seek has failed.*member"))
+
+
+def test_a_half_message_is_listed_until_it_is_decided(served: Served, page: Page, name: str) -> None:
+    served.topic(name)
+    stub = v1.TransactionsStub(served.client.channel)
+    publishes = [v1.TransactionPublish(topic=name, messages=[v1.Message(value=b"x")])]
+    stub.Prepare(v1.PrepareRequest(group=name, id=MARKUP, publishes=publishes, check_after_ms=0, checks_max=1))
+    page.get_by_label("Sections").get_by_role("link", name="Transactions").click()
+    row = page.get_by_role("row").filter(has_text=name)
+    expect(row).to_contain_text(re.compile("Open.*Half message.*Check is due"))
+    expect(row).to_contain_text(MARKUP)
+    expect(page.locator("#injected, main img")).to_have_count(0)
+    assert stub.Check(v1.CheckRequest(group=name, wait_ms=30_000)).questions
+    stub.Decide(v1.DecideRequest(group=name, id=MARKUP, decision=v1.DECISION_UNKNOWN))
+    expect(row).to_contain_text("Parked")
+    expect(page.locator(".explanation")).to_contain_text("1 parked half message")
+    page.set_viewport_size({"width": 360, "height": 700})
+    assert page.evaluate("document.documentElement.scrollWidth") == 360
+    stub.Decide(v1.DecideRequest(group=name, id=MARKUP, decision=v1.DECISION_COMMIT, wait_applied=True))
+    expect(row).to_have_count(0)
+    page.get_by_role("link", name="All", exact=True).click()
+    expect(row).to_contain_text("Committed")
 
 
 def test_pages_fit_a_narrow_screen_and_keep_the_chosen_theme(served, page, waiting):

@@ -30,6 +30,8 @@ async fn a_console_shows_what_its_credentials_may_see() {
     let topics = console_page(&url, "/topics");
     assert!(topics.contains("default%2Fown") && !topics.contains("secret"), "{topics}");
     assert!(console_page(&url, "/messages?topic=bank/secret").starts_with("HTTP/1.0 403"));
+    let transactions = console_page(&url, "/transactions");
+    assert!(transactions.contains("No transactions."), "{transactions}");
     assert!(console.terminate().status.success());
 }
 

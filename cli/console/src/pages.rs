@@ -10,3 +10,4 @@ pub(crate) mod seek;
 pub(crate) mod subscription;
 pub(crate) mod subscriptions;
 pub(crate) mod topics;
+pub(crate) mod transactions;

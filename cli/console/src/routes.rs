@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::html::layout::{self, Page};
 use crate::pages::{
     dead_letters, groups, message, messages, overview, publish, seek, subscription, subscriptions,
-    topics,
+    topics, transactions,
 };
 use crate::visit::{Console, Visit};
 use axum::extract::{Request, State};
@@ -132,6 +132,7 @@ async fn show(visit: &Visit) -> Result<Response, Failure> {
         "/subscription" => subscription::show(visit).await?,
         "/groups" => groups::list(visit)?,
         "/group" => groups::group(visit).await?,
+        "/transactions" => transactions::list(visit).await?,
         "/seek" => seek::preview(visit).await?,
         "/dead-letters" => dead_letters::list(visit)?,
         "/redrive" => dead_letters::of_subscription(visit).await?,

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	mathrand "math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 // Version is the version of this module.
 const Version = "0.2.0"
 
-// publishWithin limits a publish whose context has no deadline.
+// publishWithin limits a publish or a call about a transaction whose context has no deadline.
 const publishWithin = time.Minute
 
 type (
@@ -37,6 +38,8 @@ type Client struct {
 	current     atomic.Int64 // index in connections
 	settings    settings
 	isClosed    atomic.Bool
+	// The ack ids that handlers have, each with an *atomic.Bool: a transaction has acknowledged it.
+	handled sync.Map
 }
 
 // NewClient returns a client, which connects at its first call. It fails if an address or a file
@@ -84,11 +87,8 @@ func (c *Client) Publish(ctx context.Context, topic string, messages ...*Message
 // repeated with the same id, so the messages are stored once. It ends with the context, or after a
 // minute if that has no deadline. An empty id is replaced by a random one.
 func (c *Client) PublishWithID(ctx context.Context, topic, id string, messages ...*Message) (*weirv1.PublishResponse, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, publishWithin)
-		defer cancel()
-	}
+	ctx, cancel := withDefaultDeadline(ctx)
+	defer cancel()
 	if id == "" {
 		id = rand.Text()
 	}
@@ -99,6 +99,13 @@ func (c *Client) PublishWithID(ctx context.Context, topic, id string, messages .
 		return err
 	})
 	return response, err
+}
+
+func withDefaultDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, publishWithin)
 }
 
 // attempt makes a call once. Its error is ErrClosed or an *Error.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -155,7 +156,16 @@ func (c *consumer) handle(ctx context.Context, got *ReceivedMessage, leaseMs uin
 	if err := settle(lasting, c.client, weirv1.SubscriberClient.ExtendIds, extension); err != nil {
 		return err
 	}
+	var isCommitted atomic.Bool
+	c.client.handled.Store(got.AckId, &isCommitted)
+	defer c.client.handled.Delete(got.AckId)
 	failure := c.runHandler(ctx, got, extension)
+	if isCommitted.Load() {
+		if failure != nil {
+			log.Error("the handler has failed after its commit", "error", failure)
+		}
+		return nil
+	}
 
 	var err error
 	if failure == nil {

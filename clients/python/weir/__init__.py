@@ -2,7 +2,27 @@
 
 from . import v1
 from ._client import Client
-from ._errors import Error, Reject
+from ._errors import Aborted, Error, Fenced, OutcomeUnknown, Reject
 from ._stubs import channel, receive
+from ._transactions import (
+    HalfMessage,
+    ProducerGroup,
+    Transaction,
+    TransactionalProducer,
+)
 
-__all__ = ["Client", "Error", "Reject", "channel", "receive", "v1"]
+__all__ = [
+    "Aborted",
+    "Client",
+    "Error",
+    "Fenced",
+    "HalfMessage",
+    "OutcomeUnknown",
+    "ProducerGroup",
+    "Reject",
+    "Transaction",
+    "TransactionalProducer",
+    "channel",
+    "receive",
+    "v1",
+]

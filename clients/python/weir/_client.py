@@ -1,4 +1,4 @@
-"""The client: publish and subscribe."""
+"""The client: publish, subscribe and transact."""
 
 from __future__ import annotations
 
@@ -11,11 +11,9 @@ import grpc
 from . import _trace, v1
 from ._brokers import Brokers
 from ._consumer import Consumer
+from ._messages import message_of
 from ._settings import FilePath, endpoints
-
-
-def _encoded(data: bytes | str | None) -> bytes | None:
-    return data.encode() if isinstance(data, str) else data
+from ._transactions import ProducerGroup, TransactionalProducer
 
 
 class Client:
@@ -40,6 +38,8 @@ class Client:
     ) -> None:
         found = endpoints(servers, ca_file, token_file, server_name, allow_plaintext_credentials)
         self._brokers = Brokers(found)
+        # The ack ids that handlers have. An event is set once a transaction has acknowledged its id.
+        self._handled: dict[str, threading.Event] = {}
 
     @property
     def channel(self) -> grpc.Channel:
@@ -57,8 +57,7 @@ class Client:
         timeout: float = 60,
     ) -> v1.PublishResponse:
         """Publishes one message, as `publish_all` does. Text is encoded as UTF-8."""
-        fields = [v1.Header(name=name, value=_encoded(data)) for name, data in (headers or {}).items()]
-        message = v1.Message(key=_encoded(key), value=_encoded(value), headers=fields)
+        message = message_of(value, key, headers)
         return self.publish_all(topic, [message], message_id=message_id, timeout=timeout)
 
     def publish_all(
@@ -102,7 +101,18 @@ class Client:
         Transient errors are logged, and the stream is reopened. Others are raised as Error.
         """
         stop = stop or threading.Event()
-        Consumer(self._brokers, subscription, handler, stop, prefetch, lease_max).run()
+        Consumer(self._brokers, self._handled, subscription, handler, stop, prefetch, lease_max).run()
+
+    def transactional(self, transactional_id: str, *, timeout: float = 60) -> TransactionalProducer:
+        """Starts a producer of transactions, and fences the earlier ones with this id.
+
+        This call and each commit are repeated for `timeout` seconds. Raises Error.
+        """
+        return TransactionalProducer(self._brokers, self._handled, transactional_id, timeout)
+
+    def producer_group(self, name: str, *, timeout: float = 60) -> ProducerGroup:
+        """Returns a member of a producer group, whose calls are repeated for `timeout` seconds."""
+        return ProducerGroup(self._brokers, name, timeout)
 
     def close(self) -> None:
         """Ends all calls at once. To let a handler finish, set the `stop` of `subscribe` first."""

@@ -44,6 +44,7 @@ class Consumer:
     def __init__(
         self,
         brokers: Brokers,
+        handled: dict[str, threading.Event],
         subscription: str,
         handler: Callable[[v1.ReceivedMessage], object],
         stop: threading.Event,
@@ -51,6 +52,7 @@ class Consumer:
         lease_max: float,
     ) -> None:
         self._brokers = brokers
+        self._handled = handled
         self._subscription = subscription
         self._handler = handler
         self._stop = stop
@@ -118,6 +120,7 @@ class Consumer:
         self._lease = _Lease(extension, extended=begun, end=begun + self._lease_max)
         place = f"offset {got.offset} of partition {got.partition} of {self._subscription}"
         nack = None
+        is_committed = self._handled[got.ack_id] = threading.Event()
         try:
             result = self._handler(got)
         except Reject as rejection:
@@ -130,6 +133,9 @@ class Consumer:
                 raise TypeError("the handler is asynchronous; pass a function that waits for it")
         finally:
             self._lease = None
+            self._handled.pop(got.ack_id, None)
+        if is_committed.is_set():
+            return
         if nack is None:
             ack = v1.AcknowledgeIdsRequest(**ids)
             is_settled = self._settle(lambda stub, left: stub.AcknowledgeIds(ack, timeout=left))

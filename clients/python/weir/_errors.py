@@ -42,6 +42,21 @@ class Error(Exception):
         return self.code in _PASSING or was_reset or self.reason == "EXPIRED"
 
 
+class Aborted(Error):
+    """Nothing of the transaction takes effect. The producer can begin another one."""
+
+
+class OutcomeUnknown(Error):
+    """The transaction takes effect completely or not at all. The producer can begin another one."""
+
+
+class Fenced(Error):
+    """The producer has lost its transactional id.
+
+    If that happened during the commit, the transaction may have been committed before.
+    """
+
+
 class Reject(Exception):
     """A handler raises this to make its message a dead letter, without further attempts."""
 

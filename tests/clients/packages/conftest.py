@@ -7,6 +7,11 @@ The programs in driver/ find their settings in the environment, and exchange lin
                        outside of it. It prints the ids of the trace and the span.
     --subscribe=NAME   prints `got VALUE ATTEMPT`; its handler then waits for `ack`, `fail` or `reject`.
                        It prints `stopping` after SIGTERM.
+    --transact=ID      commits a message for each topic of a line, and answers `committed`, or `aborted`,
+                       `unknown` or `fenced` with the reason. With --subscribe, its handler does that
+                       for one line, and acknowledges its message in the transaction.
+    --group=NAME       answers `done` to `prepare ID`, `commit ID` and `rollback ID`. After `check all` it
+                       prints `asked ID TOPIC VALUE` for each check, and takes the id as its decision.
 
 Their last line is `ended` or `error TEXT`.
 """

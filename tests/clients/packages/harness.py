@@ -150,6 +150,9 @@ class Cluster:
         spec = v1.TopicSpec(partitions=1, replicas=len(self.brokers))
         v1.AdminStub(self._channel).ApplyTopic(v1.ApplyTopicRequest(name=name, spec=spec))
 
+    def delete_topic(self, name: str) -> None:
+        v1.AdminStub(self._channel).DeleteTopic(v1.DeleteRequest(name=name))
+
     def subscription(self, name: str, topic: str = "orders", **fields: Any) -> None:
         spec = v1.SubscriptionSpec(topic=topic, from_earliest=True, **fields)
         v1.AdminStub(self._channel).ApplySubscription(v1.ApplySubscriptionRequest(name=name, spec=spec))
@@ -160,8 +163,8 @@ class Cluster:
     def publish(self, *values: str) -> None:
         self._admin.publish_all("orders", [v1.Message(value=value.encode()) for value in values])
 
-    def stored(self) -> int:
-        return v1.LogStub(self._channel).ListOffsets(v1.ListOffsetsRequest(topic="orders", partition=0)).high_watermark
+    def stored(self, topic: str = "orders") -> int:
+        return v1.LogStub(self._channel).ListOffsets(v1.ListOffsetsRequest(topic=topic, partition=0)).high_watermark
 
     def position(self, subscription: str = "mailer") -> int:
         request = v1.GetPositionRequest(subscription=subscription, partition=0)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -22,6 +23,8 @@ var (
 	topic        = flag.String("publish", "", "")
 	tracedTopic  = flag.String("trace", "", "")
 	subscription = flag.String("subscribe", "", "")
+	producerID   = flag.String("transact", "", "")
+	groupName    = flag.String("group", "", "")
 	timeout      = flag.Float64("timeout", 60, "")
 	leaseMax     = flag.Float64("lease-max", 3600, "")
 	input        = bufio.NewScanner(os.Stdin)
@@ -71,6 +74,81 @@ func handle(_ context.Context, got *weir.ReceivedMessage) error {
 	}
 }
 
+func commit(ctx context.Context, transaction *weir.Transaction) error {
+	for _, topic := range strings.Fields(input.Text()) {
+		transaction.Publish(topic, &weir.Message{Value: []byte("x")})
+	}
+	transaction.WaitApplied = true
+	err := transaction.Commit(ctx)
+	if err == nil {
+		fmt.Println("committed")
+	}
+	failure, _ := errors.AsType[*weir.Error](err)
+	for name, outcome := range map[string]error{"aborted": weir.ErrAborted, "unknown": weir.ErrOutcomeUnknown, "fenced": weir.ErrFenced} {
+		if errors.Is(err, outcome) {
+			fmt.Println(name, failure.Reason)
+		}
+	}
+	return err
+}
+
+func transact(client *weir.Client) error {
+	ctx := context.Background()
+	producer, err := client.Transactional(ctx, *producerID)
+	if err != nil {
+		return err
+	}
+	if *subscription != "" {
+		return client.Subscribe(ctx, *subscription, func(ctx context.Context, got *weir.ReceivedMessage) error {
+			fmt.Println("got", string(got.Message.Value), got.DeliveryAttempt)
+			transaction := producer.Begin()
+			transaction.Ack(*subscription, got)
+			input.Scan()
+			return commit(ctx, transaction)
+		})
+	}
+	for input.Scan() {
+		_ = commit(ctx, producer.Begin()) // it has printed the outcome
+	}
+	return nil
+}
+
+func answerCheck(_ context.Context, question *weir.Question) weir.Decision {
+	fmt.Println("asked", question.Id, question.Topic, string(question.Message.Value))
+	switch question.Id {
+	case "commit":
+		return weir.Commit
+	case "rollback":
+		return weir.Rollback
+	default:
+		return weir.Unknown
+	}
+}
+
+func decide(group weir.ProducerGroup) (err error) {
+	ctx := context.Background()
+	for input.Scan() {
+		switch verb, id, _ := strings.Cut(input.Text(), " "); verb {
+		case "prepare":
+			half := &weir.HalfMessage{ID: id, CheckAfter: time.Millisecond, CheckInterval: time.Second, ChecksMax: 1}
+			half.Publish("orders", &weir.Message{Value: []byte(id)})
+			half.Publish("payments", &weir.Message{Value: []byte(id)})
+			err = group.Prepare(ctx, half)
+		case "commit":
+			err = group.Commit(ctx, id)
+		case "rollback":
+			err = group.Rollback(ctx, id)
+		default:
+			err = group.AnswerChecks(ctx, answerCheck)
+		}
+		if err != nil {
+			return err
+		}
+		fmt.Println("done")
+	}
+	return nil
+}
+
 func run() error {
 	client, err := weir.NewClient(weir.Config{})
 	if err != nil {
@@ -79,6 +157,12 @@ func run() error {
 	defer client.Close()
 	if *topic != "" {
 		return publish(client)
+	}
+	if *producerID != "" {
+		return transact(client)
+	}
+	if *groupName != "" {
+		return decide(client.ProducerGroup(*groupName))
 	}
 	if *tracedTopic != "" {
 		return publishTraced(client)

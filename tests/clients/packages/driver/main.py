@@ -13,6 +13,8 @@ parser = argparse.ArgumentParser()
 parser.add_argument("--publish")
 parser.add_argument("--trace")
 parser.add_argument("--subscribe")
+parser.add_argument("--transact")
+parser.add_argument("--group")
 parser.add_argument("--timeout", type=float, default=60)
 parser.add_argument("--lease-max", type=float, default=3600)
 flags = parser.parse_args()
@@ -57,6 +59,57 @@ def handle(got: weir.v1.ReceivedMessage) -> None:
         raise RuntimeError("the handler fails")
 
 
+def commit(transaction: weir.Transaction, topics: str) -> bool:
+    for topic in topics.split():
+        transaction.publish(topic, "x")
+    try:
+        transaction.commit(wait_applied=True)
+    except weir.Error as error:
+        outcomes = {weir.Aborted: "aborted", weir.OutcomeUnknown: "unknown", weir.Fenced: "fenced"}
+        print(outcomes[type(error)], error.reason, flush=True)
+        return False
+    print("committed", flush=True)
+    return True
+
+
+def transact(client: weir.Client) -> None:
+    producer = client.transactional(flags.transact, timeout=flags.timeout)
+
+    def process(got: weir.v1.ReceivedMessage) -> None:
+        print("got", got.message.value.decode(), got.delivery_attempt, flush=True)
+        transaction = producer.begin()
+        transaction.ack(flags.subscribe, got)
+        if not commit(transaction, read_answer()):
+            raise RuntimeError("the handler fails")
+
+    if flags.subscribe:
+        client.subscribe(flags.subscribe, process)
+    for line in sys.stdin:
+        commit(producer.begin(), line)
+
+
+def answer_check(question: weir.v1.CheckQuestion) -> bool | None:
+    print("asked", question.id, question.topic, question.message.value.decode(), flush=True)
+    return {"commit": True, "rollback": False}.get(question.id)
+
+
+def decide(group: weir.ProducerGroup) -> None:
+    for line in sys.stdin:
+        verb, id = line.split()
+        if verb == "prepare":
+            half = weir.HalfMessage(id, check_after=0.001, check_interval=1, checks_max=1)
+            half.publish("orders", id)
+            half.publish("payments", id)
+            group.prepare(half)
+        elif verb == "commit":
+            group.commit(id)
+        elif verb == "rollback":
+            group.rollback(id)
+        else:
+            group.answer_checks(answer_check)
+        print("done", flush=True)
+
+
 def terminate(*_: object) -> None:
     stop.set()
     os.write(1, b"stopping\n")
@@ -66,6 +119,10 @@ try:
     with weir.Client() as client:
         if flags.publish:
             publish(client)
+        elif flags.transact:
+            transact(client)
+        elif flags.group:
+            decide(client.producer_group(flags.group))
         elif flags.trace:
             publish_traced(client)
         else:

@@ -1,0 +1,152 @@
+package weir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"weir.dev/client/weirv1"
+)
+
+// The error of a commit is one of these, by errors.Is, and wraps its cause.
+var (
+	// ErrAborted means that nothing of the transaction takes effect.
+	ErrAborted = errors.New("the transaction is not committed")
+	// ErrOutcomeUnknown means that the transaction takes effect completely or not at all.
+	ErrOutcomeUnknown = errors.New("the outcome of the transaction is unknown")
+	// ErrFenced means that the producer has lost its transactional id. If that happened during the
+	// commit, the transaction may have been committed before.
+	ErrFenced = errors.New("the producer is fenced")
+)
+
+// TransactionalProducer commits one transaction after the other. Use several transactional ids to
+// commit in parallel.
+type TransactionalProducer struct {
+	client     *Client
+	id         string
+	epoch      uint64
+	committing sync.Mutex
+	sequence   uint64 // of the last commit, whatever its outcome
+}
+
+// Transactional starts a producer, and fences the earlier ones with this transactional id.
+func (c *Client) Transactional(ctx context.Context, id string) (*TransactionalProducer, error) {
+	request := &weirv1.InitTransactionsRequest{TransactionalId: id}
+	started, _, err := transact(ctx, c, weirv1.TransactionsClient.InitTransactions, request)
+	if err != nil {
+		return nil, err
+	}
+	return &TransactionalProducer{client: c, id: id, epoch: started.Epoch}, nil
+}
+
+// Begin begins a transaction. It calls no broker.
+func (p *TransactionalProducer) Begin() *Transaction {
+	return &Transaction{producer: p}
+}
+
+// Transaction has messages and acknowledgements that take effect together. Nothing is sent before
+// Commit, so one that is not committed needs no call.
+type Transaction struct {
+	publishes
+	// WaitApplied makes Commit return only once readers see the messages.
+	WaitApplied bool
+	producer    *TransactionalProducer
+	acks        []*weirv1.TransactionAck
+	hasEnded    bool
+}
+
+// Ack adds the acknowledgement of a message. Its lease must last until the commit.
+func (t *Transaction) Ack(subscription string, got *ReceivedMessage) {
+	if last := len(t.acks) - 1; last >= 0 && t.acks[last].Subscription == subscription {
+		t.acks[last].AckIds = append(t.acks[last].AckIds, got.AckId)
+		return
+	}
+	t.acks = append(t.acks, &weirv1.TransactionAck{Subscription: subscription, AckIds: []string{got.AckId}})
+}
+
+// Commit publishes and acknowledges, all or nothing. An attempt without an answer is repeated, and
+// takes effect once. The call ends with the context, or after a minute if that has no deadline.
+func (t *Transaction) Commit(ctx context.Context) error {
+	if t.hasEnded {
+		return errors.New("the transaction has ended; begin another one")
+	}
+	t.hasEnded = true
+	p := t.producer
+	p.committing.Lock()
+	defer p.committing.Unlock()
+	p.sequence++
+	request := &weirv1.CommitRequest{
+		TransactionalId: p.id, Epoch: p.epoch, Sequence: p.sequence,
+		Publishes: t.traced(ctx), Acks: t.acks, WaitApplied: t.WaitApplied,
+	}
+	if _, attempts, err := transact(ctx, p.client, weirv1.TransactionsClient.Commit, request); err != nil {
+		return fmt.Errorf("%w: %w", outcome(err, attempts > 1), err)
+	}
+	for _, ack := range t.acks {
+		for _, id := range ack.AckIds {
+			if isCommitted, ok := p.client.handled.Load(id); ok {
+				isCommitted.(*atomic.Bool).Store(true)
+			}
+		}
+	}
+	return nil
+}
+
+func outcome(err error, wasRepeated bool) error {
+	failure, ok := errors.AsType[*Error](err)
+	if !ok {
+		return ErrOutcomeUnknown
+	}
+	switch failure.Reason {
+	case "FENCED", "TXN_ID_EXPIRED":
+		return ErrFenced
+	case "RESERVED", "NOT_LEASED", "ALREADY_ACKNOWLEDGED":
+		return ErrAborted
+	}
+	// Any other refusal, such as that of a grant, says nothing about an earlier attempt.
+	if wasRepeated || failure.IsTransient() || failure.Code == codes.Internal || failure.Code == codes.DataLoss {
+		return ErrOutcomeUnknown
+	}
+	return ErrAborted
+}
+
+// publishes has the messages of a transaction or of a half message.
+type publishes struct{ topics []*weirv1.TransactionPublish }
+
+// Publish adds messages, which must not change until they are sent. It calls no broker. Those
+// without a key accompany the first message of the topic.
+func (p *publishes) Publish(topic string, messages ...*Message) {
+	at := slices.IndexFunc(p.topics, func(of *weirv1.TransactionPublish) bool { return of.Topic == topic })
+	if at >= 0 {
+		p.topics[at].Messages = append(p.topics[at].Messages, messages...)
+	} else if len(messages) > 0 {
+		p.topics = append(p.topics, &weirv1.TransactionPublish{Topic: topic, Messages: slices.Clone(messages)})
+	}
+}
+
+func (p *publishes) traced(ctx context.Context) (all []*weirv1.TransactionPublish) {
+	for _, of := range p.topics {
+		all = append(all, &weirv1.TransactionPublish{Topic: of.Topic, Messages: withTrace(ctx, of.Messages)})
+	}
+	return all
+}
+
+// transactMethod is a method of the service Transactions.
+type transactMethod[Request, Response any] func(weirv1.TransactionsClient, context.Context, Request, ...grpc.CallOption) (Response, error)
+
+// transact repeats a call unchanged until the context ends, or for a minute if that has no deadline.
+func transact[Request, Response any](ctx context.Context, client *Client, method transactMethod[Request, Response], request Request) (response Response, attempts int, err error) {
+	ctx, cancel := withDefaultDeadline(ctx)
+	defer cancel()
+	err = client.repeat(ctx, func(connection *grpc.ClientConn) (err error) {
+		attempts++
+		response, err = method(weirv1.NewTransactionsClient(connection), ctx, request)
+		return err
+	})
+	return response, attempts, err
+}

@@ -33,6 +33,7 @@ mod security;
 #[cfg_attr(not(feature = "broker"), path = "serve/absent.rs")]
 mod serve;
 mod top;
+mod transaction;
 mod verify;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
@@ -106,6 +107,9 @@ enum Command {
     /// Manages scheduled messages.
     #[command(subcommand)]
     Scheduled(scheduled::Scheduled),
+    /// Shows open transactions, and decides half messages.
+    #[command(subcommand)]
+    Transaction(transaction::Transaction),
     /// Manages the brokers of the cluster.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
@@ -297,6 +301,9 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Group(command) => group::group(&client.await?, command, cli.output).await,
         Command::Scheduled(command) => {
             scheduled::scheduled(&client.await?, command, cli.output).await
+        }
+        Command::Transaction(command) => {
+            transaction::transaction(&client.await?, command, cli.output).await
         }
         Command::Cluster(cluster::Cluster::Health(health)) => {
             health::health(&connection.client()?, health, cli.output).await

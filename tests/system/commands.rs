@@ -6,6 +6,8 @@ use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::Stdio;
 use std::time::Duration;
+use weir_client::transaction::HalfMessage;
+use weir_client::{Client, Record};
 use weir_harness::command_lines::{COMMANDS, PATH};
 use weir_harness::{Cluster, Signal, Spawned, eventually_blocking};
 
@@ -313,6 +315,62 @@ fn a_seek_in_the_mode_group_sets_the_offsets_of_the_adopted_group() {
     assert!(text.contains("  mode         group billing, holds retention\n"), "{text}");
     let (code, _, said) = run(&served, &["consume", "--subscription", "mail", "--max", "1"], "");
     assert!(code == 1 && said.contains("consume with a Kafka client"), "{said}");
+}
+
+/// Prepares the half messages `order-1` and `order-2` of the group `shop` for the topic `orders`.
+fn with_half_messages(served: &Cluster) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let group = Client::new(&served.servers).unwrap().producer_group("shop");
+        for id in ["order-1", "order-2"] {
+            let mut half = HalfMessage::new(id);
+            half.publish("orders", Record { value: Some(id.into()), ..Default::default() });
+            group.prepare(half).await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn half_messages_are_listed_described_and_decided_once() {
+    let served = Cluster::start(1);
+    let json = |args: &[&str]| json_of(&served, &[&["transaction", "-o", "json"], args].concat());
+    assert_eq!(json(&["list"]), serde_json::json!([]));
+    good(&served, &["topic", "apply", "-f", "-"], ORDERS);
+    with_half_messages(&served);
+    let open = serde_json::json!({"name": "default/shop", "id": "order-1", "kind": "half",
+        "state": "open", "checks": 0});
+    let listed = json(&["list"]);
+    assert!(has(&listed[0], &open) && listed[1]["id"] == "order-2", "{listed}");
+    let described = json(&["describe", "shop", "order-1"]);
+    assert!(has(&described, &open) && described["dueMs"].is_u64(), "{described}");
+    assert_eq!(described["participants"][0]["topic"], "default/orders");
+    let text = good(&served, &["transaction", "describe", "shop", "order-1"], "");
+    assert!(text.contains("\n  partition    default/orders/0"), "{text}");
+
+    for (command, id, result) in [
+        ("resume", "order-1", "resumed"),
+        ("commit", "order-1", "committed"),
+        ("commit", "order-1", "committed"),
+        ("rollback", "order-2", "aborted"),
+    ] {
+        let right = serde_json::json!({"name": "default/shop", "id": id, "result": result});
+        assert_eq!(json(&[command, "shop", id]), right);
+    }
+    for (args, reason) in [
+        (&["rollback", "shop", "order-1"][..], "DECIDED"),
+        (&["commit", "shop", "order-2"], "DECIDED"),
+        (&["commit", "shop", "order-3"], "NO_TRANSACTION"),
+        (&["describe", "billing"], "NO_TRANSACTION"),
+        (&["rollback", "billing"], "NO_TRANSACTION"),
+    ] {
+        let (code, _, said) = run(&served, &[&["transaction", "-o", "json"], args].concat(), "");
+        let error: Value = serde_json::from_str(&said).unwrap();
+        assert_eq!((code, &error["error"]["reason"]), (1, &reason.into()), "{args:?}: {error}");
+    }
+    eventually_blocking("both have ended", || json(&["list"]) == serde_json::json!([]));
+    let all = json(&["list", "--all"]);
+    assert!(all[0]["state"] == "committed" && all[1]["state"] == "aborted", "{all}");
+    let read = ["consume", "orders", "--from", "earliest", "--until-end", "-o", "raw"];
+    assert_eq!(good(&served, &read, ""), "order-1\n");
 }
 
 /// Creates a topic `orders` with messages for the keys `a`, `b` and `c`, and subscriptions to it.
@@ -992,6 +1050,7 @@ fn output_that_cannot_be_written_is_an_error_of_every_command() {
     let _replier = Open::start(&served, &["reply", "prices", "3", "--subscription", "pricing"]);
     good(&served, &["subscription", "snapshot", "mail", "before"], "");
     good(&served, &["publish", "orders", "--delay", "1h"], "later\nmuch later\n");
+    with_half_messages(&served);
     std::fs::write(format!("{file}.policy"), crate::security::POLICY).unwrap();
     let key = weir_security::jwt::Signer::generate().key().jwk;
     std::fs::write(format!("{file}.jwks"), format!(r#"{{"keys": [{key}]}}"#)).unwrap();

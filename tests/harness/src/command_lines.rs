@@ -1,7 +1,8 @@
 //! One valid command line for every command. They succeed in this order on a single broker with a
 //! topic `orders` that has messages, two of them scheduled, and a subscription `mail` to it that
 //! has a dead-letter topic and a snapshot `before`. The compacted topic `addresses` has the
-//! key `ann`. A consumer answers the requests in the topic `prices`.
+//! key `ann`. A consumer answers the requests in the topic `prices`. The producer group `shop`
+//! has the undecided half messages `order-1` and `order-2`.
 
 /// Placeholder for a file of manifests or a data folder. With `.policy` it is the manifest of the
 /// policy `erp`, and with `.jwks` a key set.
@@ -81,6 +82,11 @@ pub const COMMANDS: &[&[&str]] = &[
     &["backup", "inspect", "PATH.backup"],
     &["restore", "PATH.backup", "--topic", "dead"],
     &["group", "delete", "billing", "--yes"],
+    &["transaction", "list"],
+    &["transaction", "describe", "shop", "order-1"],
+    &["transaction", "resume", "shop", "order-1"],
+    &["transaction", "commit", "shop", "order-1"],
+    &["transaction", "rollback", "shop", "order-2"],
     &["completions", "bash"],
     &["man", "--folder", "PATH.man"],
     &["subscription", "delete", "mail"],

@@ -40,4 +40,5 @@ mod soak;
 mod stored;
 mod stubs;
 mod subscriptions;
+mod transactions;
 mod transports;

@@ -1,0 +1,306 @@
+//! Transactions over real processes: all or nothing, and once, whichever broker is killed.
+
+use crate::cluster::{backlog, empty, make_topic, next, publish_all, read_all, spec, subscribe};
+use futures::StreamExt as _;
+use futures::stream::{BoxStream, select_all, unfold};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+use tokio::time::timeout;
+use weir_client::subscriber::{Delivered, Options, Subscriber};
+use weir_client::transaction::{Checks, CommitError, Decision, HalfMessage, TransactionalProducer};
+use weir_client::{Client, Record, proto as v1};
+use weir_harness::{eventually, eventually_is, setting};
+
+const WORKERS: usize = 8;
+const ACCOUNTS: usize = 20;
+const TOPICS: usize = 6;
+const PARTITIONS: u32 = 2;
+const OPENING_AMOUNT: i64 = 1_000;
+const KILL_EVERY: Duration = Duration::from_secs(2);
+/// Time for which a worker holds one balance while it waits for a second.
+const HOLD_MAX: Duration = Duration::from_millis(200);
+
+/// Name of the topic of an account, and of its subscription.
+fn topic_of(account: usize) -> String {
+    format!("accounts-{}", account % TOPICS)
+}
+
+/// One version of an account. Only its latest one is not acknowledged.
+#[derive(Debug)]
+struct Balance {
+    account: usize,
+    version: usize,
+    amount: i64,
+    /// The transfer that has published it.
+    transfer: String,
+}
+
+impl Balance {
+    fn of(record: &Record) -> Self {
+        let value = str::from_utf8(record.value.as_ref().unwrap()).unwrap();
+        let (account, version, amount, transfer) = serde_json::from_str(value).unwrap();
+        Self { account, version, amount, transfer }
+    }
+
+    fn record(&self) -> Record {
+        let value = serde_json::json!([self.account, self.version, self.amount, self.transfer]);
+        keyed(&self.account.to_string(), &value.to_string())
+    }
+}
+
+fn keyed(key: &str, value: &str) -> Record {
+    let (key, value) = (Some(key.to_owned().into()), Some(value.to_owned().into()));
+    Record { key, value, ..Default::default() }
+}
+
+/// What the workers share with the test.
+#[derive(Default)]
+struct Progress {
+    committed: AtomicU64,
+    must_stop: AtomicBool,
+}
+
+/// What a worker was told about each of its transfers.
+type Outcomes = Vec<(String, Result<(), CommitError>)>;
+
+async fn open_balances(client: &Client) -> BoxStream<'static, Delivered> {
+    let mut streams = Vec::new();
+    for topic in (0..TOPICS).map(topic_of) {
+        let options = Options { credit: 1, ..Default::default() };
+        let subscriber = Subscriber::open(client, &topic, options).await.unwrap();
+        let next = |mut subscriber: Subscriber| async move {
+            let delivered = subscriber.next().await.expect("the subscription is open").unwrap();
+            Some((delivered, subscriber))
+        };
+        streams.push(unfold(subscriber, next).boxed());
+    }
+    select_all(streams).boxed()
+}
+
+async fn work(
+    worker: usize,
+    mut producer: TransactionalProducer,
+    mut balances: BoxStream<'static, Delivered>,
+    progress: Arc<Progress>,
+) -> Outcomes {
+    let mut outcomes = Outcomes::new();
+    while !progress.must_stop.load(Relaxed) {
+        let Ok(Some(from)) = timeout(HOLD_MAX, balances.next()).await else { continue };
+        let Ok(Some(to)) = timeout(HOLD_MAX, balances.next()).await else {
+            from.release(); // the others may wait for it
+            continue;
+        };
+        if from.message.record.key == to.message.record.key {
+            // One of them was delivered before a failover.
+            from.release();
+            to.release();
+            continue;
+        }
+        let transfer = format!("{worker}-{}", outcomes.len());
+        let amount = fastrand::i64(1..100);
+        let mut transaction = producer.begin();
+        for (delivered, change) in [(from, -amount), (to, amount)] {
+            let mut balance = Balance::of(&delivered.message.record);
+            balance.version += 1;
+            balance.amount += change;
+            balance.transfer.clone_from(&transfer);
+            transaction.publish(&topic_of(balance.account), balance.record());
+            transaction.ack(delivered);
+        }
+        let outcome = transaction.commit().await;
+        assert!(!matches!(outcome, Err(CommitError::Fenced(_))), "{transfer}: {outcome:?}");
+        progress.committed.fetch_add(outcome.is_ok().into(), Relaxed);
+        outcomes.push((transfer, outcome));
+    }
+    outcomes
+}
+
+async fn open_accounts(client: &Client) {
+    for topic in (0..TOPICS).map(topic_of) {
+        make_topic(client, &topic, PARTITIONS, 3).await;
+        subscribe(client, &topic, spec(&topic, v1::SubscriptionMode::Shared)).await.unwrap();
+    }
+    for account in 0..ACCOUNTS {
+        let first = Balance { account, version: 0, amount: OPENING_AMOUNT, transfer: "".into() };
+        publish_all(client, &topic_of(account), [first.record()]).await.unwrap();
+    }
+}
+
+/// Compares the logs and the backlogs with what the workers were told.
+async fn audit(client: &Client, outcomes: &Outcomes) {
+    let mut accounts = BTreeMap::<usize, Vec<Balance>>::new();
+    for topic in (0..TOPICS).map(topic_of) {
+        for message in read_all(client, &topic, PARTITIONS).await {
+            let balance = Balance::of(&message.record);
+            accounts.entry(balance.account).or_default().push(balance);
+        }
+    }
+    let mut changes = BTreeMap::<&str, Vec<i64>>::new();
+    for versions in accounts.values() {
+        for (at, balance) in versions.iter().enumerate() {
+            assert_eq!(balance.version, at, "each version is consumed once: {balance:?}");
+        }
+        for pair in versions.windows(2) {
+            changes.entry(&pair[1].transfer).or_default().push(pair[1].amount - pair[0].amount);
+        }
+    }
+    for (transfer, changes) in &changes {
+        assert!(matches!(changes[..], [a, b] if a == -b), "{transfer} has {changes:?}");
+    }
+    for (transfer, outcome) in outcomes {
+        if !matches!(outcome, Err(CommitError::Unknown(_))) {
+            let is_stored = changes.contains_key(transfer.as_str());
+            assert_eq!(is_stored, outcome.is_ok(), "{transfer}: {outcome:?}");
+        }
+    }
+    let sum: i64 = accounts.values().map(|versions| versions.last().unwrap().amount).sum();
+    assert_eq!((accounts.len(), sum), (ACCOUNTS, ACCOUNTS as i64 * OPENING_AMOUNT));
+
+    // The latest version of each account is neither acknowledged nor reserved, and no other is left.
+    for (at, topic) in (0..TOPICS).map(topic_of).enumerate() {
+        let own = (at..ACCOUNTS).step_by(TOPICS);
+        let latest = BTreeSet::from_iter(own.map(|of| (of, accounts[&of].len() - 1)));
+        let left = async || backlog(client, &topic, &[&topic]).await;
+        eventually_is("the backlog has one balance of each account", latest.len() as u64, left)
+            .await;
+        let mut subscriber = Subscriber::open(client, &topic, Default::default()).await.unwrap();
+        let mut missing = latest.clone();
+        while !missing.is_empty() {
+            let balance = Balance::of(&next(&mut subscriber).await.message.record);
+            assert!(latest.contains(&(balance.account, balance.version)), "{balance:?}");
+            missing.remove(&(balance.account, balance.version));
+        }
+    }
+}
+
+/// Lets workers transfer amounts between accounts while one broker after the other is killed.
+async fn transfer_through_kills(kills: u64) {
+    let (cluster, client) = empty(3);
+    open_accounts(&client).await;
+    let progress = Arc::new(Progress::default());
+    let id = |worker: usize| format!("teller-{worker}");
+    let mut workers = Vec::new();
+    for worker in 0..WORKERS {
+        let client = Client::new(&cluster.servers).unwrap();
+        let producer = client.transactional(&id(worker)).await.unwrap();
+        let balances = open_balances(&client).await;
+        workers.push(tokio::spawn(work(worker, producer, balances, progress.clone())));
+    }
+    let committed = || progress.committed.load(Relaxed);
+    eventually("transfers are committed", async || committed() >= 20).await;
+    let before = committed();
+    for kill in 0..kills {
+        cluster.kill(&format!("weir-{}", kill % 3));
+        tokio::time::sleep(KILL_EVERY).await;
+    }
+    let after = committed();
+    eventually("transfers continue", async || committed() >= after + 20).await;
+    progress.must_stop.store(true, Relaxed);
+
+    let mut outcomes = Outcomes::new();
+    for (worker, task) in workers.into_iter().enumerate() {
+        outcomes.extend(task.await.unwrap());
+        // A successor fences what is still under way, and waits for what is committed.
+        client.transactional(&id(worker)).await.unwrap();
+    }
+    audit(&client, &outcomes).await;
+    let unknown = outcomes.iter().filter(|(_, told)| matches!(told, Err(CommitError::Unknown(_))));
+    println!(
+        "{} transfers, {} committed, {} of them during {kills} kills, {} without an answer",
+        outcomes.len(),
+        committed(),
+        after - before,
+        unknown.count()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transfers_keep_the_sum_although_brokers_are_killed() {
+    transfer_through_kills(6).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes MINUTES, by default 10"]
+async fn transfers_keep_the_sum_for_minutes_of_kills() {
+    transfer_through_kills(setting("MINUTES", 10) * 60 / KILL_EVERY.as_secs()).await;
+}
+
+/// Returns the keys of a topic with one partition, sorted.
+async fn keys_in(client: &Client, topic: &str) -> Vec<String> {
+    let keys = read_all(client, topic, 1).await.into_iter().filter_map(|m| m.record.key);
+    let mut keys = Vec::from_iter(keys.map(|key| String::from_utf8(key.into()).unwrap()));
+    keys.sort();
+    keys
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn half_messages_and_fences_outlast_their_coordinator() {
+    const BOTH: [&str; 2] = ["orders", "payments"];
+    let (cluster, client) = empty(3);
+    for topic in BOTH {
+        make_topic(&client, topic, 1, 3).await;
+    }
+    let group = client.producer_group("shop");
+    let half = |id: &str| {
+        let mut half = HalfMessage::new(id);
+        BOTH.iter().for_each(|topic| half.publish(topic, keyed(id, "")));
+        half.checks = Checks { after: Some(Duration::ZERO), max: Some(1), ..Default::default() };
+        half
+    };
+    let mut zombie = client.transactional("till").await.unwrap();
+    client.transactional("till").await.unwrap();
+    group.prepare(half("doubtful")).await.unwrap();
+
+    // One of the three leads the coordinator when it is killed.
+    for at in 0..3 {
+        let [committed, discarded, asked, denied] =
+            ["committed", "discarded", "asked", "denied"].map(|kind| format!("{kind}-{at}"));
+        for id in [&committed, &discarded, &asked, &denied] {
+            group.prepare(half(id)).await.unwrap();
+        }
+        let name = format!("weir-{at}");
+        let before = cluster.process(&name);
+        cluster.kill(&name);
+        group.prepare(half(&committed)).await.unwrap(); // stores nothing
+        group.commit(&committed).await.unwrap();
+        group.rollback(&discarded).await.unwrap();
+        cluster.started_again(&name, before).await;
+        cluster.ready(at).await;
+    }
+    group.commit("committed-0").await.unwrap();
+    assert_eq!(group.rollback("committed-0").await.unwrap_err().reason(), "DECIDED");
+    assert_eq!(group.commit("discarded-0").await.unwrap_err().reason(), "DECIDED");
+    let mut late = zombie.begin();
+    late.publish("orders", keyed("zombie", ""));
+    assert!(matches!(late.commit().await, Err(CommitError::Fenced(_))));
+
+    let member = group.clone();
+    let checks = tokio::spawn(async move {
+        let answer = |question: weir_client::transaction::Question| async move {
+            assert_eq!(question.topic, "default/orders");
+            assert_eq!(question.record.key.unwrap(), question.id);
+            match question.id.split('-').next().unwrap() {
+                "asked" => Decision::Commit,
+                "denied" => Decision::Rollback,
+                "doubtful" => Decision::Unknown,
+                _ => panic!("{} is decided", question.id),
+            }
+        };
+        member.answer_checks(answer).await
+    });
+    let parked = vec!["doubtful parked".to_owned()];
+    eventually_is("all others have ended", Some(parked), async || {
+        let open = client.transactions(false).await.ok()?;
+        Some(Vec::from_iter(open.iter().map(|one| format!("{} {}", one.id, one.state))))
+    })
+    .await;
+    assert!(!checks.is_finished(), "{:?}", checks.await);
+    checks.abort();
+    let expected = ["asked-0", "asked-1", "asked-2", "committed-0", "committed-1", "committed-2"];
+    for topic in BOTH {
+        assert_eq!(keys_in(&client, topic).await, expected, "{topic}");
+    }
+}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts brokers and runs the five stories one after the other. `make examples` calls it; arguments select stories.
+# Starts brokers and runs the stories one after the other. `make examples` calls it; arguments select stories.
 # STORIES_DIR has their programs. With PYTHON, an interpreter that has the package of `make stubs`, it runs those in python/.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -11,8 +11,10 @@ trap 'kill $server 2>/dev/null || true; wait $server 2>/dev/null || true; rm -rf
 for _ in $(seq 300); do [ -s "$data/said" ] && break; kill -0 $server || exit 1; sleep 0.1; done
 WEIR_SERVER=$(grep -o '"client":"[^"]*"' "$data/said" | cut -d'"' -f4 | paste -sd,)
 export WEIR_SERVER
-for _ in $(seq 300); do [ "$("$bin/weir" subscription list | grep -c default/)" -ge 7 ] && break; sleep 0.1; done
-for story in ${*:-decoupling peak_shaving distribution completion registration}; do
+for _ in $(seq 300); do [ "$("$bin/weir" subscription list | grep -c default/)" -ge 8 ] && break; sleep 0.1; done
+stories="decoupling peak_shaving distribution completion registration"
+[ -n "${PYTHON:-}" ] || stories+=" checkout"
+for story in ${*:-$stories}; do
   printf '\n\033[1m%s\033[0m\n' "$story"
   program=("${STORIES_DIR:-../../target/debug}/$story")
   [ -z "${PYTHON:-}" ] || program=("$PYTHON" -B "python/$story.py")

@@ -1,4 +1,4 @@
-# Topics and subscriptions of the five stories. `make examples` serves this folder, and `kubectl apply -f` accepts it unchanged.
+# Topics and subscriptions of the stories. `make examples` serves this folder, and `kubectl apply -f` accepts it unchanged.
 apiVersion: v1
 kind: List
 items:
@@ -72,3 +72,24 @@ items:
       start: earliest
       redelivery: {minBackoff: 20ms, maxBackoff: 1s}
       deadLetter: {maxDeliveries: 3, topic: signups-dead}
+  # Checkout: an order, its payment and its change of the stock are published together.
+  - apiVersion: weir.dev/v1alpha1
+    kind: Topic
+    metadata: {name: shop-orders}
+    spec: {partitions: 1, replicas: 3}
+  - apiVersion: weir.dev/v1alpha1
+    kind: Topic
+    metadata: {name: shop-payments}
+    spec: {partitions: 1, replicas: 3}
+  - apiVersion: weir.dev/v1alpha1
+    kind: Topic
+    metadata: {name: shop-stock}
+    spec: {partitions: 1, replicas: 3}
+  - apiVersion: weir.dev/v1alpha1
+    kind: Topic
+    metadata: {name: shop-carts}
+    spec: {partitions: 1, replicas: 3}
+  - apiVersion: weir.dev/v1alpha1
+    kind: Subscription
+    metadata: {name: checkout}
+    spec: {topic: shop-carts, mode: shared, start: earliest}

@@ -115,6 +115,7 @@ impl World {
             }
             Asked::Administer => {}
             Asked::Group(sent) => self.answered_member(broker, &sent, reply),
+            Asked::Transaction(sent) => self.answered_transactor(*sent, reply),
             Asked::Newer => self.newer.push(reply),
         }
     }

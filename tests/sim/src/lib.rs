@@ -6,6 +6,7 @@
 //! | `host.rs`, `network.rs` | processes, disks, clocks and streams |
 //! | `clients.rs` | producers, consumers, and allocation of producer ids |
 //! | `groups.rs` | members of a consumer group, and what their coordinator must answer |
+//! | `transactions/` | producers with transactions, and what readers may see of them |
 //! | `faults.rs`, `versions.rs` | faults, an administrator, and upgrades |
 //! | `compaction/` | a compacted topic, its keys, and the passes of each broker |
 //! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
@@ -28,6 +29,7 @@ pub mod restores;
 pub mod single;
 pub mod specs;
 mod state;
+mod transactions;
 mod versions;
 
 use bytes::Bytes;
@@ -99,6 +101,8 @@ pub struct World {
     allocator: Allocator,
     /// `None` in a cluster without a coordinator.
     consumers: Option<Consumers>,
+    /// `None` in a cluster without transactions.
+    transactors: Option<transactions::Transactors>,
     policies: Policies,
     /// `None` unless the topic is compacted.
     compaction: Option<Cleaners>,
@@ -247,6 +251,7 @@ impl World {
             producers: (0..4).map(|i| Producer::new(i + 1, i as u32 % PARTITIONS)).collect(),
             allocator: Allocator::default(),
             consumers: None,
+            transactors: None,
             policies: Default::default(),
             compaction: meta.topics[TOPIC].spec.compaction().map(|_| Default::default()),
             joining: Vec::new(),
@@ -335,6 +340,7 @@ impl World {
             self.consume();
             self.allocate();
             self.run_members(faults);
+            self.run_transactions(faults);
         }
     }
 

@@ -20,7 +20,7 @@ impl World {
         let Some(controller) = self.controller() else { return false };
         let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
         let groups = self.groups.iter().copied().chain([METADATA_GROUP]).chain(meta.coordinators());
-        groups.into_iter().all(|id| {
+        groups.chain(self.transactors.iter().flat_map(|all| all.outputs())).all(|id| {
             let Some(assignment) = meta.assignment(id).filter(|a| a.is_settled()) else {
                 return false;
             };

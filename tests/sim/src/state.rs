@@ -43,6 +43,8 @@ pub(crate) enum Asked {
     Newer,
     /// Request of a member of the consumer group.
     Group(Sent),
+    /// Request of a producer with transactions.
+    Transaction(Box<crate::transactions::Sent>),
 }
 
 /// Number of partitions that the members of the consumer group share.

@@ -158,3 +158,29 @@ fn break_consumer_groups(create: fn(u64, u64) -> World) {
     }
     println!("{generations} generations of a consumer group");
 }
+
+/// Has as many schedules as that, or `TRANSACTION_RUNS`.
+#[test]
+fn a_transaction_takes_effect_wholly_or_not_at_all_whatever_breaks() {
+    let runs = number("TRANSACTION_RUNS").unwrap_or(number("RUNS").unwrap_or(100).div_ceil(5));
+    let seeds = number("SEED").map_or(0..runs, |seed| seed..seed + 1);
+    let mut sums: BTreeMap<_, [u64; 2]> = BTreeMap::new();
+    for seed in seeds.clone() {
+        let run = || {
+            let (brokers, faults) =
+                if seed % 2 == 1 { (3, Faults::Crashes) } else { (5, Faults::All) };
+            let mut world = World::with_transactions(seed, brokers);
+            world.run(20_000, faults);
+            world.finish();
+            world.check_transactions()
+        };
+        let counts = catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));
+        for (name, [committed, others]) in counts {
+            let sum = sums.entry(name).or_default();
+            *sum = [sum[0] + committed, sum[1] + others];
+        }
+    }
+    println!("{} schedules, [committed, other] transactions: {sums:?}", seeds.end - seeds.start);
+    let has_both = sums.len() == 5 && sums.values().flatten().all(|count| *count > 0);
+    assert!(has_both || seeds.count() < 20, "a producer lacks one of the outcomes");
+}

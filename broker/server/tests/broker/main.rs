@@ -27,6 +27,7 @@ mod rocketmq;
 mod secured;
 mod small_clients;
 mod strangers;
+mod transactions;
 mod trio;
 mod upgrade;
 mod users;

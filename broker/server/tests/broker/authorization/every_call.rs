@@ -162,6 +162,20 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     denied!(groups.reset_group(ResetGroupRequest { name: name() }));
     denied!(groups.delete_group(DeleteGroupRequest { name: name() }));
 
+    let mut transactions = v1::transactions_client::TransactionsClient::new(channel.clone());
+    denied!(transactions.init_transactions(InitTransactionsRequest { transactional_id: name() }));
+    let all = || vec![message!(TransactionPublish { topic: name() })];
+    denied!(transactions.commit(CommitRequest { transactional_id: name(), publishes: all() }));
+    denied!(transactions.commit(CommitRequest { transactional_id: name() }));
+    denied!(transactions.prepare(PrepareRequest { group: name(), publishes: all() }));
+    let decision = v1::Decision::Commit.into();
+    denied!(transactions.decide(DecideRequest { group: name(), id: name(), decision: decision }));
+    denied!(transactions.check(CheckRequest { group: name() }));
+    denied!(transactions.list_transactions(ListTransactionsRequest {}));
+    denied!(transactions.get_transaction(TransactionRequest { name: name() }));
+    denied!(transactions.abort_transaction(TransactionRequest { name: name() }));
+    denied!(transactions.resume_transaction(TransactionRequest { name: name(), id: name() }));
+
     let mut metadata = MetadataClient::new(channel.clone());
     let seen = metadata.get(message!(GetMetadataRequest {})).await.unwrap().into_inner();
     assert_eq!((seen.brokers.len(), seen.topics.len(), seen.subscriptions.len()), (0, 0, 0));

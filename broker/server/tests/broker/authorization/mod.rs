@@ -13,6 +13,7 @@ mod every_call;
 mod listings;
 mod streams;
 mod subscriptions;
+mod transactions;
 
 use crate::secured::{self, Secured};
 use futures::StreamExt as _;

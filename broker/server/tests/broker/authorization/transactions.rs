@@ -1,0 +1,35 @@
+//! A transaction needs the grants of its id, of its topics and of its subscriptions.
+
+use super::*;
+use crate::node::available;
+use v1::transactions_client::TransactionsClient;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_grant_of_a_transactional_id_reaches_no_topic_no_subscription_and_no_other_id() {
+    let tenants = Tenants::start(&["a/t"]).await;
+    tenants.operator.subscribe("a/s", reading("a/t")).await.unwrap();
+    tenants.grant("a", &[(X, Publish, "till"), (Y, Publish, "t")]).await;
+    let [mut x, mut y] = [&tenants.x, &tenants.y].map(|c| TransactionsClient::new(c.0.clone()));
+    let init = message!(InitTransactionsRequest { transactional_id: "till".into() });
+    let epoch = available(async || x.init_transactions(init.clone()).await).await.unwrap().epoch;
+    assert!(denial(y.init_transactions(init).await).contains("may not Publish to a/till"));
+
+    let empty =
+        message!(CommitRequest { transactional_id: "till".into(), epoch: epoch, sequence: 1 });
+    let messages = vec![v1::Message::default()];
+    let publishes = vec![message!(TransactionPublish { topic: "t".into(), messages: messages })];
+    let publish = v1::CommitRequest { publishes, ..empty.clone() };
+    assert!(denial(x.commit(publish.clone()).await).contains("may not Publish to a/t:"));
+    assert!(denial(y.commit(publish).await).contains("may not Publish to a/till"));
+    let offsets = vec![message!(OffsetRange { end: 1 })];
+    let ack =
+        message!(TransactionAck { subscription: "s".into(), partition: Some(0), offsets: offsets });
+    assert!(denial(x.commit(v1::CommitRequest { acks: vec![ack], ..empty }).await).contains("a/s"));
+
+    let all = message!(ListTransactionsRequest { all: true });
+    for (mut client, count) in [(x, 1), (y, 0)] {
+        let listed = available(async || client.list_transactions(all.clone()).await).await;
+        assert_eq!(listed.unwrap().transactions.len(), count);
+    }
+    tenants.broker.running.stop().await;
+}

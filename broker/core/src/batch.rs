@@ -225,7 +225,7 @@ impl BatchHeader {
         Ok(())
     }
 
-    fn producer(bytes: &[u8]) -> Result<Option<ProducerStamp>, BatchError> {
+    pub(crate) fn producer(bytes: &[u8]) -> Result<Option<ProducerStamp>, BatchError> {
         let id = i64::from_be_bytes(array(bytes, 43));
         let epoch = i16::from_be_bytes(array(bytes, 51));
         let sequence = i32::from_be_bytes(array(bytes, 53));

@@ -478,6 +478,7 @@ impl From<TransactionError> for Error {
             },
             Concurrent | Unconfirmed => ErrorKind::Concurrent,
             TooManyParticipants => ErrorKind::TransactionTooLarge,
+            Stalled => ErrorKind::LeaderUnreachable,
             Full => ErrorKind::CoordinatorFull,
             Pressure(self::Pressure::Backlog) => return Refusal::BacklogFull.into(),
             Pressure(_) => return Refusal::DiskFull.into(),

@@ -166,9 +166,9 @@ impl Leader {
         let TopicPartition { topic, topic_id, partition } = of;
         let request =
             v1::ListOffsetsRequest { topic, topic_id, partition: Some(partition), time_ms };
-        let v1::ListOffsetsResponse { start_offset, high_watermark, offset, .. } =
+        let v1::ListOffsetsResponse { start_offset, high_watermark, held_back, offset, .. } =
             body(log(peer).list_offsets(request).await)?;
-        Ok(Offsets { topic_id, start: start_offset, high_watermark, found: offset })
+        Ok(Offsets { topic_id, start: start_offset, high_watermark, held_back, found: offset })
     }
 
     /// Returns batches and the high watermark.

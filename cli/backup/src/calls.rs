@@ -82,6 +82,13 @@ pub(crate) fn is_unknown_call(error: &Error) -> bool {
     has_reason(&weir_admin::versions::or_too_old(error.clone()), "BROKER_TOO_OLD")
 }
 
+/// Waits until the transactions that are decided have taken effect.
+pub(crate) async fn await_transactions(client: &Client) -> Result<(), Error> {
+    let request = v1::AwaitTransactionsRequest {};
+    let call = |channel| async move { service(channel).await_transactions(request).await };
+    anywhere(client, call).await.map(drop)
+}
+
 /// Returns the consumer groups of a namespace.
 pub(crate) async fn groups(client: &Client, namespace: &str) -> Result<Vec<v1::Group>, Error> {
     let mut groups = Vec::new();

@@ -93,7 +93,8 @@ pub(super) async fn purge(
     let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
     anyhow::ensure!(logs.len() >= partitions, "a partition of {name} has no leader; retry");
     // taken before the question, so that later messages are kept
-    let ends: Offsets = logs.iter().map(|log| (log.group, log.high_watermark)).collect();
+    let ends: Offsets =
+        logs.iter().map(|log| (log.group, log.high_watermark - log.held_back)).collect();
     let count: u64 = logs.iter().filter_map(|log| own(log, name)).map(|own| own.backlog).sum();
     let messages = counted(count, "unacknowledged message");
     if !is_dry_run {

@@ -97,7 +97,7 @@ async fn cuts(client: &Client, topic: &v1::Topic, args: &Trim) -> anyhow::Result
     anyhow::ensure!(logs.len() == numbers.len(), "a partition of {name} has no leader; retry");
     let mut cuts = Vec::new();
     for log in logs {
-        let end = log.high_watermark;
+        let end = log.high_watermark - log.held_back;
         let offset = match args.before {
             Some(From::Offset(offset)) if offset > end => {
                 let message = format!("partition {} of {name} ends at offset {end}", log.partition);

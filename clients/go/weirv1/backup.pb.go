@@ -306,6 +306,78 @@ func (x *ReadGroupsRequest) GetPage() *ListGroupsRequest {
 	return nil
 }
 
+type AwaitTransactionsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitTransactionsRequest) Reset() {
+	*x = AwaitTransactionsRequest{}
+	mi := &file_weir_v1_backup_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitTransactionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitTransactionsRequest) ProtoMessage() {}
+
+func (x *AwaitTransactionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitTransactionsRequest.ProtoReflect.Descriptor instead.
+func (*AwaitTransactionsRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{5}
+}
+
+type AwaitTransactionsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitTransactionsResponse) Reset() {
+	*x = AwaitTransactionsResponse{}
+	mi := &file_weir_v1_backup_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitTransactionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitTransactionsResponse) ProtoMessage() {}
+
+func (x *AwaitTransactionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitTransactionsResponse.ProtoReflect.Descriptor instead.
+func (*AwaitTransactionsResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{6}
+}
+
 type BeginRestoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -314,7 +386,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[5]
+	mi := &file_weir_v1_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -326,7 +398,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[5]
+	mi := &file_weir_v1_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -339,7 +411,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{7}
 }
 
 type RestoreResponse struct {
@@ -352,7 +424,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_weir_v1_backup_proto_msgTypes[6]
+	mi := &file_weir_v1_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -364,7 +436,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[6]
+	mi := &file_weir_v1_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -377,7 +449,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RestoreResponse) GetRestore() uint64 {
@@ -403,7 +475,7 @@ type StageTopicRequest struct {
 
 func (x *StageTopicRequest) Reset() {
 	*x = StageTopicRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[7]
+	mi := &file_weir_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -415,7 +487,7 @@ func (x *StageTopicRequest) String() string {
 func (*StageTopicRequest) ProtoMessage() {}
 
 func (x *StageTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[7]
+	mi := &file_weir_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -428,7 +500,7 @@ func (x *StageTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageTopicRequest.ProtoReflect.Descriptor instead.
 func (*StageTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StageTopicRequest) GetRestore() uint64 {
@@ -479,7 +551,7 @@ type StageTopicResponse struct {
 
 func (x *StageTopicResponse) Reset() {
 	*x = StageTopicResponse{}
-	mi := &file_weir_v1_backup_proto_msgTypes[8]
+	mi := &file_weir_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -491,7 +563,7 @@ func (x *StageTopicResponse) String() string {
 func (*StageTopicResponse) ProtoMessage() {}
 
 func (x *StageTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[8]
+	mi := &file_weir_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -504,7 +576,7 @@ func (x *StageTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageTopicResponse.ProtoReflect.Descriptor instead.
 func (*StageTopicResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StageTopicResponse) GetTopic() string {
@@ -546,7 +618,7 @@ type RestorePartRequest struct {
 
 func (x *RestorePartRequest) Reset() {
 	*x = RestorePartRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[9]
+	mi := &file_weir_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -558,7 +630,7 @@ func (x *RestorePartRequest) String() string {
 func (*RestorePartRequest) ProtoMessage() {}
 
 func (x *RestorePartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[9]
+	mi := &file_weir_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -571,7 +643,7 @@ func (x *RestorePartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestorePartRequest.ProtoReflect.Descriptor instead.
 func (*RestorePartRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RestorePartRequest) GetRestore() uint64 {
@@ -625,7 +697,7 @@ type RestorePartResponse struct {
 
 func (x *RestorePartResponse) Reset() {
 	*x = RestorePartResponse{}
-	mi := &file_weir_v1_backup_proto_msgTypes[10]
+	mi := &file_weir_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -637,7 +709,7 @@ func (x *RestorePartResponse) String() string {
 func (*RestorePartResponse) ProtoMessage() {}
 
 func (x *RestorePartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[10]
+	mi := &file_weir_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -650,7 +722,7 @@ func (x *RestorePartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestorePartResponse.ProtoReflect.Descriptor instead.
 func (*RestorePartResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RestorePartResponse) GetEndOffset() uint64 {
@@ -670,7 +742,7 @@ type SealPartitionRequest struct {
 
 func (x *SealPartitionRequest) Reset() {
 	*x = SealPartitionRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[11]
+	mi := &file_weir_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +754,7 @@ func (x *SealPartitionRequest) String() string {
 func (*SealPartitionRequest) ProtoMessage() {}
 
 func (x *SealPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[11]
+	mi := &file_weir_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +767,7 @@ func (x *SealPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealPartitionRequest.ProtoReflect.Descriptor instead.
 func (*SealPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SealPartitionRequest) GetRestore() uint64 {
@@ -720,7 +792,7 @@ type SealPartitionResponse struct {
 
 func (x *SealPartitionResponse) Reset() {
 	*x = SealPartitionResponse{}
-	mi := &file_weir_v1_backup_proto_msgTypes[12]
+	mi := &file_weir_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +804,7 @@ func (x *SealPartitionResponse) String() string {
 func (*SealPartitionResponse) ProtoMessage() {}
 
 func (x *SealPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[12]
+	mi := &file_weir_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +817,7 @@ func (x *SealPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealPartitionResponse.ProtoReflect.Descriptor instead.
 func (*SealPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 type CommitRestoreRequest struct {
@@ -763,7 +835,7 @@ type CommitRestoreRequest struct {
 
 func (x *CommitRestoreRequest) Reset() {
 	*x = CommitRestoreRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[13]
+	mi := &file_weir_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -775,7 +847,7 @@ func (x *CommitRestoreRequest) String() string {
 func (*CommitRestoreRequest) ProtoMessage() {}
 
 func (x *CommitRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[13]
+	mi := &file_weir_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -788,7 +860,7 @@ func (x *CommitRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRestoreRequest.ProtoReflect.Descriptor instead.
 func (*CommitRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CommitRestoreRequest) GetRestore() uint64 {
@@ -829,7 +901,7 @@ type AbortRestoreRequest struct {
 
 func (x *AbortRestoreRequest) Reset() {
 	*x = AbortRestoreRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[14]
+	mi := &file_weir_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +913,7 @@ func (x *AbortRestoreRequest) String() string {
 func (*AbortRestoreRequest) ProtoMessage() {}
 
 func (x *AbortRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[14]
+	mi := &file_weir_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +926,7 @@ func (x *AbortRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortRestoreRequest.ProtoReflect.Descriptor instead.
 func (*AbortRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AbortRestoreRequest) GetRestore() uint64 {
@@ -885,7 +957,9 @@ const file_weir_v1_backup_proto_rawDesc = "" +
 	"\tnext_page\x18\x02 \x01(\x04R\bnextPage\"a\n" +
 	"\x11ReadGroupsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12.\n" +
-	"\x04page\x18\x02 \x01(\v2\x1a.weir.v1.ListGroupsRequestR\x04page\"\x15\n" +
+	"\x04page\x18\x02 \x01(\v2\x1a.weir.v1.ListGroupsRequestR\x04page\"\x1a\n" +
+	"\x18AwaitTransactionsRequest\"\x1b\n" +
+	"\x19AwaitTransactionsResponse\"\x15\n" +
 	"\x13BeginRestoreRequest\"+\n" +
 	"\x0fRestoreResponse\x12\x18\n" +
 	"\arestore\x18\x01 \x01(\x04R\arestore\"\xb2\x01\n" +
@@ -919,11 +993,12 @@ const file_weir_v1_backup_proto_rawDesc = "" +
 	"\rsubscriptions\x18\x03 \x03(\v2!.weir.v1.ApplySubscriptionRequestR\rsubscriptions\x12\x16\n" +
 	"\x06sealed\x18\x04 \x03(\x04R\x06sealed\"/\n" +
 	"\x13AbortRestoreRequest\x12\x18\n" +
-	"\arestore\x18\x01 \x01(\x04R\arestore2\xa1\x05\n" +
+	"\arestore\x18\x01 \x01(\x04R\arestore2\xfd\x05\n" +
 	"\x06Backup\x12N\n" +
 	"\rReadPositions\x12\x1d.weir.v1.ReadPositionsRequest\x1a\x1e.weir.v1.ReadPositionsResponse\x12E\n" +
 	"\n" +
-	"ReadGroups\x12\x1a.weir.v1.ReadGroupsRequest\x1a\x1b.weir.v1.ListGroupsResponse\x12F\n" +
+	"ReadGroups\x12\x1a.weir.v1.ReadGroupsRequest\x1a\x1b.weir.v1.ListGroupsResponse\x12Z\n" +
+	"\x11AwaitTransactions\x12!.weir.v1.AwaitTransactionsRequest\x1a\".weir.v1.AwaitTransactionsResponse\x12F\n" +
 	"\fBeginRestore\x12\x1c.weir.v1.BeginRestoreRequest\x1a\x18.weir.v1.RestoreResponse\x12E\n" +
 	"\n" +
 	"StageTopic\x12\x1a.weir.v1.StageTopicRequest\x1a\x1b.weir.v1.StageTopicResponse\x12H\n" +
@@ -945,64 +1020,68 @@ func file_weir_v1_backup_proto_rawDescGZIP() []byte {
 	return file_weir_v1_backup_proto_rawDescData
 }
 
-var file_weir_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_weir_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_weir_v1_backup_proto_goTypes = []any{
-	(*BackupPartition)(nil),          // 0: weir.v1.BackupPartition
-	(*SavedPosition)(nil),            // 1: weir.v1.SavedPosition
-	(*ReadPositionsRequest)(nil),     // 2: weir.v1.ReadPositionsRequest
-	(*ReadPositionsResponse)(nil),    // 3: weir.v1.ReadPositionsResponse
-	(*ReadGroupsRequest)(nil),        // 4: weir.v1.ReadGroupsRequest
-	(*BeginRestoreRequest)(nil),      // 5: weir.v1.BeginRestoreRequest
-	(*RestoreResponse)(nil),          // 6: weir.v1.RestoreResponse
-	(*StageTopicRequest)(nil),        // 7: weir.v1.StageTopicRequest
-	(*StageTopicResponse)(nil),       // 8: weir.v1.StageTopicResponse
-	(*RestorePartRequest)(nil),       // 9: weir.v1.RestorePartRequest
-	(*RestorePartResponse)(nil),      // 10: weir.v1.RestorePartResponse
-	(*SealPartitionRequest)(nil),     // 11: weir.v1.SealPartitionRequest
-	(*SealPartitionResponse)(nil),    // 12: weir.v1.SealPartitionResponse
-	(*CommitRestoreRequest)(nil),     // 13: weir.v1.CommitRestoreRequest
-	(*AbortRestoreRequest)(nil),      // 14: weir.v1.AbortRestoreRequest
-	(*OffsetRange)(nil),              // 15: weir.v1.OffsetRange
-	(*ListGroupsRequest)(nil),        // 16: weir.v1.ListGroupsRequest
-	(*TopicSpec)(nil),                // 17: weir.v1.TopicSpec
-	(*Batch)(nil),                    // 18: weir.v1.Batch
-	(*ApplySubscriptionRequest)(nil), // 19: weir.v1.ApplySubscriptionRequest
-	(*ResetGroupRequest)(nil),        // 20: weir.v1.ResetGroupRequest
-	(*ListGroupsResponse)(nil),       // 21: weir.v1.ListGroupsResponse
-	(*ResetGroupResponse)(nil),       // 22: weir.v1.ResetGroupResponse
-	(*ApplyResponse)(nil),            // 23: weir.v1.ApplyResponse
+	(*BackupPartition)(nil),           // 0: weir.v1.BackupPartition
+	(*SavedPosition)(nil),             // 1: weir.v1.SavedPosition
+	(*ReadPositionsRequest)(nil),      // 2: weir.v1.ReadPositionsRequest
+	(*ReadPositionsResponse)(nil),     // 3: weir.v1.ReadPositionsResponse
+	(*ReadGroupsRequest)(nil),         // 4: weir.v1.ReadGroupsRequest
+	(*AwaitTransactionsRequest)(nil),  // 5: weir.v1.AwaitTransactionsRequest
+	(*AwaitTransactionsResponse)(nil), // 6: weir.v1.AwaitTransactionsResponse
+	(*BeginRestoreRequest)(nil),       // 7: weir.v1.BeginRestoreRequest
+	(*RestoreResponse)(nil),           // 8: weir.v1.RestoreResponse
+	(*StageTopicRequest)(nil),         // 9: weir.v1.StageTopicRequest
+	(*StageTopicResponse)(nil),        // 10: weir.v1.StageTopicResponse
+	(*RestorePartRequest)(nil),        // 11: weir.v1.RestorePartRequest
+	(*RestorePartResponse)(nil),       // 12: weir.v1.RestorePartResponse
+	(*SealPartitionRequest)(nil),      // 13: weir.v1.SealPartitionRequest
+	(*SealPartitionResponse)(nil),     // 14: weir.v1.SealPartitionResponse
+	(*CommitRestoreRequest)(nil),      // 15: weir.v1.CommitRestoreRequest
+	(*AbortRestoreRequest)(nil),       // 16: weir.v1.AbortRestoreRequest
+	(*OffsetRange)(nil),               // 17: weir.v1.OffsetRange
+	(*ListGroupsRequest)(nil),         // 18: weir.v1.ListGroupsRequest
+	(*TopicSpec)(nil),                 // 19: weir.v1.TopicSpec
+	(*Batch)(nil),                     // 20: weir.v1.Batch
+	(*ApplySubscriptionRequest)(nil),  // 21: weir.v1.ApplySubscriptionRequest
+	(*ResetGroupRequest)(nil),         // 22: weir.v1.ResetGroupRequest
+	(*ListGroupsResponse)(nil),        // 23: weir.v1.ListGroupsResponse
+	(*ResetGroupResponse)(nil),        // 24: weir.v1.ResetGroupResponse
+	(*ApplyResponse)(nil),             // 25: weir.v1.ApplyResponse
 }
 var file_weir_v1_backup_proto_depIdxs = []int32{
-	15, // 0: weir.v1.SavedPosition.acked:type_name -> weir.v1.OffsetRange
+	17, // 0: weir.v1.SavedPosition.acked:type_name -> weir.v1.OffsetRange
 	0,  // 1: weir.v1.ReadPositionsRequest.of:type_name -> weir.v1.BackupPartition
 	1,  // 2: weir.v1.ReadPositionsResponse.positions:type_name -> weir.v1.SavedPosition
-	16, // 3: weir.v1.ReadGroupsRequest.page:type_name -> weir.v1.ListGroupsRequest
-	17, // 4: weir.v1.StageTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	18, // 3: weir.v1.ReadGroupsRequest.page:type_name -> weir.v1.ListGroupsRequest
+	19, // 4: weir.v1.StageTopicRequest.spec:type_name -> weir.v1.TopicSpec
 	0,  // 5: weir.v1.RestorePartRequest.to:type_name -> weir.v1.BackupPartition
-	18, // 6: weir.v1.RestorePartRequest.batches:type_name -> weir.v1.Batch
+	20, // 6: weir.v1.RestorePartRequest.batches:type_name -> weir.v1.Batch
 	1,  // 7: weir.v1.RestorePartRequest.positions:type_name -> weir.v1.SavedPosition
 	0,  // 8: weir.v1.SealPartitionRequest.of:type_name -> weir.v1.BackupPartition
-	19, // 9: weir.v1.CommitRestoreRequest.subscriptions:type_name -> weir.v1.ApplySubscriptionRequest
+	21, // 9: weir.v1.CommitRestoreRequest.subscriptions:type_name -> weir.v1.ApplySubscriptionRequest
 	2,  // 10: weir.v1.Backup.ReadPositions:input_type -> weir.v1.ReadPositionsRequest
 	4,  // 11: weir.v1.Backup.ReadGroups:input_type -> weir.v1.ReadGroupsRequest
-	5,  // 12: weir.v1.Backup.BeginRestore:input_type -> weir.v1.BeginRestoreRequest
-	7,  // 13: weir.v1.Backup.StageTopic:input_type -> weir.v1.StageTopicRequest
-	9,  // 14: weir.v1.Backup.RestorePart:input_type -> weir.v1.RestorePartRequest
-	20, // 15: weir.v1.Backup.RestoreGroup:input_type -> weir.v1.ResetGroupRequest
-	11, // 16: weir.v1.Backup.SealPartition:input_type -> weir.v1.SealPartitionRequest
-	13, // 17: weir.v1.Backup.CommitRestore:input_type -> weir.v1.CommitRestoreRequest
-	14, // 18: weir.v1.Backup.AbortRestore:input_type -> weir.v1.AbortRestoreRequest
-	3,  // 19: weir.v1.Backup.ReadPositions:output_type -> weir.v1.ReadPositionsResponse
-	21, // 20: weir.v1.Backup.ReadGroups:output_type -> weir.v1.ListGroupsResponse
-	6,  // 21: weir.v1.Backup.BeginRestore:output_type -> weir.v1.RestoreResponse
-	8,  // 22: weir.v1.Backup.StageTopic:output_type -> weir.v1.StageTopicResponse
-	10, // 23: weir.v1.Backup.RestorePart:output_type -> weir.v1.RestorePartResponse
-	22, // 24: weir.v1.Backup.RestoreGroup:output_type -> weir.v1.ResetGroupResponse
-	12, // 25: weir.v1.Backup.SealPartition:output_type -> weir.v1.SealPartitionResponse
-	23, // 26: weir.v1.Backup.CommitRestore:output_type -> weir.v1.ApplyResponse
-	6,  // 27: weir.v1.Backup.AbortRestore:output_type -> weir.v1.RestoreResponse
-	19, // [19:28] is the sub-list for method output_type
-	10, // [10:19] is the sub-list for method input_type
+	5,  // 12: weir.v1.Backup.AwaitTransactions:input_type -> weir.v1.AwaitTransactionsRequest
+	7,  // 13: weir.v1.Backup.BeginRestore:input_type -> weir.v1.BeginRestoreRequest
+	9,  // 14: weir.v1.Backup.StageTopic:input_type -> weir.v1.StageTopicRequest
+	11, // 15: weir.v1.Backup.RestorePart:input_type -> weir.v1.RestorePartRequest
+	22, // 16: weir.v1.Backup.RestoreGroup:input_type -> weir.v1.ResetGroupRequest
+	13, // 17: weir.v1.Backup.SealPartition:input_type -> weir.v1.SealPartitionRequest
+	15, // 18: weir.v1.Backup.CommitRestore:input_type -> weir.v1.CommitRestoreRequest
+	16, // 19: weir.v1.Backup.AbortRestore:input_type -> weir.v1.AbortRestoreRequest
+	3,  // 20: weir.v1.Backup.ReadPositions:output_type -> weir.v1.ReadPositionsResponse
+	23, // 21: weir.v1.Backup.ReadGroups:output_type -> weir.v1.ListGroupsResponse
+	6,  // 22: weir.v1.Backup.AwaitTransactions:output_type -> weir.v1.AwaitTransactionsResponse
+	8,  // 23: weir.v1.Backup.BeginRestore:output_type -> weir.v1.RestoreResponse
+	10, // 24: weir.v1.Backup.StageTopic:output_type -> weir.v1.StageTopicResponse
+	12, // 25: weir.v1.Backup.RestorePart:output_type -> weir.v1.RestorePartResponse
+	24, // 26: weir.v1.Backup.RestoreGroup:output_type -> weir.v1.ResetGroupResponse
+	14, // 27: weir.v1.Backup.SealPartition:output_type -> weir.v1.SealPartitionResponse
+	25, // 28: weir.v1.Backup.CommitRestore:output_type -> weir.v1.ApplyResponse
+	8,  // 29: weir.v1.Backup.AbortRestore:output_type -> weir.v1.RestoreResponse
+	20, // [20:30] is the sub-list for method output_type
+	10, // [10:20] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -1020,7 +1099,7 @@ func file_weir_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_backup_proto_rawDesc), len(file_weir_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,15 +21,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Backup_ReadPositions_FullMethodName = "/weir.v1.Backup/ReadPositions"
-	Backup_ReadGroups_FullMethodName    = "/weir.v1.Backup/ReadGroups"
-	Backup_BeginRestore_FullMethodName  = "/weir.v1.Backup/BeginRestore"
-	Backup_StageTopic_FullMethodName    = "/weir.v1.Backup/StageTopic"
-	Backup_RestorePart_FullMethodName   = "/weir.v1.Backup/RestorePart"
-	Backup_RestoreGroup_FullMethodName  = "/weir.v1.Backup/RestoreGroup"
-	Backup_SealPartition_FullMethodName = "/weir.v1.Backup/SealPartition"
-	Backup_CommitRestore_FullMethodName = "/weir.v1.Backup/CommitRestore"
-	Backup_AbortRestore_FullMethodName  = "/weir.v1.Backup/AbortRestore"
+	Backup_ReadPositions_FullMethodName     = "/weir.v1.Backup/ReadPositions"
+	Backup_ReadGroups_FullMethodName        = "/weir.v1.Backup/ReadGroups"
+	Backup_AwaitTransactions_FullMethodName = "/weir.v1.Backup/AwaitTransactions"
+	Backup_BeginRestore_FullMethodName      = "/weir.v1.Backup/BeginRestore"
+	Backup_StageTopic_FullMethodName        = "/weir.v1.Backup/StageTopic"
+	Backup_RestorePart_FullMethodName       = "/weir.v1.Backup/RestorePart"
+	Backup_RestoreGroup_FullMethodName      = "/weir.v1.Backup/RestoreGroup"
+	Backup_SealPartition_FullMethodName     = "/weir.v1.Backup/SealPartition"
+	Backup_CommitRestore_FullMethodName     = "/weir.v1.Backup/CommitRestore"
+	Backup_AbortRestore_FullMethodName      = "/weir.v1.Backup/AbortRestore"
 )
 
 // BackupClient is the client API for Backup service.
@@ -44,6 +45,8 @@ type BackupClient interface {
 	ReadPositions(ctx context.Context, in *ReadPositionsRequest, opts ...grpc.CallOption) (*ReadPositionsResponse, error)
 	// As Groups.ListGroups, for any namespace.
 	ReadGroups(ctx context.Context, in *ReadGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
+	// Waits until every transaction that is decided now has taken effect in all its partitions.
+	AwaitTransactions(ctx context.Context, in *AwaitTransactionsRequest, opts ...grpc.CallOption) (*AwaitTransactionsResponse, error)
 	// Opens a restore. It aborts an earlier one that is still open.
 	BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
 	// Creates a staged topic.
@@ -84,6 +87,16 @@ func (c *backupClient) ReadGroups(ctx context.Context, in *ReadGroupsRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListGroupsResponse)
 	err := c.cc.Invoke(ctx, Backup_ReadGroups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backupClient) AwaitTransactions(ctx context.Context, in *AwaitTransactionsRequest, opts ...grpc.CallOption) (*AwaitTransactionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitTransactionsResponse)
+	err := c.cc.Invoke(ctx, Backup_AwaitTransactions_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -172,6 +185,8 @@ type BackupServer interface {
 	ReadPositions(context.Context, *ReadPositionsRequest) (*ReadPositionsResponse, error)
 	// As Groups.ListGroups, for any namespace.
 	ReadGroups(context.Context, *ReadGroupsRequest) (*ListGroupsResponse, error)
+	// Waits until every transaction that is decided now has taken effect in all its partitions.
+	AwaitTransactions(context.Context, *AwaitTransactionsRequest) (*AwaitTransactionsResponse, error)
 	// Opens a restore. It aborts an earlier one that is still open.
 	BeginRestore(context.Context, *BeginRestoreRequest) (*RestoreResponse, error)
 	// Creates a staged topic.
@@ -203,6 +218,9 @@ func (UnimplementedBackupServer) ReadPositions(context.Context, *ReadPositionsRe
 }
 func (UnimplementedBackupServer) ReadGroups(context.Context, *ReadGroupsRequest) (*ListGroupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadGroups not implemented")
+}
+func (UnimplementedBackupServer) AwaitTransactions(context.Context, *AwaitTransactionsRequest) (*AwaitTransactionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitTransactions not implemented")
 }
 func (UnimplementedBackupServer) BeginRestore(context.Context, *BeginRestoreRequest) (*RestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method BeginRestore not implemented")
@@ -278,6 +296,24 @@ func _Backup_ReadGroups_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(BackupServer).ReadGroups(ctx, req.(*ReadGroupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backup_AwaitTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitTransactionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServer).AwaitTransactions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backup_AwaitTransactions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServer).AwaitTransactions(ctx, req.(*AwaitTransactionsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -422,6 +458,10 @@ var Backup_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadGroups",
 			Handler:    _Backup_ReadGroups_Handler,
+		},
+		{
+			MethodName: "AwaitTransactions",
+			Handler:    _Backup_AwaitTransactions_Handler,
 		},
 		{
 			MethodName: "BeginRestore",

@@ -1666,7 +1666,10 @@ type ListOffsetsResponse struct {
 	// Offset of the requested record, or the high watermark if no record matches.
 	Offset uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Id of the topic.
-	TopicId       uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Number of the offsets from high_watermark on that an open transaction of a Kafka producer holds
+	// back from readers.
+	HeldBack      uint64 `protobuf:"varint,5,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1725,6 +1728,13 @@ func (x *ListOffsetsResponse) GetOffset() uint64 {
 func (x *ListOffsetsResponse) GetTopicId() uint64 {
 	if x != nil {
 		return x.TopicId
+	}
+	return 0
+}
+
+func (x *ListOffsetsResponse) GetHeldBack() uint64 {
+	if x != nil {
+		return x.HeldBack
 	}
 	return 0
 }
@@ -5012,6 +5022,9 @@ type PartitionStatus struct {
 	// Percentage by which publishers are throttled, so that a replica that is far behind can catch
 	// up.
 	SlowedPercent uint64 `protobuf:"varint,10,opt,name=slowed_percent,json=slowedPercent,proto3" json:"slowed_percent,omitempty"`
+	// Number of the offsets before high_watermark that an open transaction of a Kafka producer holds
+	// back from readers.
+	HeldBack      uint64 `protobuf:"varint,11,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5112,6 +5125,13 @@ func (x *PartitionStatus) GetSubscriptions() []*SubscriptionStatus {
 func (x *PartitionStatus) GetSlowedPercent() uint64 {
 	if x != nil {
 		return x.SlowedPercent
+	}
+	return 0
+}
+
+func (x *PartitionStatus) GetHeldBack() uint64 {
+	if x != nil {
+		return x.HeldBack
 	}
 	return 0
 }
@@ -11139,12 +11159,13 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\n" +
 	"_partitionB\n" +
 	"\n" +
-	"\b_time_ms\"\x92\x01\n" +
+	"\b_time_ms\"\xaf\x01\n" +
 	"\x13ListOffsetsResponse\x12!\n" +
 	"\fstart_offset\x18\x01 \x01(\x04R\vstartOffset\x12%\n" +
 	"\x0ehigh_watermark\x18\x02 \x01(\x04R\rhighWatermark\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x19\n" +
-	"\btopic_id\x18\x04 \x01(\x04R\atopicId\"\x86\x01\n" +
+	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x1b\n" +
+	"\theld_back\x18\x05 \x01(\x04R\bheldBack\"\x86\x01\n" +
 	"\x10GetLatestRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12!\n" +
@@ -11413,7 +11434,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x18.weir.v1.PartitionStatusR\n" +
 	"partitions\x12&\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\xf4\x02\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\x91\x03\n" +
 	"\x0fPartitionStatus\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -11425,7 +11446,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\breplicas\x18\b \x03(\v2\x16.weir.v1.ReplicaStatusR\breplicas\x12A\n" +
 	"\rsubscriptions\x18\t \x03(\v2\x1b.weir.v1.SubscriptionStatusR\rsubscriptions\x12%\n" +
 	"\x0eslowed_percent\x18\n" +
-	" \x01(\x04R\rslowedPercent\"\xa0\x01\n" +
+	" \x01(\x04R\rslowedPercent\x12\x1b\n" +
+	"\theld_back\x18\v \x01(\x04R\bheldBack\"\xa0\x01\n" +
 	"\rReplicaStatus\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x04R\x06broker\x12\x17\n" +
 	"\ain_sync\x18\x02 \x01(\bR\x06inSync\x12\x14\n" +

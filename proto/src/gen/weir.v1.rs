@@ -310,6 +310,10 @@ pub struct ListOffsetsResponse {
     /// Id of the topic.
     #[prost(uint64, tag = "4")]
     pub topic_id: u64,
+    /// Number of the offsets from high_watermark on that an open transaction of a Kafka producer holds
+    /// back from readers.
+    #[prost(uint64, tag = "5")]
+    pub held_back: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetLatestRequest {
@@ -1013,6 +1017,10 @@ pub struct PartitionStatus {
     /// up.
     #[prost(uint64, tag = "10")]
     pub slowed_percent: u64,
+    /// Number of the offsets before high_watermark that an open transaction of a Kafka producer holds
+    /// back from readers.
+    #[prost(uint64, tag = "11")]
+    pub held_back: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaStatus {
@@ -10913,6 +10921,10 @@ pub struct ReadGroupsRequest {
     pub page: ::core::option::Option<ListGroupsRequest>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitTransactionsRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitTransactionsResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginRestoreRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreResponse {
@@ -11143,6 +11155,31 @@ pub mod backup_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "ReadGroups"));
             self.inner.unary(req, path, codec).await
         }
+        /// Waits until every transaction that is decided now has taken effect in all its partitions.
+        pub async fn await_transactions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AwaitTransactionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitTransactionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/AwaitTransactions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "AwaitTransactions"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Opens a restore. It aborts an earlier one that is still open.
         pub async fn begin_restore(
             &mut self,
@@ -11347,6 +11384,14 @@ pub mod backup_server {
             tonic::Response<super::ListGroupsResponse>,
             tonic::Status,
         >;
+        /// Waits until every transaction that is decided now has taken effect in all its partitions.
+        async fn await_transactions(
+            &self,
+            request: tonic::Request<super::AwaitTransactionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitTransactionsResponse>,
+            tonic::Status,
+        >;
         /// Opens a restore. It aborts an earlier one that is still open.
         async fn begin_restore(
             &self,
@@ -11549,6 +11594,51 @@ pub mod backup_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadGroupsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Backup/AwaitTransactions" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitTransactionsSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::AwaitTransactionsRequest>
+                    for AwaitTransactionsSvc<T> {
+                        type Response = super::AwaitTransactionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AwaitTransactionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::await_transactions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitTransactionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -47,7 +47,7 @@ impl Node {
             };
             replica.run_coordinator(now, self.seed, |coordinator, out| {
                 coordinator.tick(now, out);
-                coordinator.transactions.tick(now, is_removed);
+                coordinator.transactions.tick(now, confirmed_ms.unwrap_or(0), is_removed);
                 if (self.ticks + shard).is_multiple_of(RETENTION_TICKS) {
                     coordinator.enforce_retention(confirmed_ms, is_deleted, is_adopted, out);
                 }

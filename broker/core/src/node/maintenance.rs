@@ -303,7 +303,7 @@ impl Node {
             let since = if s.snapshot_of == 0 { s.id } else { s.snapshot_of };
             let all = s.spec.start() == Start::Earliest || id.0 > since;
             let start = if let Some(start_ms) = s.spec.start_ms {
-                group.log().offset_at(start_ms).min(state.next_offset).max(tail.start_offset())
+                group.log().offset_at(start_ms).min(state.stable_offset()).max(tail.start_offset())
             } else if all {
                 tail.start_offset()
             } else {

@@ -47,17 +47,20 @@ impl Node {
         self.disk.refuse_batch(voters.iter().map(|v| assignment.broker_of(ReplicaId(*v))))
     }
 
-    /// Refuses a batch of `count` records that would exceed the quota of a backlog.
+    /// Refuses a batch of `count` records that would exceed the quota of a backlog. A batch that
+    /// `is_transactional` is taken if only the end of a transaction can shorten that backlog.
     pub(super) fn refuse_for_backlog(
         &self,
         id: RaftGroupId,
         count: u32,
         bytes: u64,
+        is_transactional: bool,
     ) -> Option<Refusal> {
         let is_full = self.meta.any_refusing(id, |subscription, quota| {
-            self.groups
-                .get(&id)
-                .is_some_and(|group| group.exceeds(subscription, quota, count, bytes))
+            self.groups.get(&id).is_some_and(|group| {
+                group.exceeds(subscription, quota, count, bytes)
+                    && !(is_transactional && group.waits_for_transaction(subscription))
+            })
         });
         is_full.then_some(Refusal::BacklogFull)
     }
@@ -75,8 +78,9 @@ impl Node {
         let mut appended = false;
         self.disk.expect_batch(bytes + ENTRY_BYTES_MORE);
         self.react_to_disk();
-        let space_refusal =
-            self.refuse_for_space(id).or_else(|| self.refuse_for_backlog(id, header.count, bytes));
+        let space_refusal = self
+            .refuse_for_space(id)
+            .or_else(|| self.refuse_for_backlog(id, header.count, bytes, header.is_transactional));
         self.with_group(ticket, id, |g| {
             let before = g.last_index();
             let result = g.publish(ticket, data, header, log_ms, space_refusal);

@@ -25,6 +25,8 @@ pub struct GroupStatus {
     pub start_offset: u64,
     /// Offset after the last committed record.
     pub high_watermark: u64,
+    /// Number of the offsets before it that an open transaction holds back from readers.
+    pub held_back: u64,
     /// Bytes of log that are kept.
     pub log_bytes: u64,
     /// Members: voters and learners.
@@ -274,6 +276,7 @@ fn observe(group: &Replica) -> GroupStatus {
         term: group.term(),
         start_offset: tail.start_offset(),
         high_watermark: tail.high_watermark(),
+        held_back: tail.ends().1,
         log_bytes: group.kept_bytes(),
         slowed_percent: 0,
         replicas: conf.voters.iter().chain(&conf.learners).map(replica).collect(),

@@ -3,6 +3,7 @@
 
 use crate::ids::SubscriptionId;
 use crate::machine::metadata::state::BacklogQuota;
+use crate::machine::partition::PartitionState;
 use crate::machine::partition::cursor::OffsetRange;
 use crate::replica::Replica;
 
@@ -59,6 +60,18 @@ impl Replica {
         let is_too_large = quota.bytes > 0
             && self.bytes_from(start) + lead.bytes_in_flight() + bytes > quota.bytes;
         backlog > 0 && (has_too_many || is_too_large)
+    }
+
+    /// Returns true if a subscription has acknowledged all that open transactions let it read.
+    pub(crate) fn waits_for_transaction(&self, subscription: SubscriptionId) -> bool {
+        let waits = |state: &PartitionState| {
+            let position = state.cursors.get(subscription.0)?.position();
+            Some(
+                position.max(self.log().tail().start_offset())
+                    >= state.transactions.first_open()?,
+            )
+        };
+        self.machine().partition().and_then(waits).unwrap_or(false)
     }
 }
 

@@ -77,7 +77,7 @@ impl Replica {
             return Ok(());
         };
         let is_begin = matches!(call, TransactionCall::Begin(_));
-        let is_poll = matches!(call, TransactionCall::TakeChecks(()));
+        let is_poll = matches!(call, TransactionCall::TakeChecks(()) | TransactionCall::List(_));
         leader.handle(ticket, name, call, now);
         let mut out = leader.take_output();
         let begins = |(_, outcome): &(_, TransactionOutcome)| {

@@ -430,6 +430,7 @@ impl Replica {
                 ops.push(WriteOp::SetHardState { group: self.id, hard });
                 let vote = (hard.term, hard.vote);
                 sync |= !self.ack_on_write || vote != self.vote_written;
+                sync = sync || entries.iter().any(participant::is_of_transaction);
                 self.vote_written = vote;
             }
             if !entries.is_empty() {

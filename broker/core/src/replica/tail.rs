@@ -4,6 +4,7 @@
 use crate::batch::{emptied, is_transactional};
 use crate::entry::{EntryContext, EntryKind, entry_bytes};
 use crate::ids::RaftGroupId;
+use crate::machine::partition::cursor::OffsetRange;
 use crate::machine::partition::transactions::AbortedRanges;
 use crate::storage::{BatchTime, Store, StoreError};
 use bytes::Bytes;
@@ -116,9 +117,7 @@ impl Tail {
 
     /// The last stable offset: the start of the oldest open transaction, or the high watermark.
     pub fn stable_offset(&self) -> u64 {
-        // in the reverse order of their writes
-        let high_watermark = self.high_watermark();
-        high_watermark.min(self.first_open.load(Ordering::Acquire).wrapping_sub(1))
+        self.ends().0
     }
 
     /// Offset before which a reader sees records.
@@ -127,6 +126,19 @@ impl Tail {
             Isolation::Committed => self.stable_offset(),
             Isolation::Uncommitted => self.high_watermark(),
         }
+    }
+
+    /// Returns [`Self::stable_offset`], and the number of the offsets after it.
+    pub fn ends(&self) -> (u64, u64) {
+        // in the reverse order of their writes
+        let high_watermark = self.high_watermark();
+        let stable = high_watermark.min(self.first_open.load(Ordering::Acquire).wrapping_sub(1));
+        (stable, high_watermark - stable)
+    }
+
+    /// Counts the offsets of aborted batches in a range.
+    pub fn aborted_in(&self, range: OffsetRange) -> u64 {
+        self.aborted().count(range)
     }
 
     /// Sets what transactions hide. The high watermark must move only afterwards.
@@ -370,7 +382,14 @@ impl Tail {
         let low = store.locate_offset(group, offset)?.filter(|low| *low < high);
         let batches = match low {
             Some(low) => {
-                let entries = store.entries(group, low, high, bytes_max as u64)?;
+                let read = |high| store.entries(group, low, high, bytes_max as u64);
+                // A reader gets the batches before a damaged one, and the error with its next read.
+                let entries = read(high).or_else(|error| match error {
+                    StoreError::Damaged { index, .. } if (low + 1..high).contains(&index) => {
+                        read(index)
+                    }
+                    error => Err(error),
+                })?;
                 let batches = entries.iter().filter_map(LogBatch::of);
                 batches.filter(|b| b.end_offset() <= limit).map(visible).collect()
             }

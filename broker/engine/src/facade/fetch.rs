@@ -71,6 +71,8 @@ pub struct Offsets {
     pub start: u64,
     /// Offset after the last committed record, or the start of an open transaction.
     pub high_watermark: u64,
+    /// Number of the offsets from there on that this transaction holds back.
+    pub held_back: u64,
     /// The requested offset.
     pub found: u64,
 }
@@ -243,12 +245,18 @@ impl Broker {
     ) -> Result<Offsets, Error> {
         let (Found { topic_id, .. }, partition) =
             self.open(session, &of.topic, of.topic_id, of.partition).await?;
-        let high_watermark = partition.tail.stable_offset();
+        let (high_watermark, held_back) = partition.tail.ends();
         let found = match time_ms {
             None => high_watermark,
             Some(time) => partition.offset_at(time)?,
         };
-        Ok(Offsets { topic_id, start: partition.tail.start_offset(), high_watermark, found })
+        Ok(Offsets {
+            topic_id,
+            start: partition.tail.start_offset(),
+            high_watermark,
+            held_back,
+            found,
+        })
     }
 }
 

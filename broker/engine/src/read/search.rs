@@ -124,7 +124,11 @@ pub(crate) async fn timestamp(
     wanted: Option<i64>,
 ) -> Result<Option<Timed>, StoreError> {
     // All readers share the spans.
-    let spans = spans(&log.uncommitted(), unpacker).await?;
+    let all = log.uncommitted();
+    let spans = spans(&all, unpacker).await?;
+    let end = log.tail.visible_end(log.isolation);
+    // As in Kafka, the largest timestamp may be that of an aborted record.
+    let log = if wanted.is_some() { log } else { &all };
     let largest = spans.iter().map(|span| span.max_timestamp_ms).max();
     let Some(wanted) = wanted.or(largest) else { return Ok(None) };
     let mut misses = 0;
@@ -143,7 +147,7 @@ pub(crate) async fn timestamp(
             misses += 1;
             let found = first_in(batch, unpacker, log.tail.start_offset(), wanted).await;
             if found.is_some() {
-                return Ok(found);
+                return Ok(found.filter(|found| found.offset < end));
             }
         }
     }

@@ -51,7 +51,7 @@ pub(super) struct Errand {
     #[prost(string, tag = "2")]
     pub(super) name: String,
     /// For a coordinator. Without it, a partition reserves `wanted`.
-    #[prost(oneof = "TransactionCall", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(oneof = "TransactionCall", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
     pub(super) call: Option<TransactionCall>,
     #[prost(message, repeated, tag = "50")]
     pub(super) wanted: Vec<Wanted>,

@@ -9,6 +9,7 @@ use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
 use std::collections::BTreeMap;
 use weir_core::channel::Step;
+use weir_core::effects::Refusal;
 use weir_core::hash::mix;
 use weir_core::machine::coordinator::transactions::requests::{PARTICIPANTS_MAX, STAGED_BYTES_MAX};
 use weir_records::{self as records, Compression, Record};
@@ -82,6 +83,11 @@ impl Transactions {
             self.engine.authorize(session, Action::Publish, Resource::Topic(&topic))?;
             let found = meta.topics.get(&topic).ok_or_else(|| self.engine.unknown_topic(&topic))?;
             check_topic_id(&topic, found.id, topic_id)?;
+            // The restore would replace its partitions before they take the messages.
+            let staged = || meta.topics.values().filter_map(|other| other.staged.as_ref());
+            if meta.restores.open != 0 && staged().any(|staged| staged.name == topic) {
+                return Err(Refusal::Sealed.into());
+            }
             if records.is_empty() {
                 return Err(Error::new(ErrorKind::Empty, "messages must not be empty"));
             }

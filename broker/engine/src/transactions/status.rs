@@ -3,6 +3,7 @@
 use super::route::Errand;
 use super::{TransactionName, Transactions};
 use crate::error::{Error, ErrorKind};
+use crate::quota::{Charge, Usage};
 use futures::future::{BoxFuture, try_join_all};
 use std::collections::BTreeSet;
 use weir_core::channel::Step;
@@ -92,7 +93,12 @@ impl Transactions {
         only_here: bool,
     ) -> BoxFuture<'a, Result<Vec<TransactionInfo>, Error>> {
         Box::pin(async move {
-            self.engine.access.lacks_grants(session)?; // fails until the grants are known
+            // Kafka's clients expect an empty list instead of a refusal.
+            if only_here && self.engine.access.lacks_grants(session)? {
+                return Ok(Vec::new());
+            }
+            self.engine.authorize(session, Action::Describe, Resource::Cluster)?;
+            self.engine.quotas.admit(Charge::call(session, Usage::Request)).await?;
             let view = &self.engine.view;
             let meta = view.metadata();
             let is_enabled = meta.feature_level() >= LEVEL_TRANSACTIONS;
@@ -115,6 +121,17 @@ impl Transactions {
                 }
             }
         })
+    }
+
+    /// Waits until every transaction that is decided now has taken effect in all its participants.
+    /// The caller must be an administrator.
+    pub async fn flush(&self) -> Result<(), Error> {
+        let meta = self.engine.view.metadata();
+        let coordinators =
+            meta.coordinators().filter(|_| meta.feature_level() >= LEVEL_TRANSACTIONS);
+        let flush = |id| self.send(Errand::new(id, String::new(), TransactionCall::Flush(())));
+        let all = Vec::from_iter(coordinators.map(flush));
+        try_join_all(all).await.map(drop)
     }
 
     /// Aborts the open transaction of a Kafka producer, as its deadline would.

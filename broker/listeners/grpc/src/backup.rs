@@ -77,6 +77,15 @@ impl Backup for GrpcContext {
         Ok(self.charged(&request, page).await)
     }
 
+    async fn await_transactions(
+        &self,
+        request: Request<v1::AwaitTransactionsRequest>,
+    ) -> RpcResult<v1::AwaitTransactionsResponse> {
+        self.administrator(&request)?;
+        self.transactions.flush().await.or_status()?;
+        Ok(Response::new(v1::AwaitTransactionsResponse {}))
+    }
+
     async fn begin_restore(
         &self,
         request: Request<v1::BeginRestoreRequest>,

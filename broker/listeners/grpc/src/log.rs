@@ -137,6 +137,7 @@ impl Log for GrpcContext {
         Ok(Response::new(v1::ListOffsetsResponse {
             start_offset: offsets.start,
             high_watermark: offsets.high_watermark,
+            held_back: offsets.held_back,
             offset: offsets.found,
             topic_id: offsets.topic_id,
         }))

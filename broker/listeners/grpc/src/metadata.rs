@@ -122,6 +122,7 @@ async fn describe_page(
             term: status.term,
             start_offset: status.start_offset,
             high_watermark: status.high_watermark,
+            held_back: status.held_back,
             log_bytes: status.log_bytes,
             replicas: status.replicas.iter().map(replica).collect(),
             subscriptions: Vec::new(),

@@ -49,7 +49,8 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
             | "ChangeTopic" | "ChangeSubscription"
             | "DeleteSubscription" | "TakeSnapshot" | "DeleteSnapshot" | "OpenRedrive" | "AddBroker"
             | "DrainBroker" | "SetBrokerRack" | "FinalizeUpgrade" | "SetLogLevel")
-        | ("weir.v1.Backup", "ReadPositions" | "ReadGroups" | "BeginRestore" | "StageTopic"
+        | ("weir.v1.Backup", "ReadPositions" | "ReadGroups" | "AwaitTransactions"
+            | "BeginRestore" | "StageTopic"
             | "RestorePart" | "RestoreGroup" | "SealPartition" | "CommitRestore" | "AbortRestore")
         | ("weir.v1.Session", "WhoAmI" | "Renew")
         | ("weir.v1.Security", "ApplyPolicy" | "DeletePolicy" | "ApplyUser" | "DeleteUser"

@@ -170,7 +170,7 @@ async fn a_commit_takes_effect_once_at_any_broker_until_a_newer_producer_fences_
     assert_eq!(refusal(shop.commit(1, &first).await).0, Code::FailedPrecondition);
     let successor = shop.first("till", "3").await;
     let late = v1::CommitRequest { sequence: 3, ..second };
-    assert_eq!(reason(shop.commit(2, &late).await), "PRODUCER_FENCED");
+    assert_eq!(reason(shop.commit(2, &late).await), "FENCED");
     shop.commit(2, &successor).await.unwrap();
     shop.has(&["1", "2", "3"]).await;
     shop.0.stop().await;
@@ -271,19 +271,19 @@ async fn a_refused_request_publishes_nothing_and_keeps_its_sequence_free() {
     let forged = v1::ReceivedMessage { ack_id: "x".into(), ..Default::default() };
     let stranger = v1::CommitRequest { transactional_id: "nobody".into(), ..right.clone() };
     for (commit, wanted) in [
-        (with(to("missing", vec![message("")])), "UNKNOWN_TOPIC"),
-        (with(beyond), "UNKNOWN_PARTITION"),
+        (with(to("missing", vec![message("")])), "NO_TOPIC"),
+        (with(beyond), "NO_PARTITION"),
         (with(to("stock", vec![])), "EMPTY"),
         (with(to("stock", vec![scheduled])), "DELIVER_AT"),
         (with(to("stock", vec![large(2 << 20)])), "TOO_LARGE"),
-        (with(to("stock", vec![large(1 << 19); 17])), "TRANSACTION_TOO_LARGE"),
-        (acks(100_001), "TRANSACTION_TOO_LARGE"),
-        (acks(u64::MAX), "TRANSACTION_TOO_LARGE"),
+        (with(to("stock", vec![large(1 << 19); 17])), "TXN_LIMIT"),
+        (acks(100_001), "TXN_LIMIT"),
+        (acks(u64::MAX), "TXN_LIMIT"),
         (acks(0), "OFFSETS"),
         (acking(right.clone(), &forged), "ACK_ID"),
         (v1::CommitRequest { sequence: 0, ..right.clone() }, "TRANSACTION"),
-        (v1::CommitRequest { epoch: u64::MAX, ..right.clone() }, "PRODUCER_FENCED"),
-        (stranger, "TRANSACTIONAL_ID_EXPIRED"),
+        (v1::CommitRequest { epoch: u64::MAX, ..right.clone() }, "FENCED"),
+        (stranger, "TXN_ID_EXPIRED"),
     ] {
         assert_eq!(reason(shop.commit(1, &commit).await), wanted);
     }
@@ -296,7 +296,7 @@ async fn a_refused_request_publishes_nothing_and_keeps_its_sequence_free() {
     ] {
         assert_eq!(reason(shop.prepare(half).await), wanted);
     }
-    assert_eq!(reason(shop.decide(0, "a", v1::Decision::Commit).await), "UNKNOWN_TRANSACTION");
+    assert_eq!(reason(shop.decide(0, "a", v1::Decision::Commit).await), "NO_TRANSACTION");
     assert_eq!(reason(shop.decide(0, "a", v1::Decision::Unspecified).await), "TRANSACTION");
     shop.commit(1, &right).await.unwrap();
     shop.has(&["1"]).await;

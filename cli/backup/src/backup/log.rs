@@ -63,7 +63,7 @@ impl Copied {
     fn restart(&mut self, log: &v1::ListOffsetsResponse) {
         self.start = log.start_offset;
         self.end = self.end.max(log.start_offset);
-        self.goal = log.high_watermark;
+        self.goal = log.high_watermark + log.held_back;
     }
 
     /// Adds a response. Returns false if retention has overtaken the read.
@@ -74,7 +74,7 @@ impl Copied {
         for batch in &response.batches {
             if batch.base_offset > self.end || weir_records::is_compacted(&batch.batch) {
                 // The records that supersede the removed ones may be beyond the goal.
-                self.goal = response.high_watermark;
+                self.goal = self.goal.max(response.high_watermark);
                 self.is_compacted = true;
             }
             self.end = batch.base_offset + u64::from(batch.count);
@@ -86,6 +86,7 @@ impl Copied {
 /// What a task passes to the writer.
 enum Piece {
     Start(Mark),
+    Note(String),
     Batches(LogId, Vec<v1::Batch>, OwnedSemaphorePermit),
 }
 
@@ -167,6 +168,12 @@ impl Copier {
             log.high_watermark >= source.from,
             "its log ends before that in the backup of --since; take a full backup"
         );
+        if log.held_back > 0 {
+            let v1::BackupPartition { topic, partition, .. } = &source.at;
+            let text =
+                format!("waiting for an open transaction in partition {partition} of {topic}");
+            self.pieces.send(Piece::Note(text)).await?;
+        }
         copied.restart(&log);
         Ok(self.pieces.send(Piece::Start(Mark { log: source.log, offset: copied.start })).await?)
     }
@@ -201,6 +208,10 @@ async fn write(
 ) -> std::io::Result<()> {
     let (log, batches, _permit) = match piece {
         Piece::Start(mark) => return writer.item(Item::Start(mark), &[]).await,
+        Piece::Note(text) => {
+            observer.note(text);
+            return Ok(());
+        }
         Piece::Batches(log, batches, permit) => (log, batches, permit),
     };
     let mut copied = 0;

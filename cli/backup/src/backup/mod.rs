@@ -71,6 +71,10 @@ async fn write(
     catalog.retain(|_| true);
     let positions =
         positions::read(client, &cluster.metadata, &sources, is_supported, &observer).await?;
+    if is_supported {
+        // The messages of a transaction must be copied if its acknowledgements are.
+        calls::await_transactions(client).await.context("cannot wait for transactions")?;
+    }
 
     let mut writer = Writer::open(output, &catalog).await.context(UNWRITTEN)?;
     let mut copied = BTreeMap::new();

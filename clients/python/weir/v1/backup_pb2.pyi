@@ -53,6 +53,14 @@ class ReadGroupsRequest(_message.Message):
     page: _weir_pb2.ListGroupsRequest
     def __init__(self, namespace: _Optional[str] = ..., page: _Optional[_Union[_weir_pb2.ListGroupsRequest, _Mapping]] = ...) -> None: ...
 
+class AwaitTransactionsRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class AwaitTransactionsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class BeginRestoreRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...

@@ -48,6 +48,11 @@ class BackupStub(object):
                 request_serializer=weir_dot_v1_dot_backup__pb2.ReadGroupsRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.ListGroupsResponse.FromString,
                 _registered_method=True)
+        self.AwaitTransactions = channel.unary_unary(
+                '/weir.v1.Backup/AwaitTransactions',
+                request_serializer=weir_dot_v1_dot_backup__pb2.AwaitTransactionsRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_backup__pb2.AwaitTransactionsResponse.FromString,
+                _registered_method=True)
         self.BeginRestore = channel.unary_unary(
                 '/weir.v1.Backup/BeginRestore',
                 request_serializer=weir_dot_v1_dot_backup__pb2.BeginRestoreRequest.SerializeToString,
@@ -100,6 +105,13 @@ class BackupServicer(object):
 
     def ReadGroups(self, request, context):
         """As Groups.ListGroups, for any namespace.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AwaitTransactions(self, request, context):
+        """Waits until every transaction that is decided now has taken effect in all its partitions.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -168,6 +180,11 @@ def add_BackupServicer_to_server(servicer, server):
                     servicer.ReadGroups,
                     request_deserializer=weir_dot_v1_dot_backup__pb2.ReadGroupsRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.ListGroupsResponse.SerializeToString,
+            ),
+            'AwaitTransactions': grpc.unary_unary_rpc_method_handler(
+                    servicer.AwaitTransactions,
+                    request_deserializer=weir_dot_v1_dot_backup__pb2.AwaitTransactionsRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_backup__pb2.AwaitTransactionsResponse.SerializeToString,
             ),
             'BeginRestore': grpc.unary_unary_rpc_method_handler(
                     servicer.BeginRestore,
@@ -262,6 +279,33 @@ class Backup(object):
             '/weir.v1.Backup/ReadGroups',
             weir_dot_v1_dot_backup__pb2.ReadGroupsRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.ListGroupsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AwaitTransactions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Backup/AwaitTransactions',
+            weir_dot_v1_dot_backup__pb2.AwaitTransactionsRequest.SerializeToString,
+            weir_dot_v1_dot_backup__pb2.AwaitTransactionsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -58,6 +58,22 @@ _BackupReadGroupsType = typing_extensions.TypeVar(
     ],
 )
 
+_BackupAwaitTransactionsType = typing_extensions.TypeVar(
+    '_BackupAwaitTransactionsType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.AwaitTransactionsRequest,
+        weir.v1.backup_pb2.AwaitTransactionsResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.AwaitTransactionsRequest,
+        weir.v1.backup_pb2.AwaitTransactionsResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.AwaitTransactionsRequest,
+        weir.v1.backup_pb2.AwaitTransactionsResponse,
+    ],
+)
+
 _BackupBeginRestoreType = typing_extensions.TypeVar(
     '_BackupBeginRestoreType',
     grpc.UnaryUnaryMultiCallable[
@@ -170,7 +186,7 @@ _BackupAbortRestoreType = typing_extensions.TypeVar(
     ],
 )
 
-class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType, _BackupBeginRestoreType, _BackupStageTopicType, _BackupRestorePartType, _BackupRestoreGroupType, _BackupSealPartitionType, _BackupCommitRestoreType, _BackupAbortRestoreType]):
+class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType, _BackupAwaitTransactionsType, _BackupBeginRestoreType, _BackupStageTopicType, _BackupRestorePartType, _BackupRestoreGroupType, _BackupSealPartitionType, _BackupCommitRestoreType, _BackupAbortRestoreType]):
     """All calls need an administrator, and can be repeated. A backup reads records with Log.Fetch. A
     restore, which requires feature level 7, writes them to staged topics that only administrators
     see, and then commits those. Calls about a partition or a group are answered by its leader.
@@ -185,6 +201,10 @@ class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType,
         grpc.UnaryUnaryMultiCallable[
             weir.v1.backup_pb2.ReadGroupsRequest,
             weir.v1.weir_pb2.ListGroupsResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.backup_pb2.AwaitTransactionsRequest,
+            weir.v1.backup_pb2.AwaitTransactionsResponse,
         ],
         grpc.UnaryUnaryMultiCallable[
             weir.v1.backup_pb2.BeginRestoreRequest,
@@ -227,6 +247,10 @@ class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType,
             weir.v1.weir_pb2.ListGroupsResponse,
         ],
         grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.backup_pb2.AwaitTransactionsRequest,
+            weir.v1.backup_pb2.AwaitTransactionsResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
             weir.v1.backup_pb2.BeginRestoreRequest,
             weir.v1.backup_pb2.RestoreResponse,
         ],
@@ -262,6 +286,9 @@ class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType,
     ReadGroups: _BackupReadGroupsType
     """As Groups.ListGroups, for any namespace."""
 
+    AwaitTransactions: _BackupAwaitTransactionsType
+    """Waits until every transaction that is decided now has taken effect in all its partitions."""
+
     BeginRestore: _BackupBeginRestoreType
     """Opens a restore. It aborts an earlier one that is still open."""
 
@@ -295,6 +322,10 @@ BackupAsyncStub: typing_extensions.TypeAlias = BackupStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.backup_pb2.ReadGroupsRequest,
         weir.v1.weir_pb2.ListGroupsResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.AwaitTransactionsRequest,
+        weir.v1.backup_pb2.AwaitTransactionsResponse,
     ],
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.backup_pb2.BeginRestoreRequest,
@@ -347,6 +378,14 @@ class BackupServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[weir.v1.weir_pb2.ListGroupsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListGroupsResponse]]:
         """As Groups.ListGroups, for any namespace."""
+
+    @abc.abstractmethod
+    def AwaitTransactions(
+        self,
+        request: weir.v1.backup_pb2.AwaitTransactionsRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.backup_pb2.AwaitTransactionsResponse, collections.abc.Awaitable[weir.v1.backup_pb2.AwaitTransactionsResponse]]:
+        """Waits until every transaction that is decided now has taken effect in all its partitions."""
 
     @abc.abstractmethod
     def BeginRestore(

@@ -269,16 +269,18 @@ class ListOffsetsRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., time_ms: _Optional[int] = ..., topic_id: _Optional[int] = ...) -> None: ...
 
 class ListOffsetsResponse(_message.Message):
-    __slots__ = ("start_offset", "high_watermark", "offset", "topic_id")
+    __slots__ = ("start_offset", "high_watermark", "offset", "topic_id", "held_back")
     START_OFFSET_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    HELD_BACK_FIELD_NUMBER: _ClassVar[int]
     start_offset: int
     high_watermark: int
     offset: int
     topic_id: int
-    def __init__(self, start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., offset: _Optional[int] = ..., topic_id: _Optional[int] = ...) -> None: ...
+    held_back: int
+    def __init__(self, start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., held_back: _Optional[int] = ...) -> None: ...
 
 class GetLatestRequest(_message.Message):
     __slots__ = ("topic", "key", "partition", "topic_id")
@@ -797,7 +799,7 @@ class DescribeResponse(_message.Message):
     def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
-    __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent")
+    __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
@@ -808,6 +810,7 @@ class PartitionStatus(_message.Message):
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTIONS_FIELD_NUMBER: _ClassVar[int]
     SLOWED_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    HELD_BACK_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     group: int
@@ -818,7 +821,8 @@ class PartitionStatus(_message.Message):
     replicas: _containers.RepeatedCompositeFieldContainer[ReplicaStatus]
     subscriptions: _containers.RepeatedCompositeFieldContainer[SubscriptionStatus]
     slowed_percent: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., group: _Optional[int] = ..., term: _Optional[int] = ..., start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[SubscriptionStatus, _Mapping]]] = ..., slowed_percent: _Optional[int] = ...) -> None: ...
+    held_back: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., group: _Optional[int] = ..., term: _Optional[int] = ..., start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[SubscriptionStatus, _Mapping]]] = ..., slowed_percent: _Optional[int] = ..., held_back: _Optional[int] = ...) -> None: ...
 
 class ReplicaStatus(_message.Message):
     __slots__ = ("broker", "in_sync", "voter", "entries_behind", "bytes_behind")

@@ -266,7 +266,7 @@ impl Transactors {
         };
         use TransactionError::*;
         actor.stage = match (&actor.stage, answer) {
-            (_, Err(Starting | Concurrent | Unconfirmed | Pressure(_))) => return,
+            (_, Err(Starting | Concurrent | Unconfirmed | Pressure(_) | Stalled)) => return,
             (_, Err(Fenced | Expired)) => {
                 actor.due_ms += dice.roll(3_000); // its successor may work for a while
                 return actor.restart();

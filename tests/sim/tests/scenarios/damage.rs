@@ -178,3 +178,18 @@ fn damage_that_leaves_a_replica_in_service_is_not_reported_as_a_quarantine() {
     assert!(matches!(node.take_effects().damage[..], [Damage::ReadFailed(_)]));
     assert!(node.group(group).is_some_and(Replica::serves));
 }
+
+#[test]
+fn a_reader_gets_the_batches_before_a_damaged_one() {
+    let mut node = alone(false);
+    (1..=3).for_each(|ticket| node.produce(ticket, 1, b"value"));
+    node.settle();
+    let last = node.replica().last_index();
+    node.store.damage(node.partition, last);
+    let tail = weir_core::replica::tail::Tail::default();
+    tail.reset(last + 1, 3);
+    tail.set_high_watermark(3);
+    let read = |at| tail.read_stored(&*node.store, node.partition, Default::default(), at, 1 << 20);
+    assert_eq!(read(0).unwrap().len(), 2);
+    assert!(read(2).unwrap_err().is_damage());
+}

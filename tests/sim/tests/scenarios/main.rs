@@ -14,6 +14,7 @@ mod retention;
 mod rollback;
 mod specs;
 mod staging;
+mod transactions;
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

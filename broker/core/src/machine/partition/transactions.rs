@@ -25,6 +25,13 @@ impl AbortedRanges {
         end_offset <= self.start
             || self.ranges.get_prev(&base_offset).is_some_and(|(_, end)| base_offset < *end)
     }
+
+    /// Counts the aborted offsets in a range.
+    pub(crate) fn count(&self, OffsetRange { start, end }: OffsetRange) -> u64 {
+        let first = self.ranges.get_prev(&start).map_or(start, |(first, _)| *first);
+        let ranges = self.ranges.range(first..end.max(first));
+        ranges.map(|(from, to)| end.min(*to).saturating_sub(start.max(*from))).sum()
+    }
 }
 
 /// A producer that may write transactional batches.

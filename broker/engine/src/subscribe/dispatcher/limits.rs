@@ -56,7 +56,7 @@ impl Limits {
         delivery.expire(scope.engine.view.stamp_ms());
         if has_limits(&scope.spec) {
             acks.extend(delivery.advance_to(partition.tail.start_offset()));
-            let excess_end = self.drop_oldest(scope, delivery, acks, end);
+            let excess_end = self.drop_oldest(scope, delivery, acks, partition, end);
             let scans = scope.spec.message_ttl_ms > 0 || scope.selection.is_selective();
             self.scan_end = if scans { end } else { excess_end };
             delivery.scan_to(self.scan_end);
@@ -81,6 +81,7 @@ impl Limits {
         scope: &Scope,
         delivery: &mut Delivery,
         acks: &mut AckWriter,
+        partition: &PartitionReader,
         end: u64,
     ) -> u64 {
         let Some(quota) = scope.spec.backlog_quota.filter(|q| !q.refuse_publish) else { return 0 };
@@ -92,8 +93,10 @@ impl Limits {
             let unread = delivery.cursor().unacked_in(OffsetRange { start, end });
             messages_max -= unread.min(messages_max.saturating_sub(SELECTED_KEPT_MIN));
         }
+        // Aborted records displace none.
+        let aborted = partition.tail.aborted_in(OffsetRange { start, end });
         let excess = delivery.limit(Bound {
-            messages_max,
+            messages_max: messages_max.saturating_add(aborted),
             end: if is_selective { start } else { end },
             keep_from: self.keep_from,
         });

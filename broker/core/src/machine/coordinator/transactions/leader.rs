@@ -17,9 +17,14 @@ use std::ops::Bound;
 
 /// Limit of the state of all transactions, of which a namespace can take half, bytes. A checkpoint
 /// has it beside the consumer groups, and must fit into one message.
-const STATE_BYTES_MAX: usize = 32 << 20;
+const STATE_BYTES_MAX: usize = 24 << 20;
 /// Time for which an unused transactional id is remembered, and a half message is checked, ms.
 const KEPT_MS: u64 = 7 * 86_400_000;
+/// Time after which an unused transactional id is forgotten if its namespace needs the space, ms.
+const KEPT_MS_MIN: u64 = 60 * 60_000;
+/// Age of an unconfirmed step from which its partition gets no new messages, ms. They would take
+/// the space of all other transactions.
+const STALLED_MS: u64 = 10_000;
 /// Longest wait of a request for the confirmations of participants, ms.
 const WAIT_MS_MAX: u64 = 5_000;
 /// Limit of the deadlines of each kind that one tick handles.
@@ -56,6 +61,10 @@ pub(crate) struct TransactionLeader {
     attempts: native::Attempts,
     /// Half messages that were handed out for a check, each until a time in monotonic ms.
     asked: BTreeMap<String, u64>,
+    /// Log time of the last tick; `u64::MAX` before the first.
+    ticked_ms: u64,
+    /// Time from which it may search for unused ids again, monotonic ms.
+    sweep_ms: u64,
     /// Time of the last input.
     now: Now,
     out: TransactionOutput,
@@ -71,6 +80,8 @@ impl TransactionLeader {
             waiting: BTreeMap::new(),
             attempts: native::Attempts::new(seed),
             asked: BTreeMap::new(),
+            ticked_ms: u64::MAX,
+            sweep_ms: 0,
             now,
             out: TransactionOutput::default(),
         }
@@ -90,7 +101,9 @@ impl TransactionLeader {
     pub(crate) fn handle(&mut self, ticket: Ticket, name: &str, call: TransactionCall, now: Now) {
         self.now = now;
         let waits = match &call {
-            TransactionCall::Init(_) | TransactionCall::Enlist(_) => true,
+            TransactionCall::Init(_) | TransactionCall::Enlist(_) | TransactionCall::Flush(()) => {
+                true
+            }
             TransactionCall::Commit(commit) => commit.waits,
             TransactionCall::Decide(decide) => decide.waits,
             _ => false,
@@ -113,6 +126,7 @@ impl TransactionLeader {
             TransactionCall::TakeChecks(()) => Ok(with(self.take_checks(name))),
             TransactionCall::Read(()) => self.read(name).map(|one| with(vec![one])),
             TransactionCall::List(list) => Ok(with(self.list(name, &list))),
+            TransactionCall::Flush(()) => Ok(done(())),
         };
         let upto = self.table.last_number;
         match outcome {
@@ -143,16 +157,40 @@ impl TransactionLeader {
     }
 
     /// Refuses further steps, and a new name, that the coordinator or a partition cannot take.
-    fn admit(&self, name: &str, steps: &[Step]) -> Result<(), TransactionError> {
+    fn admit(&mut self, name: &str, steps: &[Step]) -> Result<(), TransactionError> {
+        for Step { target, .. } in steps.iter().filter(|step| step.kind() == StepKind::Append) {
+            if let Some(pressure) = self.links.pressure(*target) {
+                return Err(TransactionError::Pressure(pressure));
+            }
+            let oldest = self.table.channels.get(target).and_then(|channel| channel.front());
+            if oldest.is_some_and(|oldest| oldest.since_ms + STALLED_MS <= self.now.log_ms) {
+                return Err(TransactionError::Stalled);
+            }
+        }
         let new_bytes = if self.table.head(name).is_some() { 0 } else { head_bytes(name) };
         let bytes = new_bytes + steps_bytes(name, steps) + self.attempts.bytes();
         // A namespace without transactions gets half of what is free.
-        if bytes > self.table.bytes.growth_max(name, STATE_BYTES_MAX) {
-            return Err(TransactionError::Full);
+        let fits =
+            |table: &TransactionTable| bytes <= table.bytes.growth_max(name, STATE_BYTES_MAX);
+        if !fits(&self.table) && self.sweep_ms <= self.now.mono_ms {
+            self.forget_unused_beside(name);
         }
-        let mut appends = steps.iter().filter(|step| step.kind() == StepKind::Append);
-        let pressure = appends.find_map(|step| self.links.pressure(step.target));
-        pressure.map_or(Ok(()), |pressure| Err(TransactionError::Pressure(pressure)))
+        if fits(&self.table) { Ok(()) } else { Err(TransactionError::Full) }
+    }
+
+    /// Forgets other transactional ids of a name's namespace that were not used for some time.
+    fn forget_unused_beside(&mut self, name: &str) {
+        let namespace = &name[..name.find('/').map_or(0, |at| at + 1)];
+        let due = self.table.due.iter();
+        let old = due.take_while(|(ms, _)| *ms <= self.now.log_ms + KEPT_MS - KEPT_MS_MIN);
+        let own = old.map(|(_, id)| id).filter(|id| id.starts_with(namespace) && *id != name);
+        let unused = own.filter(|id| self.table.head(id).is_some_and(|head| !head.is_undecided()));
+        let forget = Vec::from_iter(unused.take(DUE_MAX).cloned());
+        if forget.is_empty() {
+            self.sweep_ms = self.now.mono_ms + 1_000;
+        } else {
+            self.record("", TransactionUpdate { forget, ..Default::default() });
+        }
     }
 
     fn init(&mut self, name: &str, init: Init) -> Result<ProducerEpoch, TransactionError> {
@@ -195,8 +233,12 @@ impl TransactionLeader {
         self.links.received(target, receipt, now.mono_ms);
         // Later steps get higher numbers, so the record of this confirmation cannot remove them.
         let number = receipt.number.min(self.table.last_number);
-        for name in self.table.confirm(target, number) {
+        let mut names = self.table.confirm(target, number);
+        if !names.is_empty() {
             self.unrecorded.insert(target, number);
+            names.insert(String::new());
+        }
+        for name in names {
             let Some(all) = self.waiting.get_mut(&name) else { continue };
             let confirmed = all.extract_if(.., |one| !self.table.is_unconfirmed(&name, one.upto));
             self.out.answers.extend(confirmed.map(|one| (one.ticket, Ok(one.answer))));
@@ -204,8 +246,12 @@ impl TransactionLeader {
     }
 
     /// Handles deadlines, and records confirmations. A participant that `is_deleted` has confirmed.
-    pub(crate) fn tick(&mut self, now: Now, is_deleted: impl Fn(u64) -> bool) {
+    /// Names are forgotten by `confirmed_ms`, the time that a majority of the clocks confirms.
+    pub(crate) fn tick(&mut self, now: Now, confirmed_ms: u64, is_deleted: impl Fn(u64) -> bool) {
         self.now = now;
+        if now.log_ms < std::mem::replace(&mut self.ticked_ms, now.log_ms) {
+            self.limit_waits();
+        }
         let targets = self.table.channels.keys().copied().chain(self.links.pressed());
         for target in Vec::from_iter(targets.filter(|target| is_deleted(*target))) {
             self.received(target, Receipt { number: u64::MAX, ..Default::default() }, now);
@@ -217,18 +263,35 @@ impl TransactionLeader {
             self.out.answers.extend(late.map(|w| (w.ticket, Err(TransactionError::Unconfirmed))));
             !all.is_empty()
         });
-        let mut forget = self.forgotten_halves();
+        let mut forget = self.forgotten_halves(confirmed_ms);
         let due = self.table.due.iter().take_while(|(ms, _)| *ms <= now.log_ms).take(DUE_MAX);
         for name in Vec::from_iter(due.map(|(_, name)| name.clone())) {
             match self.table.head(&name).filter(|head| head.is_undecided()).cloned() {
                 Some(half) if half.policy.is_some() => self.park(&name, half),
                 Some(open) => self.expire(&name, open),
-                None => forget.push(name),
+                None if self.table.by_name[&name].head.due_ms <= confirmed_ms => forget.push(name),
+                None => {}
             }
         }
         let confirmed = std::mem::take(&mut self.unrecorded);
         if !forget.is_empty() || !confirmed.is_empty() {
             self.record("", TransactionUpdate { confirmed, forget, ..Default::default() });
+        }
+    }
+
+    /// Brings deadlines and checks closer that were set by a clock which was ahead of this one.
+    fn limit_waits(&mut self) {
+        let limited = |(name, Transaction { head, .. }): (&String, &Transaction)| {
+            let mut limited = (head.phase() == TransactionPhase::Open).then(|| head.clone())?;
+            let (time, wait_ms) = match head.policy {
+                None => (&mut limited.due_ms, head.timeout_ms),
+                Some(policy) => (&mut limited.check_ms, halves::pause_ms(policy, head.checks)),
+            };
+            *time = (*time).min(self.now.log_ms + wait_ms);
+            (limited != *head).then(|| (name.clone(), limited))
+        };
+        for (name, head) in Vec::from_iter(self.table.by_name.iter().filter_map(limited)) {
+            self.set_head(&name, head);
         }
     }
 }

@@ -67,12 +67,15 @@ pub enum TransactionCall {
     /// Lists the transactions whose names begin with the request's name.
     #[prost(message, tag = "14")]
     List(List),
+    /// Is answered once the participants have confirmed all steps so far. Its name is empty.
+    #[prost(message, tag = "15")]
+    Flush(()),
 }
 
 impl TransactionCall {
     /// Returns true if the request may add to the replicated state.
     pub(crate) fn needs_space(&self) -> bool {
-        matches!(self, Self::Begin(_) | Self::Enlist(_) | Self::Prepare(_))
+        matches!(self, Self::Init(_) | Self::Begin(_) | Self::Enlist(_) | Self::Prepare(_))
             || matches!(self, Self::Commit(commit) if commit.attempt == 0)
     }
 }
@@ -269,12 +272,15 @@ pub enum TransactionError {
     TooManyParticipants,
     /// The transactions of a namespace are at their limit in this coordinator.
     #[error(
-        "the coordinator holds up to 16 MiB for a namespace; decide its half messages, or retry"
+        "the coordinator holds up to 12 MiB for a namespace; decide its half messages, or retry"
     )]
     Full,
     /// A partition takes no messages.
     #[error("a partition of the transaction takes no messages")]
     Pressure(Pressure),
+    /// A partition has left the steps of earlier transactions unconfirmed for long.
+    #[error("a partition of the transaction does not answer; retry when it has a leader again")]
+    Stalled,
 }
 
 fn outcome(is_committed: bool) -> &'static str {

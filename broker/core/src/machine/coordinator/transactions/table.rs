@@ -69,8 +69,16 @@ impl TransactionTable {
         self.by_name.get(name).map(|transaction| &transaction.head)
     }
 
-    /// Returns true if a step of a transaction, up to a number, is not confirmed.
+    /// Returns true if a step of a transaction, up to a number, is not confirmed. The empty name
+    /// stands for all.
     pub(super) fn is_unconfirmed(&self, name: &str, upto: u64) -> bool {
+        if name.is_empty() {
+            return self
+                .channels
+                .values()
+                .filter_map(VecDeque::front)
+                .any(|q| q.step.number <= upto);
+        }
         self.unconfirmed.get(name).and_then(BTreeSet::first).is_some_and(|first| *first <= upto)
     }
 

@@ -93,7 +93,7 @@ impl Shard {
 
     fn wait(&mut self, ms: u64) {
         self.now = Now { mono_ms: self.now.mono_ms + ms, log_ms: self.now.log_ms + ms };
-        self.leader.tick(self.now, |target| self.deleted.contains(&target));
+        self.leader.tick(self.now, self.now.log_ms, |target| self.deleted.contains(&target));
         self.settle();
     }
 
@@ -345,12 +345,71 @@ fn a_namespace_cannot_fill_a_coordinator_and_a_transaction_has_limited_participa
     let large = || vec![Step { target: 1, batch: vec![0; 1 << 20].into(), ..Default::default() }];
     let stored =
         (0..40).take_while(|n| shard.prepare(&format!("a/g/{n}"), large()).is_ok()).count();
-    assert_eq!(stored, 15);
+    assert_eq!(stored, 11);
     assert_eq!(shard.prepare("a/g/next", large()), Err(TransactionError::Full));
     assert_eq!(shard.prepare("b/g/0", large()), Ok(()));
     let producer = shard.init_kafka(None).unwrap().producer;
     shard.enlist(producer, &Vec::from_iter(1..=PARTICIPANTS_MAX as u64)).unwrap();
     assert_eq!(shard.enlist(producer, &[5_000]), Err(TransactionError::TooManyParticipants));
+}
+
+#[test]
+fn a_partition_that_does_not_answer_gets_no_new_messages_and_delays_a_flush() {
+    let mut shard = Shard::new();
+    let epoch = shard.init();
+    let publish = |shard: &mut Shard, target| {
+        let call = commit(epoch, shard.tickets, vec![append(target, 7)]);
+        shard.ask(ID, TransactionCall::Commit(call)).map(drop)
+    };
+    shard.away.insert(1);
+    publish(&mut shard, 1).unwrap();
+    shard.wait(10_000);
+    assert_eq!(publish(&mut shard, 1), Err(TransactionError::Stalled));
+    let flush = shard.send("", TransactionCall::Flush(()));
+    shard.away.insert(2);
+    publish(&mut shard, 2).unwrap();
+    assert!(!shard.answers.contains_key(&flush));
+    shard.away.remove(&1);
+    shard.wait(1_000);
+    assert!(shard.answers[&flush].is_ok(), "it waits for no later step");
+    publish(&mut shard, 1).unwrap();
+}
+
+#[test]
+fn a_full_namespace_forgets_its_ids_that_were_unused_for_an_hour() {
+    let mut shard = Shard::new();
+    let init = |shard: &mut Shard, namespace: &str, n: usize| {
+        shard.ask(&format!("{namespace}/{n:0250}"), TransactionCall::Init(Init::default())).is_ok()
+    };
+    assert!(init(&mut shard, "b", 0));
+    shard.prepare("a/g/open", vec![append(1, 7)]).unwrap();
+    let count = (0..).take_while(|n| init(&mut shard, "a", *n)).count();
+    shard.wait(3_599_000);
+    assert!(!init(&mut shard, "a", count));
+    shard.wait(1_000);
+    assert!(init(&mut shard, "a", count));
+    let is_known = |name: String| shard.phase(&name).is_some();
+    let names = [format!("a/{:0250}", 0), format!("b/{:0250}", 0), "a/g/open".to_owned()];
+    assert_eq!(names.map(is_known), [false, true, true]);
+}
+
+#[test]
+fn a_clock_that_goes_back_delays_no_deadline_and_one_that_is_alone_ahead_forgets_nothing() {
+    let mut shard = Shard::new();
+    let producer = shard.init_kafka(None).unwrap().producer;
+    shard.enlist(producer, &[1]).unwrap();
+    shard.prepare(HALF, vec![append(1, 7)]).unwrap();
+    shard.now.log_ms -= 86_400_000;
+    shard.fail_over();
+    shard.wait(0);
+    shard.wait(TIMEOUT_MS);
+    assert_eq!((shard.phase(ID), shard.checks()), (Some(TransactionPhase::Expired), 1));
+
+    shard.decide(HALF, Some(true)).unwrap();
+    let ahead = Now { log_ms: shard.now.log_ms + 30 * 86_400_000, ..shard.now };
+    shard.leader.tick(ahead, 0, |_| false);
+    shard.settle();
+    assert!(shard.phase(ID).is_some() && shard.phase(HALF).is_some());
 }
 
 proptest! {
@@ -396,7 +455,7 @@ proptest! {
                 }
                 6 => _ = shard.away.insert(target) || shard.away.remove(&target),
                 7 => shard.fail_over(),
-                8 => shard.wait(100 << number),
+                8 => shard.wait(10 << number), // so that no channel stalls
                 _ => {
                     shard.send(ID, TransactionCall::Init(Init::default()));
                     let epoch = shard.follower.head(ID).unwrap().producer.epoch;

@@ -15,6 +15,12 @@ const QUESTIONS_MAX: usize = 100;
 /// Size of their batches from which a request takes no further ones, bytes.
 const QUESTIONS_BYTES: usize = 1 << 20;
 
+/// Time until the check that follows a number of them, ms.
+pub(super) fn pause_ms(policy: CheckPolicy, checks: u32) -> u64 {
+    let doubled = |times: u32| (policy.interval_ms << times.min(20)).min(CHECK_INTERVAL_MS_MAX);
+    checks.checked_sub(1).map_or(policy.after_ms, doubled)
+}
+
 impl TransactionLeader {
     fn half(&self, name: &str) -> Result<(Head, CheckPolicy), TransactionError> {
         let found = self.table.head(name).and_then(|head| Some((head.clone(), head.policy?)));
@@ -69,8 +75,8 @@ impl TransactionLeader {
             return;
         }
         self.out.events.push(TransactionEvent::Checked);
-        let pause_ms = (policy.interval_ms << head.checks.min(20)).min(CHECK_INTERVAL_MS_MAX);
-        let head = Head { checks: head.checks + 1, check_ms: self.now.log_ms + pause_ms, ..head };
+        let checks = head.checks + 1;
+        let head = Head { checks, check_ms: self.now.log_ms + pause_ms(policy, checks), ..head };
         if head.checks >= policy.checks_max {
             self.park(name, head);
         } else {
@@ -119,10 +125,10 @@ impl TransactionLeader {
     }
 
     /// Returns the decided half messages that are too old, or too many.
-    pub(super) fn forgotten_halves(&self) -> Vec<String> {
+    pub(super) fn forgotten_halves(&self, now_ms: u64) -> Vec<String> {
         let excess = self.table.ended.len().saturating_sub(ENDED_MAX);
         let oldest = self.table.ended.iter().take(DUE_MAX).enumerate();
-        let over = oldest.take_while(|(at, (ms, _))| *at < excess || *ms <= self.now.log_ms);
+        let over = oldest.take_while(|(at, (ms, _))| *at < excess || *ms <= now_ms);
         over.map(|(_, (_, name))| name.clone()).collect()
     }
 }

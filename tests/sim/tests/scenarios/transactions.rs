@@ -1,0 +1,224 @@
+//! Transactions on one broker, with feature levels, syncs, quotas, retention and compaction.
+
+use super::*;
+use weir_core::batch::in_transaction;
+use weir_core::channel::Step;
+use weir_core::compaction::Pass;
+use weir_core::features::LEVEL_TRANSACTIONS;
+use weir_core::machine::coordinator::transactions::records::ProducerEpoch;
+use weir_core::machine::coordinator::transactions::requests::*;
+use weir_core::machine::partition::cursor::OffsetRange;
+use weir_core::replica::tail::Isolation;
+use weir_records::{Compression, Record, Stamp};
+
+/// A broker with a coordinator, and a Kafka producer without a transaction.
+struct Till {
+    node: Single,
+    now_ms: u64,
+    producer: ProducerEpoch,
+    sequence: i32,
+    /// Whether a round that was not synced has appended to the partition.
+    has_unsynced: bool,
+}
+
+fn with_coordinator(spec: TopicSpec, level: FeatureLevel) -> MetadataState {
+    let mut meta = formed(1, spec);
+    meta.feature_level = level.stored();
+    let create = CommandKind::CreateCoordinators(meta.place_coordinators(1).unwrap());
+    meta.apply(&create.into()).unwrap();
+    meta
+}
+
+fn keyed(value: &str, by: Option<Stamp>) -> Bytes {
+    let (key, value) = (Some("key".into()), Some(value.to_owned().into()));
+    weir_records::encode(&[Record { key, value, ..Default::default() }], Compression::None, by)
+        .unwrap()
+}
+
+impl Till {
+    fn open(meta: &MetadataState) -> Self {
+        let limits = Limits { checkpoint_entries: 2, compaction_ticks: 1, ..Default::default() };
+        let (node, producer) = (start(1, meta, limits), ProducerEpoch { id: 7, epoch: 0 });
+        let mut till = Self { node, now_ms: 1, producer, sequence: 0, has_unsynced: false };
+        till.wait(3_000);
+        till
+    }
+
+    fn with(spec: TopicSpec) -> Self {
+        Self::open(&with_coordinator(spec, LEVEL_MAX)).started()
+    }
+
+    fn started(mut self) -> Self {
+        let init = Init { spare_id: 7, timeout_ms: 600_000, ..Default::default() };
+        self.producer = self.call(TransactionCall::Init(init)).producer;
+        self
+    }
+
+    fn wait(&mut self, ms: u64) {
+        self.node.pass_time(self.now_ms, ms);
+        self.now_ms += ms;
+    }
+
+    fn reply(&mut self) -> Reply {
+        let (partition, mut replies) = (self.node.partition, Vec::new());
+        loop {
+            let effects = self.node.take_effects();
+            replies.extend(effects.replies.into_iter().filter(|(ticket, _)| *ticket == Ticket(1)));
+            let Some(round) = effects.round else { return replies.pop().unwrap().1 };
+            let appends =
+                |op: &_| matches!(op, WriteOp::Append { group, .. } if *group == partition);
+            self.has_unsynced |= !round.sync && round.ops.iter().any(appends);
+            self.node.store.write(&round.ops).unwrap();
+            self.node.written(round.id);
+            self.node.synced(round.id);
+        }
+    }
+
+    fn ask(&mut self, call: TransactionCall) -> Reply {
+        let coordinator = self.node.metadata().coordinators().next().unwrap();
+        self.node.transact(Ticket(1), coordinator, "default/till", call);
+        self.reply()
+    }
+
+    fn call(&mut self, call: TransactionCall) -> TransactionAnswer {
+        match self.ask(call) {
+            Reply::Transaction(outcome) => outcome.unwrap(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Publishes a record in the producer's transaction, which it begins if necessary.
+    fn write(&mut self, value: &str) -> Reply {
+        let participants = vec![Step { target: self.node.partition.0, ..Default::default() }];
+        self.call(TransactionCall::Enlist(Enlist { producer: self.producer, participants }));
+        let stamp = Stamp { id: 7, epoch: self.producer.epoch as i16, sequence: self.sequence };
+        self.node.produce_batch(Ticket(1), in_transaction(&keyed(value, Some(stamp))));
+        let reply = self.reply();
+        self.sequence += i32::from(matches!(reply, Reply::Published { .. }));
+        reply
+    }
+
+    fn publish(&mut self, value: &str) -> Reply {
+        self.node.produce_batch(Ticket(1), keyed(value, None));
+        self.reply()
+    }
+
+    fn end(&mut self, commits: bool) {
+        let end = End { producer: self.producer, commits, bumps: true, spare_id: 0 };
+        (self.producer, self.sequence) = (self.call(TransactionCall::End(end)).producer, 0);
+    }
+
+    /// Runs passes of compaction for some seconds.
+    fn compact(&mut self) {
+        for _ in 0..20 {
+            self.wait(500);
+            let Some(plan) = self.node.plan_pass() else { continue };
+            let mut pass = Pass::new(plan, weir_records::retain, std::hash::RandomState::new());
+            while let Some(first) = self.node.node.rewrite(pass.step(&*self.node.store)) {
+                pass.skip_to(first);
+                self.node.settle();
+            }
+        }
+    }
+
+    fn values(&self, isolation: Isolation) -> Vec<Bytes> {
+        let (tail, Single { store, partition, .. }) =
+            (self.node.replica().log().tail(), &self.node);
+        let (mut offset, mut values) = (tail.start_offset(), Vec::new());
+        while offset < tail.visible_end(isolation) {
+            for batch in tail.read_stored(&**store, *partition, isolation, offset, 1).unwrap() {
+                offset = batch.end_offset();
+                let records = weir_records::decode(&batch.data).unwrap();
+                values.extend(records.into_iter().filter_map(|record| record.value));
+            }
+        }
+        values
+    }
+}
+
+#[test]
+fn transactions_are_refused_below_their_feature_level() {
+    let level = FeatureLevel::new(LEVEL_TRANSACTIONS.number() - 1);
+    let mut till = Till::open(&with_coordinator(TopicSpec::default(), level));
+    let refusal = Reply::Refused(Refusal::FeatureNotEnabled { level: level.number() });
+    assert_eq!(till.ask(TransactionCall::Init(Init::default())), refusal);
+    let stamp = Stamp { id: 7, epoch: 0, sequence: 0 };
+    till.node.produce_batch(Ticket(1), in_transaction(&keyed("early", Some(stamp))));
+    assert_eq!(till.reply(), Reply::Refused(Refusal::NotEnlisted));
+}
+
+#[test]
+fn a_topic_that_syncs_nothing_else_syncs_its_part_of_a_transaction() {
+    let mut till = Till::with(TopicSpec { quorum_memory: true, ..Default::default() });
+    till.write("aborted");
+    till.end(false);
+    let epoch = till.call(TransactionCall::Init(Init::default())).producer.epoch;
+    let batch = keyed("committed", None);
+    let appends = vec![Step { target: till.node.partition.0, batch, ..Default::default() }];
+    let numbered = Numbered { epoch, sequence: 1 };
+    till.call(TransactionCall::Commit(Commit { numbered, appends, ..Default::default() }));
+    assert_eq!(till.values(Isolation::Committed), ["committed"]);
+    assert!(!till.has_unsynced);
+    till.publish("plain");
+    assert!(till.has_unsynced);
+}
+
+#[test]
+fn a_transaction_that_fills_a_backlog_alone_can_still_be_completed() {
+    let mut meta = with_coordinator(TopicSpec::default(), LEVEL_MAX);
+    let quota = BacklogQuota { messages: 2, refuse_publish: true, ..Default::default() };
+    meta.apply(&subscription(SubscriptionSpec {
+        backlog_quota: Some(quota),
+        ..Default::default()
+    }))
+    .unwrap();
+    let mut till = Till::open(&meta).started();
+    (0..5).for_each(|_| assert!(matches!(till.write("large"), Reply::Published { .. })));
+    let full = Reply::Refused(Refusal::BacklogFull);
+    assert_eq!(till.publish("plain"), full);
+    till.end(true);
+    assert_eq!(till.write("next"), full);
+}
+
+#[test]
+fn retention_stops_at_an_open_transaction_and_aborted_records_stay_hidden_after_a_restart() {
+    let mut till = Till::with(TopicSpec { retention_ms: 1_000, ..Default::default() });
+    till.publish("old");
+    for value in ["a", "b"] {
+        till.write(value);
+        till.publish("plain");
+    }
+    till.wait(60_000);
+    assert!(till.node.start_offset() <= 1);
+    assert_eq!(till.node.replica().log().tail().ends(), (1, 4));
+    till.end(false);
+    till.node.checkpoint_all();
+    till.node.settle();
+    till.node.store.sync().unwrap();
+    till.node.restart(at(till.now_ms));
+    assert!(till.values(Isolation::Committed).ends_with(&["plain".into(), "plain".into()]));
+    let aborted =
+        |start, end| till.node.replica().log().tail().aborted_in(OffsetRange { start, end });
+    assert_eq!([aborted(0, 5), aborted(2, 5), aborted(2, 3), aborted(5, 0)], [2, 1, 0, 0]);
+    till.wait(60_000);
+    assert_eq!(till.node.start_offset(), 5);
+}
+
+#[test]
+fn compaction_removes_aborted_records_and_lets_no_undecided_one_supersede_another() {
+    let policy = CleanupPolicy::Compact.into();
+    let cleanup = Some(Cleanup { policy, max_lag_ms: Some(1_000), ..Default::default() });
+    let mut till = Till::with(TopicSpec { cleanup, ..Default::default() });
+    till.publish("first");
+    till.publish("second");
+    till.write("aborted");
+    till.compact();
+    assert_eq!(till.values(Isolation::Uncommitted), ["second", "aborted"]);
+    till.end(false);
+    till.compact();
+    assert_eq!(till.values(Isolation::Uncommitted), ["second"]);
+    till.write("committed");
+    till.end(true);
+    till.compact();
+    assert_eq!(till.values(Isolation::Committed), ["committed"]);
+}

@@ -94,12 +94,10 @@ mutate "producer table missing from a checkpoint" core/machine::partition:: $cor
 mutate "a broker with an empty disk votes under its previous id" core/metadata:: $core/machine/metadata/brokers.rs '        let id = self.take_id();
         self.brokers.insert(id, Broker { id, phase: phase.into(), rack, incarnation: 0, ..broker.clone() });' '        let id = old.id;
         self.brokers.insert(id, Broker { id, phase: phase.into(), rack, ..broker.clone() });'
-mutate "high watermark from the leader's own log" seeds/acknowledged_records $core/replica/mod.rs 'let next = self.machine().next_offset();
-        self.log().tail().set_high_watermark(next);' 'let next = self.log().tail().end_offset();
-        self.log().tail().set_high_watermark(next);'
+mutate "high watermark from the leader's own log" seeds/acknowledged_records $core/replica/mod.rs 'self.log().tail().set_high_watermark(next);' 'self.log().tail().set_high_watermark(self.log().tail().end_offset());'
 mutate "a new leader serves before its own first entry is committed" scenarios/a_new_leader $core/replica/leader.rs 'l.term == self.term() && l.term_start_index <= self.applied.index)' 'l.term == self.term())'
 mutate "a new leader ignores the times of records that it has not applied" scenarios/a_new_leader $core/replica/leader.rs 'stamps.fold(' 'stamps.take(0).fold('
-mutate "lease not checked on ack" core/delivery:: $core/delivery/mod.rs 'self.finish(range, |slot| slot.leases > 0)' 'self.finish(range, |_| true)'
+mutate "lease not checked on ack" core/delivery:: $core/delivery/mod.rs 'self.finish(range, Slot::may_be_settled)' 'self.finish(range, |_| true)'
 mutate "messages of a consumer that closes its stream count as failed" core/delivery:: $core/delivery/mod.rs 'self.remove(id, Return::Uncounted);' 'self.remove(id, Return::Failed { delay_ms: Some(0) });'
 mutate "a restore replaces a topic that is not sealed" scenarios/staging:: $core/machine/metadata/restore.rs 'sealed.contains(group)' 'sealed.contains(group) || true'
 mutate "a sealed partition accepts records" scenarios/a_sealed_partition $core/replica/partition.rs 'if partition.sealed_by != 0 {' 'if false {'
@@ -167,7 +165,7 @@ mutate "a producer is forgotten before it has been idle for long" scenarios/idle
 mutate "a record has the leader's time instead of its append time" scenarios/append_times $core/replica/partition.rs 'with_append_time(&data, append_time_ms)' 'with_append_time(&data, now_ms)'
 mutate "a settled replica remains a joining one" core/metadata:: $core/machine/metadata/topics.rs 'assignment.joining_from = 0;' ''
 mutate "a producer that resumes is not checked for repetitions" scenarios/a_producer_resumes $core/replica/partition.rs '|| partition.producers.contains(stamp.id)' ''
-mutate "a consumer group is answered before its records are committed" seeds/a_consumer_group $core/replica/coordinator.rs 'self.answer_after(self.last_index(), answers);' 'self.answer_after(0, answers);'
+mutate "a consumer group is answered before its records are committed" seeds/a_consumer_group $core/replica/coordinator.rs 'self.answer_after(self.last_index(), group_replies(of_groups));' 'self.answer_after(0, group_replies(of_groups));'
 mutate "a replaced coordinator reports the offsets of a consumer group" seeds/a_consumer_group $core/replica/coordinator.rs 'matches!(request, GroupRequest::Read)' 'false'
 mutate "an old generation of a consumer group commits" core/coordinator:: $core/machine/coordinator/classic.rs 'caller.generation != self.head.generation' 'caller.generation > self.head.generation'
 mutate "consumer protocol: a replaced coordinator assigns partitions" seeds/the_consumer_protocol $core/replica/coordinator.rs 'out.answers.iter().any(assigns)' 'out.answers.iter().take(0).any(assigns)'
@@ -228,6 +226,24 @@ mutate "reach: combined calls share a refusal" gateway/gateway:: $gateway/combin
 mutate "reach: a cancelled call is published later" gateway/gateway:: $gateway/combine.rs '!to.is_closed()' '!to.is_closed() || true'
 mutate "reach: a record without a key fails other calls" gateway/gateway:: $gateway/publish.rs 'to.check_keys(topic, records)?;' ''
 mutate "reach: a late route replaces a newer one" client/follow:: clients/rust/src/follow/links.rs 'if !is_late {' 'if !is_late || true {'
+
+txn=$core/machine/coordinator/transactions
+mutate "transaction: steps are sent before their decision is committed" seeds/a_transaction $core/replica/coordinator.rs 'transactions.due_messages(committed)' 'transactions.due_messages(committed | u64::MAX)'
+mutate "transaction: a decision is answered before it is committed" seeds/a_transaction $core/replica/coordinator.rs 'self.answer_after(self.last_index(), transaction_replies(answers));' 'self.answer_after(0, transaction_replies(answers));'
+mutate "transaction: a decision overwrites an earlier one" core/transactions:: $txn/leader/halves.rs 'Some(commits) if head.is_undecided() =>' 'Some(commits) if true =>'
+mutate "transaction: a new producer starts before its predecessor is aborted" core/transactions:: $txn/leader.rs 'TransactionCall::Init(_) | TransactionCall::Enlist(_) |' 'TransactionCall::Enlist(_) |'
+mutate "transaction: the epoch is not raised between transactions" core/transactions:: $txn/leader/kafka.rs 'if bumps { bumped(producer, spare_id) }' 'if false { bumped(producer, spare_id) }'
+mutate "transaction: a reservation ignores the others" core/reserved:: $core/delivery/reserved.rs 'if self.reserved.contains(&offset) {' 'if self.reserved.contains(&offset) { continue; } if false {'
+mutate "transaction: a checkpoint restores no open transaction" seeds/a_transaction $core/machine/partition/transactions.rs 'open: enlisted.values().filter_map' 'open: enlisted.values().take(0).filter_map'
+mutate "transaction: partitions never ask about reservations" seeds/a_transaction $core/node/maintenance.rs 'self.doubt_reservations();' ''
+mutate "transaction: a checkpoint lacks the unconfirmed steps" core/transactions:: $txn/table.rs 'self.channels.values().flatten().cloned().collect()' 'Vec::new()'
+mutate "transaction: a check counts when it is handed out" core/transactions:: $txn/leader/halves.rs 'let until_ms = self.now.mono_ms + ASKED_MS;' 'for one in &questions { let _ = self.decide_half(&one.name, None); } let until_ms = self.now.mono_ms + ASKED_MS;'
+mutate "transaction: a partition forgets which steps it has taken" seeds/a_transaction $core/machine/partition/transactions.rs 'taken: self.taken.clone(),' 'taken: Taken::default(),'
+mutate "transaction: a deadline follows a clock that went back" core/transactions:: $txn/leader.rs 'self.limit_waits();' ''
+mutate "transaction: a receipt is sent before its steps are committed" seeds/a_transaction $core/replica/participant.rs 'self.waiters.add(self.last_index(), Waiter::Receipt' 'self.waiters.add(0, Waiter::Receipt'
+mutate "transaction: a new leader commits the attempt of an earlier one" core/transactions:: $txn/leader/native.rs '} else if known.is_none() {' '} else if false {'
+mutate "transaction: its entries are not synced with quorumMemory" scenarios/transactions:: $core/replica/mod.rs 'entries.iter().any(participant::is_of_transaction)' 'entries.iter().take(0).any(participant::is_of_transaction)'
+mutate "transaction: an aborted record supersedes a committed one" scenarios/transactions:: $core/compaction/pass.rs 'if self.is_aborted(entry, &context) {' 'if false {'
 
 store=broker/store/src
 mutate "store: a payload file is deleted before its rows are synced" store/files_are_deleted $store/rocks/collect.rs 'store.sync()?;' ''

@@ -88,7 +88,7 @@ clients: build ## test clients in Python, Go, Node and Java; ONLY=name, ADAPTERS
 	./tests/clients/packages/run.sh -m "outside or plain"
 
 # Each test runs with Weir and then with Kafka, except for those that use both at once or need Weir.
-ONLY_ONCE := kafka::compared mirror_maker streams_with_exactly_once
+ONLY_ONCE := kafka::compared mirror_maker
 kafka-clients: PACKAGES += default-jdk-headless maven
 kafka-clients: build ## test Kafka's clients and applications with Weir and with Kafka; ONLY=name selects tests, ADAPTERS=a,b clients; sizes: tests/clients/README.md
 	$(LONG_TEST) $(or $(ONLY),kafka::)
@@ -215,6 +215,9 @@ away: build ## stop a broker for AWAY seconds (90) under full load; it must catc
 
 compaction: build ## compact a topic under load, and check its keys on every replica after faults
 	$(LONG_TEST) compaction::
+
+transactions: build ## transfer amounts in transactions for MINUTES (10), while a broker is killed every two seconds
+	$(LONG_TEST) transactions::transfers
 
 # NATS needs Go, too, in a newer version than Debian has.
 bench: PACKAGES += $(if $(filter all systems share kafka-tools rocketmq-client,$(WHAT)),default-jdk-headless maven)

@@ -7,6 +7,7 @@ use crate::fetch_session::{Bounds, FetchSession, Key, Sessions};
 use crate::limits::{Close, PARTITIONS_MAX, check_partitions};
 use crate::memory::Charge;
 use crate::partition::{self, TOPIC_IDS_FROM, code, epoch, leader_hint, throttle_time};
+use crate::transactions::mark_if_emptied;
 use bytes::{BufMut as _, BytesMut};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -42,6 +43,7 @@ struct Examined<'a> {
     key: Key,
     offset: u64,
     bytes_max: usize,
+    isolation: Isolation,
     log: Result<OpenLog<'a>, FetchError>,
     batches: Vec<LogBatch>,
 }
@@ -55,7 +57,12 @@ impl Examined<'_> {
     /// Reads its batches, for a response in which this many bytes are left.
     async fn read(&self, left: usize) -> Result<Vec<LogBatch>, Code> {
         let Some(log) = self.unread() else { return Ok(Vec::new()) };
-        log.read(self.offset, self.bytes_max.min(left)).await.map_err(|error| code(&error))
+        let read = log.read(self.offset, self.bytes_max.min(left)).await;
+        let mut batches = read.map_err(|error| code(&error))?;
+        if let (Isolation::Committed, Some(last)) = (self.isolation, batches.last_mut()) {
+            mark_if_emptied(last);
+        }
+        Ok(batches)
     }
 }
 
@@ -122,8 +129,10 @@ async fn wait_for<'a>(
                 log.iter().for_each(|log| session.watch(&key, log.changed()));
                 let offset = wanted.fetch_offset as u64;
                 let bytes_max = size(wanted.partition_max_bytes);
-                partitions
-                    .insert(rank, Examined { key, offset, bytes_max, log, batches: Vec::new() });
+                partitions.insert(
+                    rank,
+                    Examined { key, offset, bytes_max, isolation, log, batches: Vec::new() },
+                );
             }
         }
         if session.is_empty() || has_enough(&partitions, bytes_min) {

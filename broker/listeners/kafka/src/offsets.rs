@@ -6,6 +6,9 @@ use crate::limits::{Close, check_partitions};
 use crate::partition::{self, code, epoch, throttle_time};
 use futures::future::join_all;
 use std::collections::HashSet;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::facade::log::OpenLog;
 
 const LATEST: i64 = -1;
@@ -15,6 +18,8 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 /// Partitions of a topic whose records are deleted at the same time, so that they share a sync.
 const DELETIONS_MAX: usize = 256;
+/// Longest wait of a request for the end of transactions whose records it deletes.
+const STABLE_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) async fn list_offsets(
     cx: &RequestContext,
@@ -125,11 +130,14 @@ pub(crate) async fn delete_records(
     request: DeleteRecordsRequest,
 ) -> Result<DeleteRecordsResponse, Close> {
     check_partitions(cx, request.topics.iter().map(|topic| topic.partitions.len()))?;
+    let timeout = Duration::from_millis(request.timeout_ms.try_into().unwrap_or(0));
+    let deadline = Instant::now() + timeout.min(STABLE_WITHIN);
     let mut topics = Vec::new();
     for DeleteRecordsTopic { name, partitions: wanted } in request.topics {
         let mut partitions = Vec::with_capacity(wanted.len());
         for some in wanted.chunks(DELETIONS_MAX) {
-            partitions.extend(join_all(some.iter().map(|wanted| delete(cx, &name, wanted))).await);
+            let deletions = some.iter().map(|wanted| delete(cx, &name, wanted, deadline));
+            partitions.extend(join_all(deletions).await);
         }
         topics.push(DeleteRecordsTopicResult { name, partitions });
     }
@@ -140,15 +148,35 @@ async fn delete(
     cx: &RequestContext,
     topic: &Text,
     &DeleteRecordsPartition { partition_index, offset }: &DeleteRecordsPartition,
+    deadline: Instant,
 ) -> DeleteRecordsPartitionResult {
     tokio::task::coop::consume_budget().await;
     let deleted = async {
         let at = partition::find(cx, topic, None, partition_index)?;
         let before = (offset != LATEST).then(|| u64::try_from(offset)).transpose();
         let before = before.map_err(|_| Code::OFFSET_OUT_OF_RANGE)?;
-        cx.broker.delete_records(&cx.session, &at, before).await.map_err(|error| code(&error))
+        let delete = || async {
+            cx.broker.delete_records(&cx.session, &at, before).await.map_err(|error| code(&error))
+        };
+        match (delete().await, before) {
+            // An open transaction keeps its records, and its producer learns of its end first.
+            (Err(Code::POLICY_VIOLATION), Some(before)) if Instant::now() < deadline => {
+                let _ = timeout_at(deadline, await_stable(cx, &at, before)).await;
+                delete().await
+            }
+            (deleted, _) => deleted,
+        }
     };
     let (low_watermark, error_code) =
         deleted.await.map_or_else(|code| (-1, code), |start| (start as i64, Code::NONE));
     DeleteRecordsPartitionResult { partition_index, low_watermark, error_code }
+}
+
+/// Waits until no transaction is open before an offset. A caller that may not read does not wait.
+async fn await_stable(cx: &RequestContext, at: &TopicPartition, before: u64) {
+    while let Ok(log) = cx.broker.open_log(&cx.session, at).await
+        && log.stable_offset() < before.min(log.high_watermark())
+    {
+        log.changed().await;
+    }
 }

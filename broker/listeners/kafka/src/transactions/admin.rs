@@ -211,11 +211,14 @@ pub(crate) async fn describe_producers(
     Ok(DescribeProducersResponse { topics, throttle_time_ms: 0 })
 }
 
+/// A partition remembers no time of a producer, so one with an open transaction counts as active
+/// now. Otherwise `kafka-transactions find-hanging` reports transactions that end while it runs.
 fn producer_state(producer: PartitionProducer) -> ProducerState {
     ProducerState {
         producer_id: producer.id as i64,
         producer_epoch: producer.epoch.into(),
         last_sequence: producer.last_sequence,
+        last_timestamp: producer.open_from.map_or(-1, |_| weir_records::now_ms() as i64),
         current_txn_start_offset: producer.open_from.map_or(-1, |offset| offset as i64),
         ..Default::default()
     }

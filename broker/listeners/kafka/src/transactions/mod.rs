@@ -1,13 +1,15 @@
 //! The APIs of transactions. This file has those that a producer sends to its coordinator, and any
-//! broker accepts them. `implicit.rs` adds partitions for Produce, `admin.rs` serves tools, and
-//! `codes.rs` has the codes of errors.
+//! broker accepts them. `implicit.rs` adds partitions for Produce, `admin.rs` serves tools,
+//! `marker.rs` moves consumers past aborted batches, and `codes.rs` has the codes of errors.
 
 mod admin;
 mod codes;
 mod implicit;
+mod marker;
 
 pub(crate) use admin::{describe, describe_producers, list, write_markers};
 pub(crate) use implicit::Enlisted;
+pub(crate) use marker::mark_if_emptied;
 
 use crate::codec::*;
 use crate::context::RequestContext;

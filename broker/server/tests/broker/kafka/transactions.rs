@@ -16,7 +16,7 @@ use weir_proto::v1;
 use weir_records::{Compression, Stamp};
 use weir_security::settings::{AuthorizationMode, Settings};
 
-const ID: &str = "orders/#1";
+const ID: &str = "orders.eu/#1";
 const LONG_MS: i32 = 600_000;
 const UNCOMMITTED: i8 = 0;
 const COMMITTED: i8 = 1;
@@ -73,12 +73,17 @@ impl Client {
 
     /// Waits until no transaction is open in a partition, and returns its committed values.
     async fn committed(&mut self, partition: i32) -> Vec<i64> {
+        let mut read = Vec::new();
+        let mut offset = 0;
         eventually("the partition is stable", async || {
-            let data = self.fetch_at(COMMITTED, partition).await;
-            let is_stable = data.error_code == Code::NONE && next(&data) == data.high_watermark;
-            is_stable.then(|| values(&data))
+            let from = fetching(&[(partition, offset)]);
+            let data = self.fetch_one(&FetchRequest { isolation_level: COMMITTED, ..from }).await;
+            read.extend(values(&data));
+            offset = next(&data).unwrap_or(offset);
+            data.error_code == Code::NONE && offset == data.high_watermark
         })
-        .await
+        .await;
+        read
     }
 
     async fn offset_at(&mut self, isolation_level: i8, timestamp: i64) -> i64 {
@@ -100,15 +105,20 @@ impl Client {
     }
 }
 
+fn is_control(batch: &[u8]) -> bool {
+    batch[22] & 0x20 != 0
+}
+
 fn values(data: &PartitionData) -> Vec<i64> {
-    let records = batches_of(data).into_iter().flat_map(|b| weir_records::decode(&b.2).unwrap());
+    let batches = batches_of(data).into_iter().filter(|(.., batch)| !is_control(batch));
+    let records = batches.flat_map(|(.., batch)| weir_records::decode(&batch).unwrap());
     records.map(|record| record.timestamp_ms).collect()
 }
 
-/// Returns the offset at which a consumer continues after a response to a fetch from 0.
-fn next(data: &PartitionData) -> i64 {
+/// Returns the offset at which a consumer continues after a response with batches.
+fn next(data: &PartitionData) -> Option<i64> {
     let last_delta = |batch: &Bytes| i32::from_be_bytes(batch[23..27].try_into().unwrap());
-    batches_of(data).last().map_or(0, |(base, _, batch)| base + i64::from(last_delta(batch)) + 1)
+    batches_of(data).last().map(|(base, _, batch)| base + i64::from(last_delta(batch)) + 1)
 }
 
 fn transactional(value: i64, stamp: Stamp) -> Bytes {
@@ -255,6 +265,37 @@ async fn committed_readers_see_a_transaction_after_its_commit_and_never_after_it
         assert_eq!(values(&reader.fetch_at(UNCOMMITTED, 1).await), [3, 7]);
         broker.running.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_ends_with_aborted_records_has_a_marker_at_its_last_offset() {
+    let broker = single().await;
+    let mut reader = with_topic(&broker, 1).await;
+    let mut producer = Producer::start(&broker.running, Second, LONG_MS).await;
+    producer.send(0, 1).await;
+    producer.send(0, 2).await;
+    assert_eq!(producer.end(false).await, Code::NONE);
+    assert!(reader.committed(0).await.is_empty());
+    let batches = batches_of(&reader.fetch_at(COMMITTED, 0).await);
+    let read = batches.iter().map(|(offset, _, batch)| (*offset, is_control(batch)));
+    assert_eq!(Vec::from_iter(read), [(1, true)]);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_of_records_waits_for_the_end_of_their_transaction() {
+    let broker = single().await;
+    let mut tool = with_topic(&broker, 1).await;
+    let mut producer = Producer::start(&broker.running, Second, LONG_MS).await;
+    producer.send(0, 1).await;
+    assert_eq!(tool.delete_before(1).await, (Code::POLICY_VIOLATION, -1));
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
+    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
+    tool.send(2, &DeleteRecordsRequest { topics, timeout_ms: LONG_MS }).await;
+    assert_eq!(producer.end(true).await, Code::NONE);
+    let deleted = &tool.receive::<DeleteRecordsRequest>(2).await.topics[0].partitions[0];
+    assert_eq!((deleted.error_code, deleted.low_watermark), (Code::NONE, 1));
+    broker.running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -514,11 +555,14 @@ async fn tools_find_an_open_transaction_and_abort_it() {
     assert_eq!(tool.list(filter("Ongoing", producer_id, LONG_MS.into())).await, []);
     assert_eq!(tool.call(1, &filter("x", 0, -1)).await.unknown_state_filters, ["x".into()]);
 
+    let asked_ms = weir_records::now_ms() as i64;
     let response = tool.call(0, &DescribeProducersRequest { topics: of_t(&[0, 0, 2]) }).await;
     let partitions = &response.topics[0].partitions;
     assert_eq!(Vec::from_iter(partitions.iter().map(|p| p.error_code.0)), [0, 42, 3]);
     let producer_epoch = epoch.into();
-    let state = ProducerState { producer_id, producer_epoch, ..Default::default() };
+    let last_timestamp = partitions[0].active_producers[0].last_timestamp;
+    assert!(last_timestamp >= asked_ms, "`find-hanging` would suspect the transaction");
+    let state = ProducerState { producer_id, producer_epoch, last_timestamp, ..Default::default() };
     let state = ProducerState { last_sequence: 0, current_txn_start_offset: 1, ..state };
     assert_eq!(partitions[0].active_producers, [state]);
 
@@ -554,7 +598,7 @@ async fn the_grant_of_a_transactional_id_reaches_no_topic_and_no_group() {
     let rule = v1::AccessRule {
         subjects: vec!["anonymous".into()],
         actions: vec![v1::Action::Publish.into()],
-        topics: vec!["orders*".into()],
+        topics: vec!["orders.*".into()],
         ..Default::default()
     };
     let rules = vec![rule];

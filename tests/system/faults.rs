@@ -11,6 +11,7 @@ use crate::cluster::{
 use std::path::Path;
 use std::time::{Duration, Instant};
 use weir_checker::Event;
+use weir_client::follow::Links as _;
 use weir_client::producer::{Options, Producer};
 use weir_client::{Client, Error, Record, proto as v1};
 use weir_harness::{Cluster, PATIENCE, Signal, eventually, requests};
@@ -364,4 +365,15 @@ async fn a_jump_of_the_wall_clock_expires_no_record_early_and_is_not_a_clock_err
     let (seen, unknown) = writer.finish().await;
     assert_eq!(unknown, 0);
     check(&client, "t", 1, &seen).await;
+}
+
+#[tokio::test]
+async fn partitions_that_look_for_their_leaders_together_share_one_request() {
+    let (cluster, client) = cluster::start_with_partitions(1, 16).await;
+    let gets = r#"weir_request_seconds_count{method="Metadata/Get""#;
+    let before = cluster.metric(0, gets).await;
+    futures::future::try_join_all((0..16).map(|at| client.look_up("t", at))).await.unwrap();
+    // A request is counted a moment after its answer, so the first count can lack one.
+    let requests = cluster.metric(0, gets).await - before;
+    assert!(before > 0.0 && requests <= 2.0, "{requests} after {before}");
 }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::task::JoinError;
 use weir_proto::{pages, v1};
 
 /// Time after which the next broker is asked for metadata if the previous one has not answered.
@@ -32,8 +33,8 @@ struct Inner {
     cluster: Mutex<Arc<Cluster>>,
     /// Address that has answered the last request for metadata.
     answered_at: Mutex<Option<String>>,
-    /// Start of the last refresh that several tasks shared.
-    refreshed: tokio::sync::Mutex<Option<Instant>>,
+    /// Start and result of the last refresh that several tasks shared.
+    refreshed: tokio::sync::Mutex<Option<(Instant, Result<(), Error>)>>,
 }
 
 /// A connection to a cluster. Cheap to clone.
@@ -242,22 +243,30 @@ impl Client {
         found.map_or(error, |address| Error::WrongPort { address, what: HTTP1 })
     }
 
-    /// Returns metadata that is at most `age` old, or the latest known metadata if no broker
-    /// answers. Streams that end at the same time share one request.
-    pub(crate) async fn refresh_once(&self, age: Duration) -> Arc<Cluster> {
+    /// Refreshes the metadata, unless a refresh has started at most `age` before this call, and
+    /// returns the result of either. Partitions that wait for their leaders thus share one request;
+    /// one for each would load the brokers while they elect.
+    pub(crate) async fn refresh_once(&self, age: Duration) -> Result<(), Error> {
         let client = self.clone();
         let called = Instant::now();
         // A separate task completes the request even if the caller is cancelled.
         let refresh = tokio::spawn(async move {
             let mut refreshed = client.0.refreshed.lock().await;
-            if refreshed.is_none_or(|at| called.saturating_duration_since(at) > age) {
-                let started = Instant::now();
-                let _ = client.refresh().await;
-                *refreshed = Some(started);
+            match &*refreshed {
+                Some((at, result)) if called.saturating_duration_since(*at) <= age => {
+                    result.clone()
+                }
+                _ => {
+                    let started = Instant::now();
+                    let result = client.refresh().await.map(drop);
+                    *refreshed = Some((started, result.clone()));
+                    result
+                }
             }
         });
-        let _ = refresh.await;
-        self.cluster()
+        let interrupted =
+            |why: JoinError| Error::Deadline { after: called.elapsed(), last: why.to_string() };
+        refresh.await.map_err(interrupted)?
     }
 
     /// Waits until a broker answers, for at most `within`. It fails at once if the setup is

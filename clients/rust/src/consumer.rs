@@ -354,6 +354,6 @@ async fn read<T>(
             }
         }
         tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
-        let _ = client.refresh().await;
+        let _ = client.refresh_once(Duration::ZERO).await;
     }
 }

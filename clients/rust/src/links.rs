@@ -27,12 +27,12 @@ impl Links for Client {
     }
 
     async fn refresh_routes(&self, age: Duration) {
-        self.refresh_once(age).await;
+        let _ = self.refresh_once(age).await;
     }
 
     async fn look_up(&self, topic: &str, partition: u32) -> Result<(), Error> {
-        match self.refresh().await {
-            Ok(_) => {}
+        match self.refresh_once(Duration::ZERO).await {
+            Ok(()) => {}
             Err(error @ (Error::Setup(_) | Error::Refused { .. })) => return Err(error),
             Err(_) => return Ok(()),
         }

@@ -165,7 +165,7 @@ impl SubscriptionPartition {
                 if self.lists.is_closed() {
                     return;
                 }
-                let _ = self.client.refresh().await;
+                let _ = self.client.refresh_once(Duration::ZERO).await;
                 match self.open().await {
                     Ok(reopened) => break reopened,
                     Err(Error::Deadline { last, .. }) => {

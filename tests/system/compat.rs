@@ -2,14 +2,17 @@
 //! their folder in `WEIR_RELEASED_DIR`.
 
 use crate::cluster::writer::{Writer, check};
+use crate::cluster::{make_topic, spec, subscribe};
 use crate::stored::{FOLDER, Recording, Shell};
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use weir_client::Client;
-use weir_harness::{Addresses, Broker, PATIENCE, Spawned, eventually, free_address};
+use weir_client::transaction::HalfMessage;
+use weir_client::{Client, Record, proto as v1};
+use weir_harness::{Addresses, Broker, PATIENCE, Spawned, eventually, eventually_is, free_address};
 
 /// Recording of the last release. Its topic `load` is empty.
 const RELEASE: &str = "0.1.0";
@@ -157,4 +160,75 @@ async fn a_roll_to_this_build_and_back_loses_no_record() {
     assert_eq!(failed, 0);
     check(&client, "load", LOAD_PARTITIONS, &seen).await;
     recording.can_be_used(&shell).await;
+}
+
+/// Lets kcat store batches in the topic `mixed`, and then aborts its transaction.
+async fn abort_batches(shell: &Shell, client: &Client, id: &str) {
+    let mut kcat = Command::new("kcat");
+    kcat.args(["-P", "-b", &shell.kafka, "-t", "mixed", "-X", "batch.num.messages=100", "-X"]);
+    let (input, mut lines) = std::io::pipe().unwrap();
+    let _producer = Spawned::new(kcat.arg(format!("transactional.id={id}")).stdin(input));
+    // kcat holds back the end of its input, and commits only when that is closed.
+    lines.write_all(format!("{id}\n").repeat(1_000).as_bytes()).unwrap();
+    let stored = format!(
+        "kcat -C -b $KAFKA -t mixed -e -q -X isolation.level=read_uncommitted | grep -c {id} | \
+         jq '. > 100'"
+    );
+    eventually_is("several batches are stored", Ok(json!([true])), async || shell.run(&stored))
+        .await;
+    client.abort_transaction(id).await.unwrap();
+    // A successor waits until the partition knows the decision.
+    shell.run(&format!("kcat -P -b $KAFKA -t mixed -X transactional.id={id}")).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released programs: make compat"]
+async fn the_released_client_sees_only_committed_records() {
+    let cluster = Recording::named(RELEASE).open();
+    let new = Shell::of(&cluster);
+    new.settle().await;
+    let client = Client::new(&new.servers).unwrap();
+    let finalize = async || new.run("weir cluster finalize-upgrade -o json").map(drop);
+    eventually("the upgrade is finalized", finalize).await;
+    make_topic(&client, "mixed", 1, 3).await;
+    let modes = [v1::SubscriptionMode::Shared, v1::SubscriptionMode::Exclusive];
+    for (name, mode) in ["mixed-shared", "mixed-exclusive"].into_iter().zip(modes) {
+        subscribe(&client, name, spec("mixed", mode)).await.unwrap();
+    }
+    // Aborted batches begin and end the log, and lie between its records.
+    abort_batches(&new, &client, "first").await;
+    new.run("seq 1 3 | kcat -P -b $KAFKA -t mixed -X transactional.id=committed").unwrap();
+    abort_batches(&new, &client, "second").await;
+    new.run("seq 4 6 | kcat -P -b $KAFKA -t mixed").unwrap();
+    abort_batches(&new, &client, "last").await;
+
+    let old = Shell { programs: released(), ..Shell::of(&cluster) };
+    for from in ["--topic mixed", "--subscription mixed-shared", "--subscription mixed-exclusive"] {
+        let values = old.run(&format!("weir consume {from} --until-end -o json | jq .value"));
+        assert_eq!(values, Ok(json!(["1", "2", "3", "4", "5", "6"])), "{from}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released programs: make compat"]
+async fn transactions_are_refused_until_the_upgrade_is_finalized() {
+    let mut brokers = Brokers::start(&Recording::named(RELEASE), &released());
+    let shell = brokers.shell(current());
+    for at in 0..3 {
+        shell.settle().await;
+        brokers.replace(at, &current());
+    }
+    shell.settle().await;
+    let client = Client::new(&shell.servers).unwrap();
+    let group = client.producer_group("shop");
+    let mut half = HalfMessage::new("order");
+    half.publish("load", Record::default());
+    assert_eq!(client.transactional("till").await.unwrap_err().reason(), "FEATURE_NOT_ENABLED");
+    assert_eq!(group.prepare(half.clone()).await.unwrap_err().reason(), "FEATURE_NOT_ENABLED");
+
+    let finalize = async || shell.run("weir cluster finalize-upgrade -o json").map(drop);
+    eventually("the upgrade is finalized", finalize).await;
+    eventually("a producer starts", async || client.transactional("till").await.map(drop)).await;
+    eventually("a half message is stored", async || group.prepare(half.clone()).await).await;
+    group.commit("order").await.unwrap();
 }

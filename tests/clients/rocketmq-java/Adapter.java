@@ -118,7 +118,9 @@ public class Adapter {
         }
     }
 
-    static TransactionResolution check(MessageView message) {
+    static TransactionResolution check(String client, MessageView message) {
+        var value = UTF_8.decode(message.getBody()).toString();
+        emit(Map.of("client", client, "message", Map.of("value", value)));
         return TransactionResolution.valueOf(message.getProperties().get("check"));
     }
 
@@ -126,7 +128,7 @@ public class Adapter {
         synchronized (request.client.intern()) {
             if (!CLIENTS.containsKey(request.client)) {
                 CLIENTS.put(request.client, LIBRARY.newProducerBuilder().setTopics(request.topic)
-                    .setTransactionChecker(Adapter::check)
+                    .setTransactionChecker(message -> check(request.client, message))
                     .setClientConfiguration(request.configuration()).build());
             }
         }

@@ -33,14 +33,19 @@ def seconds(ms):
 
 
 class Checker(rocketmq.TransactionChecker):
+    def __init__(self, client: str) -> None:
+        self.client = client
+
     def check(self, message: rocketmq.Message) -> int:
+        emit({"client": self.client, "message": {"value": message.body.decode()}})
         return int(TransactionResolution.Value(message.properties["check"]))
 
 
 def producer(request):
     with opening[request["client"]]:
         if request["client"] not in clients:
-            opened = rocketmq.Producer(configuration(request), (request["topic"],), Checker())
+            checker = Checker(request["client"])
+            opened = rocketmq.Producer(configuration(request), (request["topic"],), checker)
             opened.startup()
             clients[request["client"]] = opened
     return clients[request["client"]]

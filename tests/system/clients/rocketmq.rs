@@ -7,12 +7,11 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use weir_client::Client;
 use weir_harness::foreign::RocketMq;
 use weir_harness::{Cluster, PATIENCE, eventually, free_address, setting};
 use weir_proto::{now_ms, v1};
 
-const TOPICS: [&str; 5] = ["filtered", "delayed", "urgent", "pushed", "ordered"];
+const TOPICS: [&str; 6] = ["filtered", "delayed", "urgent", "pushed", "ordered", "half"];
 /// The adapters that send half messages.
 const WITH_TRANSACTIONS: [&str; 2] = ["rocketmq-java", "rocketmq-python"];
 /// Acknowledgement deadline of the group `fifo`.
@@ -156,38 +155,49 @@ async fn order_survives_the_leader(mut consumer: Consumer<'_>, cluster: &Cluster
 }
 
 /// The producer stops, and its successor decides what it has left open.
-async fn half_messages_are_decided_or_checked(topic: Topic<'_>, client: &Client) {
+async fn half_messages_are_decided_or_checked(topic: Topic<'_>) {
     let mut consumer = topic.consumer("transactional", json!({})).await;
-    for (value, transaction, check) in [
-        ("rolled back", "rollback", "ROLLBACK"),
-        ("committed", "commit", "COMMIT"),
-        ("discarded", "nothing", "ROLLBACK"),
-        ("recovered", "nothing", "COMMIT"),
-    ] {
+    let (to, messages) = mpsc::unbounded_channel();
+    topic.adapter.listen("stopped", to.clone());
+    topic.adapter.listen("successor", to);
+    let mut checks = Consumer { topic, group: "successor", messages };
+    let send = async |producer: &str, value: &str, transaction: &str, check: &str| {
         let properties = json!({"check": check});
         let half = json!({"value": value, "transaction": transaction, "properties": properties});
-        topic.call("publish", "stopped", half).await.unwrap();
-    }
+        topic.call("publish", producer, half).await.unwrap();
+    };
+    // A check would reverse a decision that had no effect.
+    send("stopped", "rolled back", "rollback", "COMMIT").await;
+    send("stopped", "committed", "commit", "ROLLBACK").await;
+    send("stopped", "discarded", "nothing", "ROLLBACK").await;
+    send("stopped", "recovered", "nothing", "COMMIT").await;
+    assert_eq!(consumer.take().await, "committed");
     topic.call("close", "stopped", json!({})).await.unwrap();
-    topic.publish(json!({"value": "plain"})).await;
-    let decided = async || client.transactions(false).await.is_ok_and(|open| open.is_empty());
-    eventually("all half messages are decided", decided).await;
-    topic.publish(json!({"value": "last"})).await;
-    let mut values = Vec::new();
-    while values.last().is_none_or(|value| value != "last") {
-        values.push(consumer.take().await);
+    send("successor", "overtaking", "commit", "ROLLBACK").await;
+
+    let mut asked = BTreeSet::new();
+    while asked.len() < 2 {
+        asked.insert(text(&checks.next().await, "value"));
     }
-    values.sort();
-    assert_eq!(values, ["committed", "last", "plain", "recovered"]);
+    assert_eq!(Vec::from_iter(asked), ["discarded", "recovered"]);
+    let values = BTreeSet::from([consumer.take().await, consumer.take().await]);
+    assert_eq!(Vec::from_iter(values), ["overtaking", "recovered"]);
+    send("successor", "last", "commit", "ROLLBACK").await;
+    assert_eq!(consumer.take().await, "last");
 }
 
-async fn play_common<'a>(adapter: &'a Adapter, address: &'a str) -> Consumer<'a> {
+async fn play_common<'a>(library: &str, adapter: &'a Adapter, address: &'a str) -> Consumer<'a> {
     let topic = |name| Topic { adapter, address, name };
     let (consumer, ..) = tokio::join!(
         a_slow_handler_keeps_its_message_group(topic("ordered")),
         filters_select_messages(topic("filtered")),
         a_delayed_message_waits_and_can_be_recalled(topic("delayed")),
         a_push_consumer_receives_a_failed_message_again(topic("pushed")),
+        async {
+            if WITH_TRANSACTIONS.contains(&library) {
+                half_messages_are_decided_or_checked(topic("half")).await;
+            }
+        },
     );
     consumer
 }
@@ -197,7 +207,11 @@ async fn play(library: &str) {
     if setting("AGAINST", String::new()) == "rocketmq" {
         let proxy = free_address();
         let _running = RocketMq::start(Some(proxy));
-        play_common(adapter, &proxy.to_string()).await;
+        let address = &proxy.to_string();
+        let probe = Topic { adapter, address, name: "singles" };
+        let send = async || probe.call("publish", probe.name, json!({"value": "m"})).await;
+        eventually("the broker has registered its topics", send).await;
+        play_common(library, adapter, address).await;
         return;
     }
     let (cluster, client) = super::start();
@@ -209,12 +223,9 @@ async fn play(library: &str) {
     subscribe(&client, "fifo", fifo).await.unwrap();
     let address = cluster.servers.split(',').next().unwrap();
     urgent_messages_come_first(Topic { adapter, address, name: "urgent" }).await;
-    if WITH_TRANSACTIONS.contains(&library) {
-        make_topic(&client, "half", 1, 3).await;
-        half_messages_are_decided_or_checked(Topic { adapter, address, name: "half" }, &client)
-            .await;
-    }
-    let consumer = play_common(adapter, address).await;
+    let consumer = play_common(library, adapter, address).await;
+    let decided = async || client.transactions(false).await.is_ok_and(|open| open.is_empty());
+    eventually("all half messages are decided", decided).await;
     let leader = refreshed(&client).await.topic("ordered").unwrap().partitions[0].leader;
     order_survives_the_leader(consumer, &cluster, &format!("weir-{}", leader.max(1) - 1)).await;
 }

@@ -16,12 +16,13 @@ const OPENED: [&str; 3] = [
 ];
 /// Topics with their types and queues, because the proxy creates none. The first is measured, and
 /// the others are those of `tests/system/clients/rocketmq.rs`, as is the group.
-const TOPICS: [(&str, &str, u32); 5] = [
+const TOPICS: [(&str, &str, u32); 6] = [
     ("singles", "NORMAL", 6),
     ("filtered", "NORMAL", 1),
     ("delayed", "DELAY", 1),
     ("pushed", "NORMAL", 3),
     ("ordered", "FIFO", 1),
+    ("half", "TRANSACTION", 1),
 ];
 const GROUPS: &str =
     r#"{"subscriptionGroupTable": {"fifo": {"groupName": "fifo", "consumeMessageOrderly": true}}}"#;

@@ -79,9 +79,13 @@ fn turn(
     measure("consume", &|| Ok((records, Some(tools.consume(topic, records)?))))?;
     measure("raw produce", &|| Ok((produce()? * count, None)))?;
     measure("raw consume", &|| Ok((block_on(wire::consume(&tools.servers, raw))?, None)))?;
-    // The data and the writes of this turn must not slow the next.
     topics.iter().try_for_each(|topic| block_on(wire::delete_topic(&tools.servers, topic)))?;
+    clean_up();
+    Ok(out)
+}
+
+/// Waits until the deleted topics and the writes of a turn cannot slow the next.
+pub(crate) fn clean_up() {
     std::thread::sleep(CLEANUP);
     flush_disk();
-    Ok(out)
 }

@@ -13,7 +13,7 @@ pub(crate) struct Load {
     /// Factor for the usual number of records, consumers or subscriptions
     #[arg(long, env = "SCALE", default_value_t = 1.0)]
     pub(crate) scale: f64,
-    /// Only these systems or hot paths
+    /// Only these systems, parts or hot paths; nothing is recorded
     #[arg(long, env = "ONLY", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
     /// Folder with the programs of another build, with which `disk` compares; nothing is recorded

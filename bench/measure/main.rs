@@ -16,6 +16,7 @@ mod scale;
 mod security;
 mod table;
 mod topics;
+mod transactions;
 mod weir;
 mod whole;
 mod wire;
@@ -72,6 +73,8 @@ enum Measurement {
     Backup,
     /// Memory, processor time and disk space of compaction
     Compaction,
+    /// Commits, half messages, Kafka's tool with transactions, and memory; ONLY selects
+    Transactions,
     /// A cluster with TLS, tokens and grants, and an open one
     Security,
     /// 10,000 clients with TLS whose brokers are killed
@@ -128,6 +131,7 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
             "only_the_last_value_of_each_key_remains",
             "peak memory, MiB | processor time, s | read | written | folder, MiB",
         ),
+        Measurement::Transactions => transactions::measure(load),
         Measurement::Security => security::compare(load),
         Measurement::Reconnect => security::reconnect(),
         Measurement::Policies => security::policies(),
@@ -141,7 +145,7 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::Paths => return criterion(load),
     }?;
     println!("{}", table::markdown(&table));
-    if load.before.is_some() {
+    if load.before.is_some() || !load.only.is_empty() {
         return Ok(());
     }
     let name = what.to_possible_value().expect("none is hidden");

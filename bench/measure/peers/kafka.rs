@@ -61,6 +61,17 @@ impl Tools {
 
     /// Records per second in the second half of a run, when the JVM has compiled the tool.
     pub(crate) fn produce(&self, topic: &str, bytes: usize, records: u64) -> anyhow::Result<f64> {
+        self.produce_with(topic, bytes, records, &[])
+    }
+
+    /// [`Self::produce`] with further arguments of the tool.
+    pub(crate) fn produce_with(
+        &self,
+        topic: &str,
+        bytes: usize,
+        records: u64,
+        more: &[&str],
+    ) -> anyhow::Result<f64> {
         // Without a file, the tool draws a random number for each byte of each record.
         let payload = tempfile::NamedTempFile::new()?;
         std::fs::write(&payload, vec![b'x'; bytes])?;
@@ -71,7 +82,7 @@ impl Tools {
             records / 2,
             self.servers
         ));
-        let text = run(command.arg(payload.path()));
+        let text = run(command.arg(payload.path()).args(more));
         let line = text.lines().rfind(|l| l.contains("steady state") && l.contains("99.9th"));
         number_before(line.ok_or_else(|| anyhow::anyhow!("no rate in: {text}"))?, " records/sec")
     }

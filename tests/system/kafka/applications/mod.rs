@@ -23,18 +23,17 @@ fn java() -> PathBuf {
 /// A running program. Dropping it kills the process.
 struct Application {
     child: Child,
-    /// Its standard error, which is kept after the test.
-    log: PathBuf,
 }
 
 impl Application {
+    /// Its standard error is kept after the test.
     fn start(name: &str, command: &mut Command) -> Self {
         let run = if is_against_kafka() { "kafka" } else { "weir" };
         let log = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{run}-{name}.log"));
         println!("{name} logs to {}", log.display());
         std::fs::create_dir_all(log.parent().unwrap()).unwrap();
         command.stdin(Stdio::piped()).stderr(std::fs::File::create(&log).unwrap());
-        Self { child: command.kill_on_drop(true).spawn().unwrap(), log }
+        Self { child: command.kill_on_drop(true).spawn().unwrap() }
     }
 
     /// Ends the input, after which the Java programs shut down.

@@ -1,6 +1,8 @@
-//! Kafka Streams counts the words of `lines`, and joins `lines` with `notes` in a window.
+//! Kafka Streams and Quix Streams count the words of `lines`. Kafka Streams also joins `lines` with
+//! `notes` in a window.
 
 use super::{Application, System, java};
+use crate::clients::built;
 use crate::kafka::probe;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -92,36 +94,72 @@ async fn streams_loses_no_word_to_killed_brokers_and_restores_its_state_from_the
     assert!(second.stop().await.success());
 }
 
+/// Kills three instances of an application and three brokers while `lines` is counted. Returns the
+/// fourth instance once every word is counted.
+async fn count_through_kills(
+    system: &System,
+    instance: impl Fn(u64) -> Application,
+) -> Application {
+    let step = LINES / 4;
+    let mut running = instance(0);
+    send(system, "lines", 0..step).await;
+    await_counts(system, step).await;
+    for kill in 1..4 {
+        let (start, end) = (kill * step, (kill + 1) * step);
+        let send_slowly = async |keys: Range<u64>| {
+            for first in keys.step_by(20) {
+                send(system, "lines", first..first + 20).await;
+            }
+        };
+        // Both die while lines are processed, and the next instance has no local state.
+        let leader = system.leaders().await["counts"][kill as usize - 1];
+        tokio::join!(send_slowly(start..start + step / 2), system.kill(leader));
+        system.leaders().await;
+        await_counts(system, start + step / 2).await;
+        send_slowly(start + step / 2..end).await;
+        running.kill().await;
+        running = instance(kill);
+        await_counts(system, end).await;
+    }
+    running
+}
+
+/// Checks that each word of the first run is counted as often as it occurs.
+async fn assert_exact_counts(system: &System) {
+    let words = (0..LINES).map(|n| (format!("w{n}"), 1)).chain([("all".into(), LINES)]);
+    let expected = BTreeMap::from_iter(words.map(|(word, count)| (word, count.to_string())));
+    assert_eq!(table(system, "counts").await, expected);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Java: make kafka-clients"]
 async fn streams_with_exactly_once_counts_exactly_although_instances_and_brokers_are_killed() {
     let java = java();
-    let (system, step) = (start().await, LINES / 4);
+    let system = start().await;
     let instance =
         |number| run(&java, &system, &format!("streams-exactly-once-{number}"), "exactly_once_v2");
-    let mut streams = instance(0);
     send(&system, "notes", 0..LINES).await;
-    send(&system, "lines", 0..step).await;
-    await_counts(&system, step).await;
-    for kill in 1..4 {
-        let (start, end) = (kill * step, (kill + 1) * step);
-        for first in (start..end - 100).step_by(20) {
-            send(&system, "lines", first..first + 20).await;
-        }
-        // The instance dies while it processes lines, and the next one has no local state.
-        streams.kill().await;
-        streams = instance(kill);
-        let leader = system.leaders().await["counts"][kill as usize - 1];
-        tokio::join!(send(&system, "lines", end - 100..end), system.kill(leader));
-        system.leaders().await;
-        await_counts(&system, end).await;
-    }
+    let streams = count_through_kills(&system, instance).await;
     let joined = async || table(&system, "pairs").await.len();
     eventually_is("every note is joined", LINES as usize, joined).await;
     assert!(streams.stop().await.success());
-
-    let words = (0..LINES).map(|n| (format!("w{n}"), 1)).chain([("all".into(), LINES)]);
-    let expected = BTreeMap::from_iter(words.map(|(word, count)| (word, count.to_string())));
-    assert_eq!(table(&system, "counts").await, expected);
+    assert_exact_counts(&system).await;
     assert_eq!(system.read("pairs").await.len(), LINES as usize, "a pair is repeated");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Python: make kafka-clients"]
+async fn quix_with_exactly_once_counts_exactly_although_instances_and_brokers_are_killed() {
+    let python = built("kafka-quix-python");
+    let system = start().await;
+    let instance = |number| {
+        let name = format!("quix-{number}");
+        let state = system.folder.path().join(&name);
+        Application::start(&name, Command::new(&python).arg(&system.bootstrap).arg(state))
+    };
+    let quix = count_through_kills(&system, instance).await;
+    assert!(quix.stop().await.success());
+    assert_exact_counts(&system).await;
+    // Quix writes a count for each word that it reads.
+    assert_eq!(system.read("counts").await.len(), 2 * LINES as usize, "a count is repeated");
 }

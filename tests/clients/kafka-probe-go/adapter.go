@@ -132,6 +132,8 @@ func main() {
 		compare(os.Args[2], os.Args[3])
 	case "write":
 		write(servers, os.Args[3], os.Args[4:])
+	case "begin":
+		begin(servers, os.Args[3], os.Args[4])
 	case "leaders":
 		leaders(connect(servers))
 	default:

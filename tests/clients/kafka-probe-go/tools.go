@@ -12,18 +12,30 @@ const toolPrefix = "tool/"
 
 var (
 	classes = map[string]string{
-		"topics":  "org.apache.kafka.tools.TopicCommand",
-		"configs": "kafka.admin.ConfigCommand",
-		"groups":  "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
-		"offsets": "org.apache.kafka.tools.GetOffsetShell",
+		"topics":       "org.apache.kafka.tools.TopicCommand",
+		"configs":      "kafka.admin.ConfigCommand",
+		"groups":       "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
+		"offsets":      "org.apache.kafka.tools.GetOffsetShell",
+		"transactions": "org.apache.kafka.tools.TransactionsCommand",
 	}
 	// Ids of topics, brokers and members, and ports, which each cluster chooses.
-	chosenText = regexp.MustCompile(`(TopicId|Leader|Replicas|Isr): \S+|probe-[0-9a-f-]+|:\d+ +\(\d\)`)
-	character  = regexp.MustCompile(`\d`)
-	logged     = regexp.MustCompile(`^(SLF4J|Picked up|\tat |\d{4}-\d\d-\d\dT)`)
+	chosenText   = regexp.MustCompile(`(TopicId|Leader|Replicas|Isr): \S+|probe-[0-9a-f-]+|:\d+ +\(\d\)`)
+	chosenColumn = regexp.MustCompile(`ProducerId|Coordinator|Timestamp|StartTime|Duration`)
+	character    = regexp.MustCompile(`\d`)
+	logged       = regexp.MustCompile(`^(SLF4J|Picked up|\tat |\d{4}-\d\d-\d\dT)`)
 )
 
 func isTool(step string) bool { return strings.HasPrefix(step, toolPrefix) }
+
+// Returns a row of a table about transactions, without the numbers that each cluster chooses.
+func row(header, cells []string) string {
+	for i, name := range header[:min(len(header), len(cells))] {
+		if chosenColumn.MatchString(name) && cells[i] != "-1" && cells[i] != "None" {
+			cells[i] = "N"
+		}
+	}
+	return strings.Join(cells, " ")
+}
 
 // Runs a command of Kafka, in whose arguments `@` is the prefix. Each line of its output is a field.
 func (c *cluster) tool(step, arguments string) {
@@ -32,9 +44,15 @@ func (c *cluster) tool(step, arguments string) {
 	command := exec.Command("java", slices.Concat(java, []string{classes[words[0]], "--bootstrap-server", c.servers[0]}, words[1:])...)
 	output, _ := command.CombinedOutput()
 	fields := map[string]string{"status": command.ProcessState.String()}
+	var header []string
 	for line := range strings.Lines(string(output)) {
 		if logged.MatchString(line) {
 			continue
+		}
+		if cells := strings.Fields(line); words[0] == "transactions" && header == nil {
+			header = cells
+		} else if words[0] == "transactions" {
+			line = row(header, cells)
 		}
 		line = chosenText.ReplaceAllStringFunc(c.plain(line), func(text string) string {
 			if strings.HasPrefix(text, "Leader") || strings.Contains(text, ",") {
@@ -68,4 +86,23 @@ func tools(c *cluster) {
 	c.tool("reset", "groups --reset-offsets --group @g --topic @t --to-latest --execute")
 	c.tool("delete-group", "groups --delete --group @g")
 	c.tool("delete", "topics --delete --topic @t")
+	abandonedTransactions(c)
+}
+
+// The tool finds two transactions whose producers were killed, and ends them in both of its ways.
+func abandonedTransactions(c *cluster) {
+	t := c.prefix + "open"
+	c.create(t, 1)
+	abandon(c, t, c.prefix+"first")
+	c.tool("txn-list", "transactions list")
+	c.tool("txn-describe", "transactions describe --transactional-id @first")
+	c.tool("txn-producers", "transactions describe-producers --topic @open --partition 0")
+	c.tool("txn-hanging", "transactions find-hanging --topic @open --max-transaction-timeout 0")
+	c.tool("txn-abort", "transactions abort --topic @open --partition 0 --start-offset 0")
+	c.awaitAborted(t)
+	c.tool("txn-aborted", "transactions describe --transactional-id @first")
+	abandon(c, t, c.prefix+"second")
+	c.tool("txn-terminate", "transactions forceTerminateTransaction --transactionalId @second")
+	c.awaitAborted(t)
+	c.tool("txn-terminated", "transactions describe --transactional-id @second")
 }

@@ -1,9 +1,18 @@
 package main
 
 import (
+	"context"
+	"fmt"
+	"io"
+	"log"
 	"maps"
+	"os"
+	"os/exec"
 	"slices"
+	"strings"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -40,6 +49,7 @@ func transactions(c *cluster) {
 	})
 	var id int64
 	var epoch int16
+	attributes := int16(0x10) // transactional
 	start := func(step string, timeout int32) *kmsg.InitProducerIDResponse {
 		request := &kmsg.InitProducerIDRequest{TransactionalID: &name, TransactionTimeoutMillis: timeout, ProducerID: -1, ProducerEpoch: -1}
 		return c.insist(step, coordinator, request).(*kmsg.InitProducerIDResponse)
@@ -53,7 +63,7 @@ func transactions(c *cluster) {
 	}
 	send := func(step string, sequence int32) {
 		b := batch(1)
-		b.Attributes, b.ProducerID, b.ProducerEpoch, b.FirstSequence = 0x10, id, epoch, sequence
+		b.Attributes, b.ProducerID, b.ProducerEpoch, b.FirstSequence = attributes, id, epoch, sequence
 		c.insist(step, leader, with(produce(t, 0, encode(b)), func(r *kmsg.ProduceRequest) { r.TransactionID = &name }))
 	}
 	addGroup := func(step string) {
@@ -103,10 +113,56 @@ func transactions(c *cluster) {
 	}
 	add("second", 0)
 	send("second", sequence)
-	start("successor", timeoutMs)
+	successor := start("successor", timeoutMs)
 	add("fenced", 0)
 	send("fenced", sequence+1)
 	addGroup("fenced")
 	commitOffset("fenced", 0)
 	end("fenced", true)
+	epoch = successor.ProducerEpoch
+	if !isSecond {
+		send("not-added", 0)
+		commitOffset("not-added", 0)
+	}
+	add("third", 0)
+	send("third", 0)
+	attributes = 0
+	send("not-transactional", 1)
+}
+
+// Sends a record in a transaction, prints a line, and leaves the transaction open until the input ends.
+func begin(servers []string, topic, id string) {
+	client := must(kgo.NewClient(kgo.SeedBrokers(servers...), kgo.TransactionalID(id), kgo.TransactionTimeout(15*time.Minute)))
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	check(client.BeginTransaction())
+	check(client.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr())
+	fmt.Println()
+	must(io.ReadAll(os.Stdin))
+}
+
+// Kills a producer in the middle of its transaction.
+func abandon(c *cluster, topic, id string) {
+	producer := exec.Command(os.Args[0], "begin", strings.Join(c.servers, ","), topic, id)
+	producer.Stderr = os.Stderr
+	must(producer.StdinPipe())
+	output := must(producer.StdoutPipe())
+	check(producer.Start())
+	must(output.Read(make([]byte, 1)))
+	check(producer.Process.Kill())
+	must(producer.Process.Wait())
+}
+
+// Waits until partition 0 has no open transaction. Fails if it has a committed record.
+func (c *cluster) awaitAborted(topic string) {
+	until("the end of the transaction in "+topic, func() bool {
+		request := with(reading(c.describe(topic), 0, 0), func(r *kmsg.FetchRequest) { r.IsolationLevel = 1 })
+		answer := c.send(c.leader(topic, 0), request).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+		at := kgo.ProcessFetchPartitionOpts{IsolationLevel: kgo.ReadCommitted()}
+		fetched, next := kgo.ProcessFetchPartition(at, &answer, kgo.DefaultDecompressor(), nil)
+		if len(fetched.Records) > 0 {
+			log.Fatal("an aborted record is visible in ", topic)
+		}
+		return next == answer.HighWatermark
+	})
 }
